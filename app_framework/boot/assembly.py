@@ -143,6 +143,8 @@ class Assembly:
     checks: list[Callable[..., Any]] = field(default_factory=list)  # the configuration checks of starters
     overridden: set[str] = field(default_factory=set)  # names of the components that were replaced by an instance
     late: list[Candidate] = field(default_factory=list)  # the components that are created when one is first looked up
+    # The user's components that have conditions, whether these match or not. Other processes may run them.
+    conditional: list[tuple[Definition, tuple[Condition, ...]]] = field(default_factory=list)
 
     def late_ones(self, wanted: Any) -> list[Definition]:
         """Return the late components of a type, or of a class that is named as ``module:Class``.
@@ -234,6 +236,7 @@ def assemble(
     for definition in builtin:
         assembly.definitions.add(definition)
     context = ConditionContext(environment, assembly.definitions, hidden_modules, assembly.late_ones)
+    context._conditional = assembly.conditional
     for source in _read(sources, auto_configurations, assembly):
         _decide_source(source, assembly, context)
     providers = withdraw_providers(assembly.definitions)
@@ -354,6 +357,8 @@ def _readable(
 
 def _decide_source(source: Candidate | ConfigurationSource, assembly: Assembly, context: ConditionContext) -> None:
     if isinstance(source, Candidate):
+        if source.conditions:
+            assembly.conditional.append((source.definition, tuple(source.conditions)))
         _decide(source.definition.name, source, assembly, context)
         assembly.warnings += define_providers(source.definition, assembly.definitions)
         return
@@ -362,6 +367,8 @@ def _decide_source(source: Candidate | ConfigurationSource, assembly: Assembly, 
     if entry.matched:
         assembly.analyzers += _marked(source.target, FailureAnalyzerMark)
     for candidate in source.candidates:
+        if conditions := (*source.conditions, *candidate.conditions):
+            assembly.conditional.append((candidate.definition, conditions))
         subject = f"{source.name}.{candidate.definition.name}"
         _decide(subject, candidate, assembly, context, blocked_by=None if entry.matched else entry)
 

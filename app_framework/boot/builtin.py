@@ -49,7 +49,7 @@ from app_framework.boot.management.properties import InfoProperties, ManagementP
 from app_framework.boot.management.redaction import Redactor
 from app_framework.boot.management.startup import StartupSteps
 from app_framework.boot.management.watchdog import Watchdog
-from app_framework.boot.scheduler import Scheduler, TaskClaims
+from app_framework.boot.scheduler import Replicas, Scheduler, TaskClaims
 from app_framework.boot.task_supervisor import TaskSupervisor
 
 
@@ -305,9 +305,12 @@ class SchedulingAutoConfiguration:
         metrics: Metrics | None,
         claims: TaskClaims | None,
         scheduling: SchedulingProperties,
+        replicas: Replicas | None = None,
     ) -> Scheduler:
         """Run `@scheduled` methods while the application is ready."""
-        return Scheduler(context.scheduled_tasks, clock, events, metrics, claims, enabled=scheduling.enabled)
+        return Scheduler(
+            context.scheduled_tasks, clock, events, metrics, claims, enabled=scheduling.enabled, replicas=replicas
+        )
 
     @bean(on_missing_component(TaskSupervisor))
     def background_tasks(

@@ -61,6 +61,7 @@ class ConditionContext:
         self._definitions = definitions
         self._hidden_modules = hidden_modules
         self._late = late
+        self._conditional: list[tuple[Definition, tuple[Condition, ...]]] = []  # see `Assembly.conditional`
 
     @property
     def definitions(self) -> tuple[Definition, ...]:

@@ -398,7 +398,8 @@ def scheduled(
         zone: the time zone of `cron`.
         initial_delay: the delay of the first run, for `every`.
         once_per_cluster: whether only one node runs it at each due time. With `every`, it is then due at multiples of
-            that time since 1970-01-01 00:00 UTC, and `initial_delay` has no effect.
+            that time since 1970-01-01 00:00 UTC. In a cluster, `initial_delay` has no effect. Without one, the
+            processes that share `sql.url` count as nodes, and the first of them also runs it at its start.
         retry: with `once_per_cluster`, whether another node repeats a run that was interrupted because its node failed.
 
     Raises:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import inspect
 import time
+from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -61,6 +62,26 @@ class TaskClaims(Protocol):
         """Return the claim to repeat a run that was interrupted on another node, or None if there is none."""
 
 
+class Replicas(ABC):
+    """The processes of an application that share their tasks without being a cluster."""
+
+    @abstractmethod
+    async def join(self, tasks: Sequence[str]) -> TaskClaims | None:
+        """Take part in running some tasks. Return None if the processes cannot coordinate."""
+
+    @abstractmethod
+    async def leave(self) -> None:
+        """Stop taking part."""
+
+    @abstractmethod
+    async def is_first(self, task: str) -> bool | None:
+        """Return whether no older process runs a task, or None while it is unknown whether one is alive."""
+
+    @abstractmethod
+    async def claim_start(self, task: str) -> TaskClaim | None:
+        """Return the claim for the run at the start, unless a living process has made the last run."""
+
+
 @dataclass(slots=True)
 class ScheduledTask:
     """A scheduled method and the results of its runs."""
@@ -88,6 +109,7 @@ class Scheduler(Lifecycle):
         metrics: records the durations of runs.
         claims: coordinates the nodes of a cluster; None outside of clusters.
         enabled: whether tasks run. Otherwise they are only listed.
+        replicas: coordinates processes outside of clusters.
     """
 
     phase = 10_000  # stops first, while the components that tasks use still work
@@ -101,11 +123,14 @@ class Scheduler(Lifecycle):
         claims: TaskClaims | None = None,
         *,
         enabled: bool = True,
+        replicas: Replicas | None = None,
     ) -> None:
         self.tasks: Sequence[ScheduledTask] = ()
         self._find = tasks
         self._clock = clock
         self._claims = claims
+        self._replicas = replicas if claims is None else None
+        self._is_enabled = enabled
         self._timer = (
             metrics.timer("scheduled.task", "How long scheduled tasks run.", labels=("task", "outcome"))
             if metrics is not None
@@ -119,11 +144,24 @@ class Scheduler(Lifecycle):
     async def start(self) -> None:
         """Find the tasks. They run once the application is ready."""
         self.tasks = self._find()
+        shared = [each.name for each in self.tasks if each.mark.once_per_cluster]
+        if shared and self._is_enabled and self._claims is None:
+            self._claims = await self._replicas.join(shared) if self._replicas is not None else None
+            if self._claims is None:
+                _logger.warning(
+                    "every process of this application runs %s, because once_per_cluster needs a cluster, or a "
+                    "writable SQLite or PostgreSQL database in sql.url",
+                    ", ".join(shared),
+                )
 
     async def stop(self) -> None:
         """Start no further runs, and return when the current ones have ended."""
         self._stopping.set()
-        await asyncio.gather(*self._loops)
+        try:
+            await asyncio.gather(*self._loops)
+        finally:
+            if self._replicas is not None:
+                await self._replicas.leave()
 
     def _begin(self) -> None:
         for task in self.tasks:
@@ -135,6 +173,9 @@ class Scheduler(Lifecycle):
         mark = task.mark
         shared = mark.once_per_cluster and self._claims is not None
         clock = self._claims.clock if shared and self._claims is not None else self._clock
+        if shared and self._replicas is not None and mark.schedule.every is not None:
+            await self._wait_until_due(task, IntervalTimes(mark.schedule.every, mark.initial_delay, clock))
+            await self._run_at_start(task, self._replicas, clock)
         times: DueTimes
         if mark.schedule.every is None or shared:
             times = CalendarTimes(mark.schedule, clock)
@@ -146,6 +187,22 @@ class Scheduler(Lifecycle):
             else:
                 await self._run(task)
             times.advance()
+
+    async def _run_at_start(self, task: ScheduledTask, replicas: Replicas, clock: Clock) -> None:
+        """Run a task if this is the first process. If that stays unknown until its regular time, claim that run."""
+        times = CalendarTimes(task.mark.schedule, clock)
+        while not self._stopping.is_set():
+            if times.left_s() <= 0:
+                await self._run_once_per_cluster(task, times.due, clock)
+                return
+            try:
+                if is_first := await replicas.is_first(task.name):
+                    await self._run_if(task, lambda _: replicas.claim_start(task.name))
+                if is_first is not None:
+                    return
+            except Exception as error:
+                _logger.debug("task %s: %s", task.name, error)
+            await self._stops_within(min(times.left_s(), 1.0))
 
     async def _run_once_per_cluster(self, task: ScheduledTask, due: datetime, clock: Clock) -> None:
         """Run a due task, unless another node does.

@@ -83,10 +83,20 @@ class DurableProperties(ConfigProperties):
         default="30s",
         gt=timedelta(0),
         le=timedelta(days=7),
-        description="Timeout for one attempt. The events of a process that has crashed wait a fifth longer.",
+        description="Timeout for one attempt, unless the listener has its own `timeout`.",
     )
     poll_interval: Duration = Field(
         default="1s", gt=timedelta(0), description="Interval at which the events of other processes are looked for."
+    )
+    deliver: list[str] | None = Field(
+        default=None,
+        description="Names of the durable listeners that run in this process. Default: all. With `[]`, it only stores "
+        "their events, also if it does not have their code.",
+    )
+    connections: int | None = Field(
+        default=None,
+        ge=1,
+        description="Number of a process's attempts that use SQL at once. Default: half of `sql.pool-size`.",
     )
     keep_ids: Duration = Field(
         default="14d", gt=timedelta(0), description="How long repetitions of a received event are recognized."

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import logging
+from collections.abc import AsyncIterator
 from typing import TYPE_CHECKING
 
 from app_framework._internal.lazy_exports import lazy_exports
@@ -16,10 +18,12 @@ from app_framework.boot import (
     on_component,
     on_condition,
 )
+from app_framework.boot.config.errors import ConfigProblem, ConfigurationError
+from app_framework.errors import FrameworkError
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.properties import MessagingProperties
 from app_framework.messaging.typed.autoconfigure import list_marks
-from app_framework.messaging.typed.declarations import read_declarations
+from app_framework.messaging.typed.declarations import read_switched_off
 from app_framework.messaging.typed.messages import Messages
 
 if TYPE_CHECKING:
@@ -32,11 +36,14 @@ if TYPE_CHECKING:
 if not TYPE_CHECKING:
     __getattr__, __dir__ = lazy_exports(globals())
 
+_logger = logging.getLogger(__name__)
+
 
 def has_durable_events(context: ConditionContext) -> Outcome:
     """Match if the application has durable events, and a database for them."""
     environment = context.environment
-    if not (environment.get("messaging.forward") or any(each.durable for each in list_marks(context.definitions))):
+    is_wanted = environment.get("messaging.forward") or environment.contains("messaging.durable.deliver")
+    if not (is_wanted or any(each.durable for each in list_marks(context.definitions)) or read_switched_off(context)):
         return Outcome(False, "found no durable listener, and no messaging.forward")
     is_supported = str(environment.get("sql.url")).startswith(("sqlite", "postgres"))
     if not (is_supported and context.find("app_framework.sql.database:SqlDatabase")):
@@ -55,45 +62,74 @@ class OutboxAutoConfiguration:
         properties: MessagingProperties,
         databases: dict[str, SqlDatabase],
         request: Lazy[RequestTransaction],  # so that a request which can publish has a transaction
-    ) -> Outbox:
+    ) -> AsyncIterator[Outbox | None]:
         """The stored events, whose tables are created or upgraded now."""
         from app_framework.outbox.publisher import Outbox
         from app_framework.outbox.sessions import Sessions
-        from app_framework.outbox.tables import prepare_tables
+        from app_framework.outbox.subscriptions import Subscriptions
+        from app_framework.outbox.tables import check_writable, is_forbidden, prepare_tables
         from app_framework.sql.properties import MAIN
 
-        declarations = read_declarations(context.definitions.values())
-        await prepare_tables(databases[MAIN])
-        return Outbox(context.application_name, Sessions(databases[MAIN]), declarations, properties)
+        database, subscriptions = databases[MAIN], Subscriptions.of(context)
+        if (properties.durable.connections or 0) > (size := database.settings.pool_size):
+            key, action = "messaging.durable.connections", "Lower it, or raise sql.pool-size."
+            mistake = f"{key} is {properties.durable.connections}, but the pool has only {size} connections"
+            raise ConfigurationError(
+                [ConfigProblem("bad-value", mistake, context.environment.origin(key), (), action, key=key)]
+            )
+        try:
+            await prepare_tables(database)
+            if context._is_node:
+                await database.run(check_writable)
+            await database.run(subscriptions.record if context._is_node else subscriptions.read)
+        except Exception as error:
+            if not is_forbidden(error):
+                raise
+            problem = (
+                f"durable events cannot be stored in sql.url: {str(getattr(error, 'orig', error)).splitlines()[0]}. "
+                "Run `af migrate` as the owner of the database, and let this user write to the tables af_*"
+            )
+            if subscriptions.active or properties.forward or properties.durable.deliver is not None:
+                raise FrameworkError(problem) from None
+            _logger.warning("%s", problem)  # all listeners are switched off, and it may never publish for them
+            yield None
+            return
+        sessions = Sessions(database)
+        try:
+            yield Outbox(context.application_name, sessions, subscriptions, properties)
+        finally:
+            await sessions.close()
 
     @bean(node_only=True)
-    def durable_events(
+    async def durable_events(
         self,
-        outbox: Outbox,
+        outbox: Outbox | None,
         context: ApplicationContext,
         messenger: Messenger,
         properties: MessagingProperties,
         metrics: Metrics | None,
-    ) -> DurableEvents:
+    ) -> DurableEvents | None:
         """The delivery of stored events."""
         from app_framework.outbox.health import add_metrics
         from app_framework.outbox.service import DurableEvents
 
+        if outbox is None:
+            return None
         events = DurableEvents(outbox, context, messenger, properties)
         if metrics is not None:
             add_metrics(metrics, events)
         return events
 
     @bean
-    def messages_health(self, outbox: Outbox) -> MessagesHealth:
+    def messages_health(self, outbox: Outbox | None) -> MessagesHealth | None:
         """Report the backlog and the age of the oldest event."""
         from app_framework.outbox.health import MessagesHealth
 
-        return MessagesHealth(outbox)
+        return MessagesHealth(outbox) if outbox else None
 
     @bean
-    def messages_endpoint(self, outbox: Outbox) -> MessagesEndpoint:
+    def messages_endpoint(self, outbox: Outbox | None) -> MessagesEndpoint | None:
         """The actuator endpoint ``messages``."""
         from app_framework.outbox.health import MessagesEndpoint
 
-        return MessagesEndpoint(outbox)
+        return MessagesEndpoint(outbox) if outbox else None

@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Collection
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Any
 
 import sqlalchemy as sa
 
 from app_framework.outbox.queue import unpark_next
-from app_framework.outbox.tables import deliveries
+from app_framework.outbox.tables import delayed, deliveries
 
 LETTERS_SHOWN = 100
 PAYLOAD_BYTES_SHOWN = 1_000
@@ -28,16 +27,18 @@ class Backlog:
     waiting: int = 0  # all but the dead letters
     dead: int = 0
     active: int = 0  # those that are ready or claimed. The rest waits for these, or for dead letters
-    oldest_s: float | None = None  # the time at which the oldest waiting one was stored
+    running: int = 0  # those that are claimed
+    age_s: float = 0.0  # the age of the oldest waiting one
     error: str | None = None  # that of one which will be tried again
+    delayed: int = 0  # the events that are not due yet, which do not count as waiting
 
     @property
-    def age_s(self) -> float:
-        """The age of the oldest waiting event."""
-        return 0.0 if self.oldest_s is None else max(0.0, time.time() - self.oldest_s)
+    def total(self) -> int:
+        """The number of all stored events."""
+        return self.waiting + self.dead + self.delayed
 
 
-def count_backlogs(connection: sa.Connection, application: str) -> dict[str, Backlog]:
+def count_backlogs(connection: sa.Connection, application: str, now_s: float) -> dict[str, Backlog]:
     """Return the backlog of each target that has one."""
     count = sa.func.count
     query = sa.select(
@@ -45,18 +46,24 @@ def count_backlogs(connection: sa.Connection, application: str) -> dict[str, Bac
         count().filter(~_IS_DEAD),
         count(_row.dead_since),
         count(_row.due) + count(_row.claimed_until),
+        count(_row.claimed_until),
         sa.func.min(_row.created).filter(~_IS_DEAD),
         sa.func.max(_row.error).filter(~_IS_DEAD),
     )
     found = connection.execute(query.where(_row.application == application).group_by(_row.target))
-    return {target: Backlog(*numbers) for target, *numbers in found}
+    backlogs = {
+        target: Backlog(waiting, dead, active, running, max(0.0, now_s - (oldest_s or now_s)), error)
+        for target, waiting, dead, active, running, oldest_s, error in found
+    }
+    later = sa.select(delayed.c.target, count()).where(delayed.c.application == application).group_by(delayed.c.target)
+    for target, number in connection.execute(later):
+        backlogs[target] = replace(backlogs.get(target, Backlog()), delayed=number)
+    return backlogs
 
 
-def list_former_names(connection: sa.Connection, application: str, targets: Collection[str]) -> list[str]:
+def list_former_names(connection: sa.Connection, application: str, targets: Collection[str], now_s: float) -> list[str]:
     """Return the other applications that have left events for the same targets, as after a change of `app.name`."""
-    is_left = (
-        (_row.application != application) & _row.target.in_(targets) & (_row.due < time.time() - ABANDONED_AFTER_S)
-    )
+    is_left = (_row.application != application) & _row.target.in_(targets) & (_row.due < now_s - ABANDONED_AFTER_S)
     return list(connection.scalars(sa.select(_row.application).where(is_left).distinct()))
 
 
@@ -98,7 +105,8 @@ def discard_dead_letters(connection: sa.Connection, application: str, chosen: in
 
 def discard_target(connection: sa.Connection, application: str, target: str) -> int:
     """Delete all deliveries of a target that no longer exists. Return their number."""
-    return connection.execute(deliveries.delete().where(_choose(application, target))).rowcount
+    removals = (each.delete().filter_by(application=application, target=target) for each in (delayed, deliveries))
+    return sum(connection.execute(each).rowcount for each in removals)
 
 
 def _choose(application: str, chosen: int | str) -> sa.ColumnElement[bool]:

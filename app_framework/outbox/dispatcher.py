@@ -5,19 +5,23 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
-import time
 from collections import Counter, deque
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
 
-from sqlalchemy.exc import IntegrityError
+from sqlalchemy.exc import IntegrityError, SQLAlchemyError
 
 from app_framework._internal.background import BackgroundTasks, loop_time_s, wait_briefly
 from app_framework._internal.error_monitors import report_error
 from app_framework._internal.trace import with_traceparent
 from app_framework.errors import FrameworkError, UserError
-from app_framework.messaging.properties import DurableProperties
+from app_framework.outbox.attempt import Attempt
+from app_framework.outbox.limits import HUNG_THREADS_MAX, SharedLimits
 from app_framework.outbox.queue import Claim, ClaimLostError, Queue
 from app_framework.outbox.sessions import Sessions
-from app_framework.outbox.targets import Target, UndeliverableError
+from app_framework.outbox.targets import ListenerTarget, Target, UndeliverableError
 
 _logger = logging.getLogger(__name__)
 
@@ -30,6 +34,10 @@ GATHER_S = 0.05
 """The pause after a claim that has found all there is. Events that arrive in it share the next claim."""
 GATHER_FACTOR = 40
 """While events keep arriving, the pause is this many times as long as the claim, up to `BATCH_S`."""
+MARGIN_S_MAX = 6.0
+"""The longest time for which a claimed delivery waits for a worker, before other processes can have it."""
+SUSPECT_S = 1.0
+"""The time for which a suspect runs without other suspects after its first crash. After more, it does to its end."""
 CHAIN_S = 1.0
 """The time for which a worker stays with one key, before older events of other keys get their turn."""
 
@@ -39,22 +47,25 @@ class Dispatcher:
 
     Attributes:
         running: the ids of the deliveries whose attempts are running.
+        revivable: the ids of refused deliveries that are claimed next.
         outcomes: the number of attempts that have ended as ``delivered``, ``failed`` or ``dead``.
     """
 
-    def __init__(self, target: Target, queue: Queue, sessions: Sessions, properties: DurableProperties) -> None:
+    def __init__(self, target: Target, queue: Queue, sessions: Sessions, limits: SharedLimits, poll_s: float) -> None:
         self.target = target
         self.running: set[int] = set()
         self.outcomes: Counter[str] = Counter()
-        self._queue, self._sessions = queue, sessions
-        self._concurrency = properties.concurrency
-        self._timeout_s, self._poll_s = properties.timeout.total_seconds(), properties.poll_interval.total_seconds()
+        self.revivable: list[int] = []
+        self._margin_s = min(max(target.timeout_s / 5, 1.0), MARGIN_S_MAX)
+        self._queue = replace(queue, lease_s=target.longest_s + self._margin_s)
+        self._sessions, self._limits, self._clock, self._poll_s = sessions, limits, queue.clock, poll_s
         self._claimed: deque[Claim] = deque()  # those that wait for a worker
         self._returned: list[Claim] = []  # those that have to be released
         self._tasks = BackgroundTasks(f"durable events for {target.name}")
         self._workers: set[asyncio.Task[None]] = set()
+        self._overdue: set[asyncio.Task[None]] = set()  # former workers, which wait for their threads
         self._changed = asyncio.Event()
-        self._may_have_work = self._is_stopping = False
+        self._may_have_work = self._may_take_over = self._is_stopping = False
         self._next_claim_s = -math.inf
         self._attempt_s = BATCH_S  # the moving average of the duration
         self._window = 0
@@ -64,6 +75,11 @@ class Dispatcher:
         if not self._may_have_work:
             self._may_have_work = True
             self._changed.set()
+
+    def look_for_takeovers(self) -> None:
+        """Look for the deliveries of dead processes, before any others."""
+        self._may_take_over = True
+        self.wake()
 
     def request_stop(self) -> None:
         """Begin no more attempts."""
@@ -79,14 +95,14 @@ class Dispatcher:
                     self._returned.append(self._claimed.popleft())
                 await self.release_claims()
                 wait_s = self._poll_s
-                if self._may_have_work and len(self._workers) < self._concurrency and not self._sessions.is_in_test:
+                if self._may_have_work and self._count_free_places() > 0 and not self._sessions.is_in_test:
                     wait_s = self._next_claim_s - loop_time_s()
                 if wait_s > 0:
                     await wait_briefly(self._changed, wait_s)
                 else:
                     await self._claim()
-            if self._workers:
-                await asyncio.wait(self._workers, timeout=drain_timeout_s)
+            if busy := self._workers | self._overdue:
+                await asyncio.wait(busy, timeout=drain_timeout_s)
         finally:
             await self._tasks.stop()
         self._returned += self._claimed
@@ -100,26 +116,27 @@ class Dispatcher:
                 await self._sessions.commit(self._queue.release, claims)
                 self.wake()
             except Exception as error:
-                self._returned += [each for each in claims if each.claimed_until > time.time()]
+                self._returned += [each for each in claims if each.claimed_until > self._clock.now_s()]
                 _logger.warning("events for %s cannot be released now: %s", self.target.name, describe_error(error))
 
     async def attempt(self, claim: Claim, *, claims_next: bool = False) -> Claim | None:
         """Try a delivery and record the outcome. Return the next one of its key, if the commit has claimed it."""
         self.running.add(claim.id)
+        worker = asyncio.current_task()
+        assert worker is not None
         with with_traceparent(claim.traceparent, claim.tracestate):
             try:
                 # A task of its own, so that context variables do not reach the next event.
-                following = await asyncio.create_task(self._deliver(claim, claims_next=claims_next))
+                following = await asyncio.create_task(self._deliver(claim, worker, claims_next=claims_next))
             except ClaimLostError:
                 text = "%s: another process has taken over event %s, so this attempt was rolled back"
                 _logger.warning(text, self.target.name, claim.event)
-            except asyncio.CancelledError:
-                if (task := asyncio.current_task()) is not None and task.cancelling():
+            except (Exception, asyncio.CancelledError) as error:
+                if worker.cancelling():  # the rollback on a connection that was cut has an error of its own
                     self._returned.append(claim)
-                    raise
-                await self._fail(claim, RuntimeError("the listener awaited something that was cancelled"))
-            except Exception as error:
-                await self._fail(claim, error)
+                    raise asyncio.CancelledError from None
+                cancelled = RuntimeError("the listener awaited something that was cancelled")
+                await self._fail(claim, error if isinstance(error, Exception) else cancelled)
             else:
                 self.outcomes["delivered"] += 1
                 return following
@@ -128,19 +145,53 @@ class Dispatcher:
         return None
 
     async def _claim(self) -> None:
-        free = self._concurrency - len(self._workers)
-        count = max(free, min(BATCH_MAX, int(free * BATCH_S / max(self._attempt_s, 1e-3))))
-        window, self._may_have_work = max(count, self._window), False
-        began_s = loop_time_s()
+        self._may_have_work = False
         try:
-            claims, read = await self._sessions.commit(self._queue.claim, self.target.name, count, window)
+            if self._may_take_over:
+                await self._take_over()
+            elif self.revivable:
+                await self._revive()
+            else:
+                await self._claim_ready()
         except IntegrityError:  # another process has begun one of the keys
             self._may_have_work = True
             self._pause(GATHER_S)
-            return
         except Exception as error:
-            _logger.warning("events for %s cannot be claimed now: %s", self.target.name, describe_error(error))
-            return
+            _logger.warning("events for %s cannot be claimed now: %s", self.target.label, describe_error(error))
+
+    async def _take_over(self) -> None:
+        """Retry orphans. Suspects run one at a time, so that one which crashes the process dies alone."""
+        self._may_take_over, self._may_have_work = False, True
+        name, limits, take = self.target.name, self._limits, partial(self._sessions.commit, self._queue.take_over)
+        if claims := await take(name, self._count_free_places(), list(self.running), self.target.attempts):
+            self._may_take_over = True
+            self._start_workers(claims)
+        elif not limits.has_suspect:
+            limits.has_suspect = True
+            try:
+                claims = await take(name, 1, list(self.running), None)
+            finally:
+                limits.has_suspect = bool(claims)
+            for claim in claims:
+                self._workers.add(worker := self._tasks.start(self._work(deque([claim])), "worker"))
+                self._tasks.start(self._watch_suspect(claim, worker), "suspect")
+
+    async def _watch_suspect(self, claim: Claim, worker: asyncio.Task[None]) -> None:
+        await asyncio.wait([worker], timeout=SUSPECT_S if claim.takeovers == 1 else self.target.timeout_s)
+        self._limits.has_suspect = False
+        self.look_for_takeovers()
+
+    async def _revive(self) -> None:
+        free, target = self._count_free_places(), self.target
+        ids, self.revivable, self._may_have_work = self.revivable[:free], self.revivable[free:], True
+        is_fresh = isinstance(target, ListenerTarget)  # no listener has seen it yet
+        self._start_workers(await self._sessions.commit(self._queue.revive, ids, target.is_refused, is_fresh=is_fresh))
+
+    async def _claim_ready(self) -> None:
+        free = self._count_free_places()
+        count = max(free, min(BATCH_MAX, int(free * BATCH_S / max(self._attempt_s, 1e-3))))
+        window, began_s = max(count, self._window), loop_time_s()
+        claims, read = await self._sessions.commit(self._queue.claim, self.target.name, count, window)
         self._may_have_work |= read == window or len(claims) == count
         self._window = min(2 * window, WINDOW_MAX) if read == window and not claims else 0
         if 0 < read < window and len(claims) < count:
@@ -148,16 +199,24 @@ class Dispatcher:
             self._pause(min(max(GATHER_S, busy_s), BATCH_S))
         elif read and not claims and self._workers:  # parking a backlog leaves time for deliveries
             self._pause(GATHER_S)
-        self._claimed += claims
-        for _ in range(min(len(self._claimed), self._concurrency - len(self._workers))):
-            self._workers.add(self._tasks.start(self._work(), "worker"))
+        self._start_workers(claims)
 
-    async def _work(self) -> None:
+    def _count_free_places(self) -> int:
+        is_stuck = self._limits.hung.counts[self.target.name] >= HUNG_THREADS_MAX
+        return 0 if is_stuck else self.target.concurrency - len(self._workers)
+
+    def _start_workers(self, claims: Sequence[Claim] = ()) -> None:
+        self._claimed += claims
+        for _ in range(min(len(self._claimed), self._count_free_places())):
+            self._workers.add(self._tasks.start(self._work(self._claimed), "worker"))
+
+    async def _work(self, claims: deque[Claim]) -> None:
+        worker = asyncio.current_task()
         try:
-            while self._claimed:
-                claim: Claim | None = self._claimed.popleft()
-                until_s = loop_time_s() + CHAIN_S / (1 + len(self._claimed))
-                while claim is not None and self._can_begin(claim):
+            while claims and worker in self._workers:
+                claim: Claim | None = claims.popleft()
+                until_s = loop_time_s() + CHAIN_S / (1 + len(claims))
+                while claim is not None and worker in self._workers and self._can_begin(claim):
                     began_s = loop_time_s()
                     claim = await self.attempt(claim, claims_next=began_s < until_s)
                     self._attempt_s += (loop_time_s() - began_s - self._attempt_s) / 4
@@ -165,33 +224,47 @@ class Dispatcher:
                 if claim is not None:
                     self._returned.append(claim)
         finally:
-            self._workers.discard(asyncio.current_task())
+            self._workers.discard(worker)
+            self._overdue.discard(worker)
             self._changed.set()
 
     def _can_begin(self, claim: Claim) -> bool:
-        return not self._is_stopping and bool(claim.claimed_until - time.time() >= self._timeout_s)
+        return not self._is_stopping and bool(claim.claimed_until - self._clock.now_s() >= self.target.longest_s)
 
     def _pause(self, seconds: float) -> None:
         self._next_claim_s = max(self._next_claim_s, loop_time_s() + seconds)
 
-    async def _deliver(self, claim: Claim, *, claims_next: bool) -> Claim | None:
-        following = None
+    async def _deliver(self, claim: Claim, worker: asyncio.Task[None], *, claims_next: bool) -> Claim | None:
+        target, following = self.target, None
+        timeout_s, claimed_s = target.choose_timeout(claim), claim.claimed_until - self._queue.lease_s
 
         async def complete() -> None:
             nonlocal following
+            attempt.skip_budget()
             following = await self._sessions.join(self._queue.complete, claim, claims_next=claims_next)
 
-        try:
-            async with asyncio.timeout(self._timeout_s) as limit:
-                await self.target.deliver(claim, complete)
-        except TimeoutError:
-            if not limit.expired():
-                raise
-            raise TimeoutError(f"it took longer than {self._timeout_s:g} s (messaging.durable.timeout)") from None
+        async def keep_claim() -> None:
+            nonlocal claimed_s
+            if self._clock.now_s() - claimed_s > self._margin_s / 2:
+                with suppress(SQLAlchemyError):  # at worst, another process takes it over
+                    await self._sessions.commit(self._queue.renew, claim)
+                claimed_s = self._clock.now_s()
+
+        def free_place() -> None:
+            text = "%s: event %s is still running after its timeout of %g s. Events with other keys go on"
+            _logger.warning(text, target.label, claim.event, timeout_s)
+            if worker in self._workers:
+                self._workers.remove(worker)
+                self._overdue.add(worker)
+                self._start_workers()
+                self._changed.set()
+
+        attempt = Attempt(target.name, timeout_s, self._limits, keep_claim, free_place)
+        await attempt.run(partial(target.deliver, claim, attempt, complete))
         return following
 
     async def _fail(self, claim: Claim, error: Exception) -> None:
-        name, reason = self.target.name, describe_error(error)
+        name, reason = self.target.label, describe_error(error)
         pause_s = self.target.choose_pause(claim, error)
         try:
             is_recorded = await self._sessions.commit(self._queue.fail, claim, reason, pause_s)
@@ -205,7 +278,9 @@ class Dispatcher:
             return
         self.outcomes["dead" if pause_s is None else "failed"] += 1
         unexpected = None if isinstance(error, UserError | FrameworkError) else error
-        if pause_s is None:
+        if pause_s is None and self.target.was_dead(claim, reason):
+            _logger.info("%s: dead letter %d was refused again: %s", name, claim.id, reason)
+        elif pause_s is None:
             report_error(error)
             text = "%s: event %s is dead letter %d now: %s. Retry or discard it with `af messages`"
             _logger.error(text, name, claim.event, claim.id, reason, exc_info=unexpected)

@@ -16,7 +16,7 @@ from app_framework.outbox.backlog import (
     discard_target,
     retry_dead_letters,
 )
-from app_framework.outbox.publisher import Outbox
+from app_framework.outbox.publisher import FORWARD, Outbox
 from app_framework.outbox.service import COUNTED_PER_S, DurableEvents
 
 ID_DIGITS_MAX = 18
@@ -33,19 +33,28 @@ class MessagesHealth(HealthIndicator):
     @override
     async def health(self) -> Health:
         backlogs = self._outbox.backlogs.values()
-        is_cheap = sum(each.waiting + each.dead for each in backlogs) < COUNTED_PER_S
+        is_cheap = sum(each.total for each in backlogs) < COUNTED_PER_S
         if is_cheap and not self._outbox.sessions.is_in_test:
             with suppress(ServiceUnavailableError):  # the health of the database reports it
                 backlogs = (await self._outbox.count_backlogs()).values()
+        find_name = self._outbox.subscriptions.find_name
+        problems = {
+            "unserved": self._outbox.list_unserved(),
+            "expired": sorted(self._outbox.subscriptions.expired),
+            "overdue": sorted(+self._outbox.overdue),
+        }
         return Health.up(
+            **{kind: list(map(find_name, targets)) for kind, targets in problems.items() if targets},
             waiting=sum(each.waiting for each in backlogs),
+            running=sum(each.running for each in backlogs),
+            delayed=sum(each.delayed for each in backlogs),
             dead=sum(each.dead for each in backlogs),
             oldestAgeSeconds=round(max((each.age_s for each in backlogs), default=0.0), 3),
         )
 
 
 class MessagesEndpoint(Endpoint):
-    """Lists backlogs and dead letters. POST takes ``{"retry": id}`` or ``{"discard": id}``, or a target for the id."""
+    """Lists backlogs and dead letters. POST takes ``retry`` or ``discard`` with an id or a target, or ``retire``."""
 
     id = "messages"
     selectors = "id"
@@ -63,12 +72,15 @@ class MessagesEndpoint(Endpoint):
         after = _read_id(request.query.get("after", ["0"])[0])
         targets = [
             {
-                "name": name,
-                "known": name in self._outbox.names,
+                "name": self._outbox.subscriptions.find_name(name),
+                "known": name in self._outbox.names or name in self._outbox.served,
+                "served": name in self._outbox.served,
                 "waiting": each.waiting,
+                "running": each.running,
+                "delayed": each.delayed,
                 "dead": each.dead,
                 "oldestAgeSeconds": round(each.age_s, 3),
-                "error": each.error,
+                "error": "an attempt is running beyond its timeout" if self._outbox.overdue[name] else each.error,
             }
             for name, each in (await self._outbox.count_backlogs()).items()
         ]
@@ -78,17 +90,19 @@ class MessagesEndpoint(Endpoint):
     @override
     async def write(self, request: EndpointRequest) -> EndpointResponse:
         match list(request.body.items()) if isinstance(request.body, dict) and not request.selector else None:
+            case [("retire", str() as name)]:
+                return await self._retire(name)
             case [("retry" | "discard" as action, int() | str() as given)]:
                 chosen = given if isinstance(given, str) and not given.isdecimal() else _read_id(str(given))
             case _:
                 raise InvalidBodyError(
-                    'send {"retry": id} or {"discard": id} to the path of the endpoint, without an id'
+                    'send {"retry": id}, {"discard": id} or {"retire": name} to the path of the endpoint, without an id'
                 )
-        if isinstance(chosen, str) and chosen not in await self._outbox.count_backlogs():
-            raise UnknownNameError("target", chosen, self._outbox.backlogs)
+        if isinstance(chosen, str):
+            chosen = await self._find_target(chosen)
         if action == "retry":
             count = await self._sessions.commit(retry_dead_letters, self._application, chosen)
-        elif isinstance(chosen, str) and chosen not in self._outbox.names:
+        elif isinstance(chosen, str) and chosen not in (*self._outbox.names, *self._outbox.served):
             count = await self._sessions.commit(discard_target, self._application, chosen)
         else:
             count = await self._sessions.commit(discard_dead_letters, self._application, chosen)
@@ -97,6 +111,24 @@ class MessagesEndpoint(Endpoint):
         for name in self._outbox.names:
             self._outbox.on_commit(name)
         return EndpointResponse({"retried" if action == "retry" else "discarded": count})
+
+    async def _retire(self, name: str) -> EndpointResponse:
+        target, subscriptions, subjects = await self._find_target(name), self._outbox.subscriptions, None
+        if target.startswith(FORWARD):
+            raise InvalidBodyError(f"{name!r} is not a listener. Remove it from messaging.forward instead")
+        is_active = any(subscriptions.find_target(each.options.durable) == target for each in subscriptions.active)
+        if is_active and not (subjects := subscriptions.list_dropped_types(target)):
+            raise InvalidBodyError(f"the application still has the listener {name!r}. Remove it, then retire it")
+        types = subjects or [subject for subject, each in subscriptions.by_subject.items() if target in each]
+        await self._sessions.commit(subscriptions.retire, target, subjects)
+        await self._outbox.count_backlogs()
+        return EndpointResponse({"retired": len(types), "types": sorted(types)})
+
+    async def _find_target(self, name: str) -> str:
+        backlogs, subscriptions = await self._outbox.count_backlogs(), self._outbox.subscriptions
+        if (target := subscriptions.find_target(name)) not in backlogs and not subscriptions.knows(name):
+            raise UnknownNameError("target", name, [subscriptions.find_name(each) for each in backlogs])
+        return target
 
 
 def add_metrics(metrics: Metrics, events: DurableEvents) -> None:
@@ -109,14 +141,15 @@ def add_metrics(metrics: Metrics, events: DurableEvents) -> None:
         return events.dispatchers[name].outcomes[outcome] if name in events.dispatchers else 0
 
     for name in events.outbox.names:
+        label = events.outbox.subscriptions.find_name(name)
         for meter, field, about, unit in (
             ("messages.waiting", "waiting", "Durable events that are not delivered yet.", None),
             ("messages.dead", "dead", "Dead letters.", None),
             ("messages.oldest.age", "age_s", "Age of the oldest waiting event.", "seconds"),
         ):
-            metrics.gauge(meter, partial(read_backlog, name, field), about, labels={"target": name}, unit=unit)
+            metrics.gauge(meter, partial(read_backlog, name, field), about, labels={"target": label}, unit=unit)
         for outcome in ("delivered", "failed", "dead"):
-            read, labels = partial(read_attempts, name, outcome), {"target": name, "outcome": outcome}
+            read, labels = partial(read_attempts, name, outcome), {"target": label, "outcome": outcome}
             metrics.gauge("messages.attempts", read, "Attempts to deliver durable events.", labels=labels)
     metrics.only_grow("messages.attempts")
 

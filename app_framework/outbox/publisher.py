@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import json
+import math
 import time
-from collections.abc import Callable, Iterable, Mapping
+from collections import Counter
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
@@ -13,21 +16,24 @@ import sqlalchemy as sa
 from typing_extensions import override
 
 from app_framework._internal.trace import TRACEPARENT, TRACESTATE
-from app_framework.errors import UserError
+from app_framework.errors import ServiceUnavailableError, UserError
 from app_framework.messaging.properties import MessagingProperties
-from app_framework.messaging.typed.declarations import Declaration
 from app_framework.messaging.typed.headers import ID_CHARS_MAX
-from app_framework.messaging.typed.message_type import InvalidMessageError, MessageType
+from app_framework.messaging.typed.message_type import DECLARED_TYPES, InvalidMessageError, MessageType
 from app_framework.messaging.typed.messages import Envelope, EventStore, read_trace
 from app_framework.outbox.backlog import Backlog, count_backlogs, list_dead_letters
+from app_framework.outbox.heartbeat import list_served
 from app_framework.outbox.sessions import Sessions
-from app_framework.outbox.tables import clean_text, deliveries, make_digest
+from app_framework.outbox.subscriptions import FRESH_S, Subscription, Subscriptions
+from app_framework.outbox.tables import clean_text, delayed, deliveries, make_digest
+from app_framework.sql.savepoints import insert_at_commit
 
 FORWARD = "forward:"
 """The start of the name of a target that is a receiver elsewhere."""
 KEY_CHARS_SHOWN = 200
 
 _INSERT = deliveries.insert().inline()
+_DELAY = delayed.insert().inline()
 _REMEMBER = sa.text("INSERT INTO af_received VALUES (:event, :expires) ON CONFLICT DO NOTHING RETURNING event")
 
 
@@ -47,37 +53,56 @@ class Outbox(EventStore):
     """The durable events of one application.
 
     Attributes:
-        names: the targets that this version of the application has.
+        served: the targets that running processes delivered at the latest count.
+        overdue: the number of threads of this process that run beyond their timeout, by target.
         backlogs: the result of the latest count.
         on_commit: called with the name of each target that has a new event.
     """
 
     def __init__(
-        self, application: str, sessions: Sessions, declarations: Iterable[Declaration], properties: MessagingProperties
+        self, application: str, sessions: Sessions, subscriptions: Subscriptions, properties: MessagingProperties
     ) -> None:
         self.application, self.sessions = application, sessions
-        self.declarations = [each for each in declarations if each.options.durable]
-        self.listener_names = sorted({str(each.options.durable) for each in self.declarations})
-        self.names = [*self.listener_names, *(FORWARD + name for name in properties.forward)]
+        self.subscriptions, self.clock = subscriptions, subscriptions.clock
+        self.served: set[str] = set()
+        self.overdue: Counter[str] = Counter()
         self.backlogs: dict[str, Backlog] = {}
         self.on_commit: Callable[[str], None] = lambda _: None
         self._loop = asyncio.get_running_loop()
         self._keep_ids_s = properties.durable.keep_ids.total_seconds()
         self._reads_streams = bool(properties.streams)
-        self._listeners: dict[str, dict[str, MessageType]] = {}  # by subject and name
+        self._forwarded = [FORWARD + name for name in properties.forward]
+        self._refreshing = asyncio.Lock()
+        self._failed_s = -math.inf  # when the subscriptions could last not be read
         self._receivers: dict[str, set[str]] = {}  # by subject
         self._broadcast = {
             subject for name, subject in properties.subjects.items() if subject in properties.forward[name]
         }
-        for each in self.declarations:
-            self._listeners.setdefault(each.kind.subject, {})[str(each.options.durable)] = each.kind
         for name, subjects in properties.forward.items():
             for subject in subjects:
                 self._receivers.setdefault(subject, set()).add(FORWARD + name)
 
+    @property
+    def names(self) -> list[str]:
+        """The targets for which events are stored."""
+        return [*self.subscriptions.targets, *self._forwarded]
+
+    @override
+    def is_stale(self) -> bool:
+        return self.subscriptions.is_stale and not self.sessions.is_in_test
+
+    @override
+    async def refresh(self, subject: str) -> None:
+        try:
+            if self.keeps(subject) or time.monotonic() - self._failed_s > FRESH_S:
+                await self._refresh()
+        except ServiceUnavailableError:
+            if self.keeps(subject):  # other messages are sent while the database is away, too
+                raise
+
     @override
     def keeps(self, subject: str) -> bool:
-        return subject in self._listeners or subject in self._receivers
+        return subject in self.subscriptions.by_subject or subject in self._receivers
 
     @override
     def broadcasts(self, subject: str) -> bool:
@@ -96,11 +121,16 @@ class Outbox(EventStore):
 
     @override
     async def accept(self, event: str, subject: str, payload: bytes) -> None:
-        if subject not in self._listeners:
+        await self._refresh()
+        if subject not in self.subscriptions.by_subject:
             raise NoListenerError(self.application, subject)
         if not isinstance(event, str) or not 0 < len(event) <= ID_CHARS_MAX:
             raise InvalidMessageError(f"the id of an event must be a text of 1 to {ID_CHARS_MAX:,} characters")
-        keys = {name: _read_key(kind, payload) for name, kind in self._listeners[subject].items()}
+        listeners = self.subscriptions.by_subject[subject]
+        kinds = {each.key: each.kind for each in listeners.values() if each.kind}
+        if not kinds and any(each.key and not each.json_key for each in listeners.values()):
+            raise ServiceUnavailableError(f"only a process with a listener of {subject!r} can read its key")
+        keys = {name: _read_key(each, payload, kinds.get(each.key)) for name, each in listeners.items()}
         rows = self._make_rows(keys, clean_text(event, ID_CHARS_MAX), subject, payload, read_trace())
 
         def insert(connection: sa.Connection) -> None:
@@ -112,38 +142,85 @@ class Outbox(EventStore):
 
     @override
     def wake(self, subject: str) -> None:
-        for name in (*self._listeners.get(subject, ()), *sorted(self._receivers.get(subject, ()))):
+        for name in (*self.subscriptions.by_subject.get(subject, ()), *sorted(self._receivers.get(subject, ()))):
             self.on_commit(name)
 
     async def count_backlogs(self) -> dict[str, Backlog]:
         """Return the current backlog of each target, also of those that no longer exist."""
-        counted = await self.sessions.read(count_backlogs, self.application)
-        self.backlogs = dict.fromkeys(self.names, Backlog()) | counted
+
+        def count(connection: sa.Connection) -> tuple[set[str], dict[str, Backlog]]:
+            self.subscriptions.read(connection)
+            now_s = self.clock.now_s()
+            return list_served(connection, self.application, now_s), count_backlogs(connection, self.application, now_s)
+
+        self.served, counted = await self.sessions.read(count)
+        self.backlogs = dict.fromkeys([*self.names, *sorted(self.subscriptions.expired)], Backlog()) | counted
         return self.backlogs
+
+    def list_unserved(self) -> list[str]:
+        """Return the targets that no process delivers, except listeners of this version that have nothing to do."""
+        subscriptions = self.subscriptions
+        own = {
+            subscriptions.find_target(each.options.durable) for each in (*subscriptions.active, *subscriptions.expected)
+        }
+        idle = (own | set(self._forwarded)) - subscriptions.expired
+        return [
+            name for name, each in self.backlogs.items() if name not in self.served and (each.total or name not in idle)
+        ]
 
     async def list_dead_letters(self, *, after: int = 0, only: int | None = None) -> list[dict[str, Any]]:
         """Return the first dead letters after an id, or a single one."""
-        return await self.sessions.read(list_dead_letters, self.application, after=after, only=only)
+        await self._refresh()
+        letters = await self.sessions.read(list_dead_letters, self.application, after=after, only=only)
+        for letter in letters:
+            letter["target"] = self.subscriptions.find_name(letter["target"])
+            kinds = [each for each in DECLARED_TYPES if each.subject == letter["type"]]
+            if self.subscriptions.has_secrets(letter["type"]) or any(each.has_secrets for each in kinds):
+                letter.update(payload="(hidden, because it contains a secret)", payloadBytes=None)
+        return letters
+
+    async def _refresh(self) -> None:
+        asked_s = time.monotonic()
+        async with self._refreshing:
+            if not self.is_stale():
+                return
+            if self._failed_s > asked_s:  # callers that have queued up do not each wait for their own failure
+                raise ServiceUnavailableError("the subscriptions cannot be read from the database of sql.url now")
+            try:
+                await self.sessions.read_aside(self.subscriptions.read)
+            except ServiceUnavailableError:
+                self._failed_s = time.monotonic()
+                raise
 
     def _insert(self, connection: sa.Connection, envelope: Envelope) -> None:
-        subject, key = envelope.kind.subject, envelope.kind.read_key(envelope.message)
-        listeners, receivers = self._listeners.get(subject, {}), sorted(self._receivers.get(subject, ()))
+        kind, delay_s = envelope.kind, envelope.delay_s
+        subject, key = kind.subject, kind.read_key(envelope.message)
+        listeners, receivers = self.subscriptions.by_subject.get(subject, {}), sorted(self._receivers.get(subject, ()))
         keys: dict[str, str | None] = dict.fromkeys(receivers, key)
-        for name, kind in listeners.items():
-            keys[name] = key if kind is envelope.kind else _read_key(kind, envelope.payload)
-        connection.execute(_INSERT, self._make_rows(keys, envelope.id, subject, envelope.payload, envelope.trace))
+        for name, each in listeners.items():
+            is_same = each.kind in (kind, None) and each.key == kind.key
+            keys[name] = key if is_same else _read_key(each, envelope.payload)
+        if not (rows := self._make_rows(keys, envelope.id, subject, envelope.payload, envelope.trace)):
+            return  # its listener was retired a moment ago
+        if delay_s:
+            connection.execute(_DELAY, [{**row, "due": row["due"] + delay_s} for row in rows])
+        elif connection.dialect.name == "postgresql":
+            insert_at_commit(connection, _INSERT, rows)
+        else:  # SQLite has one writer at a time
+            connection.execute(_INSERT, rows)
         if listeners and (receivers or self._reads_streams):  # it may come back
-            self._remember(connection, envelope.id, subject)
+            self._remember(connection, envelope.id, subject, delay_s)
 
-    def _remember(self, connection: sa.Connection, event: str, subject: str) -> bool:
+    def _remember(self, connection: sa.Connection, event: str, subject: str, delay_s: float = 0) -> bool:
         """Record the id of an event, and return whether it is new."""
-        values = {"event": make_digest(self.application, subject, event), "expires": time.time() + self._keep_ids_s}
+        expires_s = self.clock.now_s() + delay_s + self._keep_ids_s
+        values = {"event": make_digest(self.application, subject, event), "expires": expires_s}
         return connection.scalar(_REMEMBER, values) is not None
 
     def _make_rows(
         self, keys: Mapping[str, str | None], event: str, subject: str, payload: bytes, trace: Mapping[str, str]
     ) -> list[dict[str, Any]]:
-        now_s = time.time()
+        now_s = self.clock.now_s()
         return [
             {
                 "application": self.application,
@@ -161,8 +238,11 @@ class Outbox(EventStore):
         ]
 
 
-def _read_key(kind: MessageType, payload: bytes) -> str | None:
+def _read_key(subscription: Subscription, payload: bytes, similar: MessageType | None = None) -> str | None:
+    if kind := subscription.kind or similar:
+        return kind.find_key(payload)
     try:
-        return kind.read_key(kind.decode(payload)) if kind.key else None
-    except Exception:  # the delivery fails in the same way, and becomes a dead letter that shows the error
+        key = json.loads(payload).get(subscription.json_key or subscription.key) if subscription.key else None
+    except (ValueError, AttributeError, RecursionError):  # the delivery becomes a dead letter that shows the error
         return None
+    return None if key is None else str(key)

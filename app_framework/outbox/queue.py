@@ -6,7 +6,6 @@ taken over rolls back. Clocks decide when something is tried, never whether it i
 
 from __future__ import annotations
 
-import time
 import uuid
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
@@ -15,11 +14,15 @@ from typing import Any, TypeAlias
 
 import sqlalchemy as sa
 
-from app_framework.outbox.tables import clean_text, deliveries, received
+from app_framework.outbox.clock import AHEAD_S, DatabaseClock
+from app_framework.outbox.heartbeat import ID_CHARS
+from app_framework.outbox.tables import clean_text, deliveries, processes, received
 
 Claim: TypeAlias = "sa.Row[Any]"
 """The row of a delivery that this process has claimed."""
 
+CRASHES_TOLERATED = 2
+"""The number of takeovers in a row after which an event is suspected of crashing its process."""
 ERROR_CHARS_MAX = 2_000
 FORGOTTEN_MAX = 5_000
 """The number of ids that one transaction removes."""
@@ -35,7 +38,12 @@ def _select_first(sequence: Any) -> sa.ScalarSelect[Any]:
 
 _IS_OURS = _row.application == _value("own")
 _IS_READY = _IS_OURS & (_row.target == _value("name")) & (_row.due <= _value("now"))
-_IS_EXPIRED = _IS_OURS & (_row.claimed_until <= _value("now")) & _row.target.in_(_value("names", expanding=True))
+# A token begins with the id of its process. Those of 0.4 are shorter, and hold until their time is over.
+_OWNER = sa.func.substr(_row.claim, 1, ID_CHARS)
+_IS_ORPHAN = (
+    (sa.func.length(_row.claim) > ID_CHARS) & (_value("me") != _OWNER) & _OWNER.not_in(sa.select(processes.c.id))
+)
+_IS_EXPIRED = _IS_OURS & _row.claimed_until.is_not(None) & ((_row.claimed_until <= _value("now")) | _IS_ORPHAN)
 _IS_STILL_CLAIMED = (_row.id == _value("row")) & (_row.claim == _value("token"))
 _IS_LISTED = _row.id.in_(_value("ids", expanding=True))
 _CLAIMED = {
@@ -77,10 +85,12 @@ _PREPARE_POSTGRESQL = sa.select(
 
 @lru_cache(maxsize=16)
 def _select_work(targets: tuple[str, ...]) -> sa.Executable:
-    first = [
-        sa.select(sa.func.min(_row.due)).where(_IS_OURS, _row.target == name, _row.due.is_not(None)) for name in targets
+    times = [
+        sa.select(limit(_row.due)).where(_IS_OURS, _row.target == name, _row.due.is_not(None)).scalar_subquery()
+        for name in targets
+        for limit in (sa.func.min, sa.func.max)
     ]
-    return sa.select(sa.exists().where(_IS_EXPIRED), *(each.scalar_subquery() for each in first))
+    return sa.select(sa.exists().where(_IS_EXPIRED, _row.target.in_(targets)), *times)
 
 
 class ClaimLostError(Exception):
@@ -92,14 +102,34 @@ class Queue:
     """The deliveries of one application."""
 
     application: str
-    lease_s: float  # the time for which a claim holds
+    process: str  # the id of this process's heartbeat
+    clock: DatabaseClock
+    lease_s: float  # the longest time for which a claim holds
+    idle_s: float  # the longest time for which a frozen process keeps a delivery locked
 
-    def find_work(self, connection: sa.Connection, targets: Sequence[str]) -> tuple[list[str], bool]:
-        """Return the targets that have ready deliveries, and whether a claim has expired."""
-        now_s = time.time()
-        query = _select_work(tuple(targets))
-        has_expired, *times = connection.execute(query, {"own": self.application, "now": now_s, "names": targets}).one()
-        return [name for name, due in zip(targets, times, strict=True) if due is not None and due <= now_s], has_expired
+    def find_work(self, connection: sa.Connection, targets: Sequence[str]) -> tuple[list[str], list[str], bool]:
+        """Return the targets with ready deliveries, those with later ones, and whether a claim has expired."""
+        now_s = self.clock.now_s()
+        values = {"own": self.application, "now": now_s, "me": self.process}
+        has_expired, *times = connection.execute(_select_work(tuple(targets)), values).one()
+        found = [each for each in zip(targets, times[::2], times[1::2], strict=True) if each[1] is not None]
+        ready = [name for name, first_s, _ in found if first_s <= now_s]
+        return ready, [name for name, _, last_s in found if last_s > now_s + AHEAD_S], has_expired
+
+    def has_wrong_times(self, connection: sa.Connection, target: str, pause_s_max: float) -> bool:
+        """Return whether a delivery waits for a time that only a wrong clock can have given it."""
+        query = sa.select(sa.exists().where(self._match_wrong_times(target, pause_s_max)))
+        return bool(connection.scalar(query, {"own": self.application}))
+
+    def correct_times(self, connection: sa.Connection, target: str, pause_s_max: float) -> None:
+        """Make those deliveries ready. Parked ones become due at the time of their creation, so correct that, too."""
+        self.prepare(connection)
+        now_s = self.clock.now_s()
+        is_early = _IS_OURS & (_row.target == target) & (_row.created > now_s) & _row.claim.is_(None)
+        for column, is_wrong in (("due", self._match_wrong_times(target, pause_s_max)), ("created", is_early)):
+            ids = sa.select(_row.id).where(is_wrong).with_for_update(skip_locked=True).correlate(None)
+            change = deliveries.update().where(_row.id.in_(ids)).values({column: now_s})
+            connection.execute(change, {"own": self.application})
 
     def claim(self, connection: sa.Connection, target: str, count: int, window: int) -> tuple[list[Claim], int]:
         """Claim ready deliveries that are the first of their keys, and park those that wait for others.
@@ -113,28 +143,56 @@ class Queue:
         Returns:
             The claims, and the number of rows that were read.
         """
-        self._prepare(connection)
-        values = {"own": self.application, "name": target, "now": time.time(), "window": window}
+        self.prepare(connection)
+        values = {"own": self.application, "name": target, "now": self.clock.now_s(), "window": window}
         found = connection.execute(_CANDIDATES, values).all()
         if blocked := {each: first for each, first in found if each != first}:
             # The mark locks the first row. So its deletion sees both the mark and the parked rows, or comes before.
             marked = set(connection.scalars(_MARK, {"ids": sorted(set(blocked.values()))}))
-            for is_parked, due in ((True, None), (False, time.time())):
+            for is_parked, due in ((True, None), (False, self.clock.now_s())):
                 if ids := [each for each, first in blocked.items() if (first in marked) == is_parked]:
                     connection.execute(_SET_DUE, {"ids": ids, "at": due})
         ids = [each for each, first in found if each == first][:count]
         claims = connection.execute(_CLAIM, {"ids": ids, **self._new_claim()}).all() if ids else []
         return sorted(claims, key=lambda each: each.id), len(found)
 
-    def take_over(self, connection: sa.Connection, targets: Sequence[str], running: Collection[int]) -> Claim | None:
-        """Claim one delivery whose claim has expired, unless this process is still handling it."""
-        self._prepare(connection)
-        query = sa.select(_row.id).where(_IS_EXPIRED, _row.id.not_in(running)).order_by(_row.claimed_until).limit(1)
-        values = {"own": self.application, "names": targets, "now": time.time()}
-        if (found := connection.scalar(query.with_for_update(skip_locked=True), values)) is None:
-            return None
+    def take_over(
+        self, connection: sa.Connection, target: str, count: int, held: Collection[int], attempts: int | None
+    ) -> Sequence[Claim]:
+        """Claim deliveries whose process has died, or whose claims have expired.
+
+        Args:
+            connection: the connection.
+            target: the listener or receiver.
+            count: the maximum number of claims.
+            held: the deliveries that this process is still handling.
+            attempts: the limit of the target, to leave out suspects: events that have met several crashes, or that
+                the next crash would make dead letters. None includes them.
+        """
+        self.prepare(connection)
+        query = sa.select(_row.id).where(_IS_EXPIRED, _row.target == target, _row.id.not_in(held))
+        if attempts is not None:
+            query = query.where(_row.takeovers < CRASHES_TOLERATED, _row.attempts < attempts - 1)
+        query = query.order_by(_row.claimed_until).limit(count).with_for_update(skip_locked=True)
+        ids = connection.scalars(query, {"own": self.application, "me": self.process, "now": self.clock.now_s()}).all()
         change = _CLAIM.values(takeovers=_row.takeovers + 1)
-        return connection.execute(change, {"ids": [found], **self._new_claim()}).one()
+        return connection.execute(change, {"ids": ids, **self._new_claim()}).all() if ids else []
+
+    def revive(
+        self, connection: sa.Connection, ids: Sequence[int], is_refused: sa.ColumnElement[bool], *, is_fresh: bool
+    ) -> Sequence[Claim]:
+        """Claim deliveries that were refused, dead or not. Fresh ones get all their attempts again."""
+        self.prepare(connection)
+        change = _CLAIM.where(is_refused, _row.claim.is_(None)).values(dead_since=None)
+        if is_fresh:
+            change = change.values(attempts=1, error=None)
+        return connection.execute(change, {"ids": ids, **self._new_claim()}).all()
+
+    def renew(self, connection: sa.Connection, claim: Claim) -> None:
+        """Extend a claim before the listener's first statement. Later, that would fail a serializable one."""
+        self.prepare(connection)
+        change = deliveries.update().where(_IS_STILL_CLAIMED).values(claimed_until=self.clock.now_s() + self.lease_s)
+        connection.execute(change, {"row": claim.id, "token": claim.claim})
 
     def complete(self, connection: sa.Connection, claim: Claim, *, claims_next: bool) -> Claim | None:
         """Delete a delivery. If others of its key are parked, claim and return the next one, or make it ready.
@@ -158,32 +216,38 @@ class Queue:
 
     def fail(self, connection: sa.Connection, claim: Claim, error: str, pause_s: float | None) -> bool:
         """Record a failed attempt, and return whether the claim still held. Without a pause, it is a dead letter."""
-        self._prepare(connection)
-        state = {"dead_since": time.time()} if pause_s is None else {"due": time.time() + pause_s}
+        self.prepare(connection)
+        state = {"dead_since": self.clock.now_s()} if pause_s is None else {"due": self.clock.now_s() + pause_s}
         change = _END_CLAIM.values(error=clean_text(error, ERROR_CHARS_MAX), takeovers=0, **state)
         return bool(connection.execute(change, {"row": claim.id, "token": claim.claim}).rowcount)
 
     def release(self, connection: sa.Connection, claims: Sequence[Claim]) -> None:
         """Give claims back without counting them as attempts."""
-        self._prepare(connection)
+        self.prepare(connection)
         change = _END_CLAIM.values(due=_row.created, attempts=_row.attempts - 1)
         connection.execute(change, [{"row": each.id, "token": each.claim} for each in claims])
 
     def skip_pauses(self, connection: sa.Connection, targets: Sequence[str]) -> None:
         """Make the deliveries that wait for their next attempt ready now."""
-        is_waiting = _IS_OURS & _row.target.in_(targets) & (_row.due > time.time())
+        is_waiting = _IS_OURS & _row.target.in_(targets) & (_row.due > self.clock.now_s())
         connection.execute(deliveries.update().where(is_waiting).values(due=_row.created), {"own": self.application})
 
-    def _new_claim(self) -> dict[str, object]:
-        return {"token": uuid.uuid4().hex, "until": time.time() + self.lease_s}
-
-    def _prepare(self, connection: sa.Connection) -> None:
+    def prepare(self, connection: sa.Connection) -> None:
+        """Begin a transaction that locks rows of the queue."""
         if connection.dialect.name == "postgresql":
             connection.execute(_PREPARE_POSTGRESQL, {"idle": self._idle_ms})
 
+    def _new_claim(self) -> dict[str, object]:
+        return {"token": self.process + uuid.uuid4().hex, "until": self.clock.now_s() + self.lease_s}
+
+    def _match_wrong_times(self, target: str, pause_s_max: float) -> sa.ColumnElement[bool]:
+        soon_s = self.clock.now_s() + AHEAD_S
+        is_impossible = _row.error.is_(None) | (_row.created > soon_s) | (_row.due > soon_s + pause_s_max)
+        return _IS_OURS & (_row.target == target) & (_row.due > soon_s) & is_impossible
+
     @property
     def _idle_ms(self) -> str:
-        return str(int(self.lease_s * 1000))
+        return str(int(self.idle_s * 1000))
 
 
 def unpark_next(connection: sa.Connection, sequence: str) -> None:
@@ -191,8 +255,8 @@ def unpark_next(connection: sa.Connection, sequence: str) -> None:
     connection.execute(_UNPARK_NEXT, {"of": sequence})
 
 
-def forget_ids(connection: sa.Connection) -> bool:
+def forget_ids(connection: sa.Connection, now_s: float) -> bool:
     """Remove some expired ids of received events, and return whether more may be left."""
-    expired = sa.select(received.c.event).where(received.c.expires < time.time()).limit(FORGOTTEN_MAX)
+    expired = sa.select(received.c.event).where(received.c.expires < now_s).limit(FORGOTTEN_MAX)
     removal = received.delete().where(received.c.event.in_(expired.with_for_update(skip_locked=True)))
     return connection.execute(removal).rowcount >= FORGOTTEN_MAX

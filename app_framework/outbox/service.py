@@ -1,29 +1,36 @@
-"""Runs the delivery of durable events in a node: dispatchers, the inbox, polling, and taking over expired claims."""
+"""Runs the delivery of durable events in a node: dispatchers, the inbox, polling, and the heartbeat."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
+import time
 from collections.abc import Awaitable, Callable
 
+from sqlalchemy import Connection
 from typing_extensions import override
 
 from app_framework._internal.background import BackgroundTasks, wait_briefly
+from app_framework._internal.clock import RetentionClock
 from app_framework.boot import ApplicationContext, Lifecycle
 from app_framework.boot.events import Started
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.properties import MessagingProperties
-from app_framework.messaging.typed.listeners import PHASE, bind_listeners
+from app_framework.messaging.typed.listeners import PHASE, Listener, bind_listeners
 from app_framework.outbox.backlog import list_former_names
+from app_framework.outbox.delays import MOVED_MAX, Delays
 from app_framework.outbox.dispatcher import WINDOW_MAX, Dispatcher, describe_error
+from app_framework.outbox.heartbeat import Heartbeat
 from app_framework.outbox.inbox import Inbox, name_inbox
+from app_framework.outbox.limits import ConnectionBudget, HungThreads, SharedLimits
 from app_framework.outbox.publisher import FORWARD, Outbox
 from app_framework.outbox.queue import Queue, forget_ids
 from app_framework.outbox.targets import ListenerTarget, ReceiverTarget, Target
 
 _logger = logging.getLogger(__name__)
 
-FORGET_INTERVAL_S = 3600.0
+FORGET_INTERVAL_S = 600.0
+"""The pause before expired ids are removed. It also follows the start, when the clock may not be set yet."""
 COUNTED_PER_S = 5_000
 """The metrics of a large backlog are refreshed less often, so that counting it costs the same at any size."""
 
@@ -41,29 +48,42 @@ class DurableEvents(Lifecycle):
         self._context, self._messenger, self._properties = context, messenger, properties
         self._sessions = outbox.sessions
         timeout_s = properties.durable.timeout.total_seconds()
-        self._queue = Queue(outbox.application, timeout_s + max(timeout_s / 5, 1.0))
+        lease_s = timeout_s + max(timeout_s / 5, 1.0)
+        self._heartbeat = Heartbeat(outbox.application, outbox.sessions.database, outbox.clock)
+        self._queue = Queue(outbox.application, self._heartbeat.id, outbox.clock, lease_s, idle_s=lease_s)
+        self._delays = Delays(self._queue)
+        self._retention_clock = RetentionClock(outbox.clock)
         self._poll_s = properties.durable.poll_interval.total_seconds()
         self.inbox = Inbox(outbox, messenger, properties)
         self._tasks = BackgroundTasks("durable events")
         self._loops: list[asyncio.Task[None]] = []
-        self._recovery: asyncio.Task[None] | None = None
+        self._warned: set[tuple[str, bool, bool]] = set()
         self._stopping = asyncio.Event()
 
     @override
     async def start(self) -> None:
-        properties, listeners = self._properties, bind_listeners(self.outbox.declarations, self._context)
-        present = sorted({str(each.options.durable) for each in listeners})
-        targets: list[Target] = [ListenerTarget(name, listeners, self._context) for name in present]
-        timeout_s = properties.durable.timeout.total_seconds()
+        properties, subscriptions = self._properties, self.outbox.subscriptions
+        targets = self._bind_listeners()
+        has_listeners = bool(targets)
+        places = properties.durable.connections or max(1, self._sessions.database.settings.pool_size // 2)
+        hung = HungThreads(self._context.availability.liveness, self.outbox.overdue)
+        limits = SharedLimits(ConnectionBudget(places, len(targets)), hung)
         for name in properties.forward:
             subject = properties.subjects.get(name) or name_inbox(name)
-            targets.append(ReceiverTarget(FORWARD + name, subject, self._messenger, timeout_s))
+            targets.append(ReceiverTarget(FORWARD + name, subject, self._messenger, properties.durable))
         for target in targets:
-            self.dispatchers[target.name] = Dispatcher(target, self._queue, self._sessions, properties.durable)
-        self.outbox.on_commit = self.wake
-        await self._warn_of_stranded_events()
-        if listeners:
-            await self.inbox.start()
+            self.dispatchers[target.name] = Dispatcher(target, self._queue, self._sessions, limits, self._poll_s)
+        self.outbox.on_commit, self._heartbeat.on_departure = self.wake, self._look_for_takeovers
+        await self._heartbeat.start(self.dispatchers)
+        try:
+            if self._heartbeat.peers or not subscriptions.is_first:  # there may be other publishers
+                await asyncio.sleep(max(0.0, subscriptions.known_at_s - time.monotonic()))
+            await self._warn_of_stranded_events()
+            if has_listeners:
+                await self.inbox.start()
+        except BaseException:
+            await self._heartbeat.stop()
+            raise
         self._context.events.listen(Started, self._begin)  # listeners may need components of later phases
 
     @override
@@ -73,13 +93,12 @@ class DurableEvents(Lifecycle):
             each.request_stop()
         try:
             await self.inbox.stop()
-            if self._recovery is not None:
-                await asyncio.wait([self._recovery], timeout=self._properties.drain_timeout.total_seconds())
             await asyncio.gather(*self._loops)
         finally:
-            await self._tasks.stop()
-        for each in self.dispatchers.values():
-            await each.release_claims()
+            try:
+                await self._tasks.stop()
+            finally:
+                await self._heartbeat.stop()
 
     def wake(self, *names: str) -> None:
         """Let some targets look for ready deliveries."""
@@ -90,21 +109,48 @@ class DurableEvents(Lifecycle):
     async def hurry(self) -> None:
         """Let listeners retry without their pauses, for tests. Within `rolled_back`, deliver in the calling task."""
         if any(each.error for each in self.outbox.backlogs.values()):
-            await self._sessions.commit(self._queue.skip_pauses, self.outbox.listener_names)
+            await self._sessions.commit(self._queue.skip_pauses, self.outbox.subscriptions.targets)
         self.wake(*self.outbox.names)
         for name, dispatcher in self.dispatchers.items() if self._sessions.is_in_test else ():
             for claim in (await self._sessions.commit(self._queue.claim, name, WINDOW_MAX, WINDOW_MAX))[0]:
                 await self._messenger._wait_until_idle()
                 await dispatcher.attempt(claim)
 
+    async def advance(self, seconds: float) -> None:
+        """Shorten the delays of all stored events, for tests."""
+        await self._sessions.commit(self._delays.advance, seconds)
+        self.wake(*self.dispatchers)
+
+    async def revive(self, name: str) -> bool:
+        """Let a target try what other versions of the code have refused. Return whether there is any."""
+        dispatcher, backlog = self.dispatchers[name], self.outbox.backlogs.get(name)
+        if backlog is None or not (backlog.dead or backlog.error) or self._sessions.is_in_test:
+            return False
+        if found := await self._sessions.read(dispatcher.target.find_revivable, self._queue):
+            dispatcher.revivable = found
+            dispatcher.wake()
+        return bool(found)
+
+    def _bind_listeners(self) -> list[Target]:
+        durable, subscriptions = self._properties.durable, self.outbox.subscriptions
+        by_target: dict[str, list[Listener]] = {}
+        for each in bind_listeners(subscriptions.active, self._context):
+            if durable.deliver is None or each.options.durable in durable.deliver:
+                by_target.setdefault(subscriptions.find_target(each.options.durable), []).append(each)
+        return [
+            ListenerTarget(name, by_target[name], self._context, self._sessions, durable) for name in sorted(by_target)
+        ]
+
     def _begin(self, _: Started) -> None:
         drain_timeout_s = self._properties.drain_timeout.total_seconds()
         loops = {name: each.run(drain_timeout_s) for name, each in self.dispatchers.items()}
-        loops |= {step.__name__: self._repeat(step) for step in (self._poll, self._refresh_metrics, self._forget_ids)}
+        loops |= {step.__name__: self._repeat(step) for step in (self._poll, self._watch_backlogs)}
+        loops["_forget_ids"] = self._repeat(self._forget_ids, FORGET_INTERVAL_S)
         self._loops = [self._tasks.start(loop, name) for name, loop in loops.items()]
 
-    async def _repeat(self, step: Callable[[], Awaitable[float]]) -> None:
+    async def _repeat(self, step: Callable[[], Awaitable[float]], pause_s: float = 0) -> None:
         """Run a step, which returns the pause before the next one, until the stop."""
+        await wait_briefly(self._stopping, pause_s)
         while not self._stopping.is_set():
             try:
                 pause_s = self._poll_s if self._sessions.is_in_test else await step()
@@ -114,37 +160,68 @@ class DurableEvents(Lifecycle):
             await wait_briefly(self._stopping, pause_s)
 
     async def _poll(self) -> float:
-        ready, has_expired = await self._sessions.read(self._queue.find_work, list(self.dispatchers))
+        ready, mistimed, has_expired, has_due = await self._sessions.read(self._find_work)
         self.wake(*ready)
-        if has_expired and (self._recovery is None or self._recovery.done()):
-            self._recovery = self._tasks.start(self._recover(), "recovery")
-        return self._poll_s
+        if has_expired:
+            self._look_for_takeovers()
+        for target in mistimed:
+            await self._sessions.commit(self._queue.correct_times, target.name, target.pause_s_max)
+            self.wake(target.name)
+        moved = await self._sessions.commit(self._delays.move_due) if has_due else 0
+        if moved:
+            self.wake(*self.dispatchers)
+        return 0 if moved == MOVED_MAX else self._poll_s
 
-    async def _recover(self) -> None:
-        """Retry expired claims one at a time, so that an event which crashes the process takes no other with it."""
-        while not self._stopping.is_set() and not self._sessions.is_in_test:
-            running = [one for each in self.dispatchers.values() for one in each.running]
-            if (claim := await self._sessions.commit(self._queue.take_over, list(self.dispatchers), running)) is None:
-                return
-            await self.dispatchers[claim.target].attempt(claim)
-            self.wake(claim.target)
+    def _find_work(self, connection: Connection) -> tuple[list[str], list[Target], bool, bool]:
+        ready, later, has_expired = self._queue.find_work(connection, list(self.dispatchers))
+        targets = (self.dispatchers[name].target for name in later)
+        mistimed = [each for each in targets if self._queue.has_wrong_times(connection, each.name, each.pause_s_max)]
+        return ready, mistimed, has_expired, self._delays.has_due(connection)
 
-    async def _refresh_metrics(self) -> float:
-        rows = sum(each.waiting + each.dead for each in (await self.outbox.count_backlogs()).values())
-        return max(1.0, self._poll_s, rows / COUNTED_PER_S)
+    def _look_for_takeovers(self) -> None:
+        for each in self.dispatchers.values():
+            each.look_for_takeovers()
+
+    async def _watch_backlogs(self) -> float:
+        rows = sum(each.total for each in (await self.outbox.count_backlogs()).values())
+        self._warn_of_unserved_targets()
+        revived = [await self.revive(name) for name in self.dispatchers]
+        return 1.0 if any(revived) else max(1.0, self._poll_s, rows / COUNTED_PER_S)
 
     async def _forget_ids(self) -> float:
-        return self._poll_s if await self._sessions.commit(forget_ids) else FORGET_INTERVAL_S
+        has_more = await self._sessions.commit(forget_ids, self._retention_clock.now_s())
+        return self._poll_s if has_more else FORGET_INTERVAL_S
+
+    def _warn_of_unserved_targets(self) -> None:
+        outbox, subscriptions = self.outbox, self.outbox.subscriptions
+        unserved = (each for each in outbox.list_unserved() if each not in self.dispatchers)
+        states = {(each, each in subscriptions.expired, bool(outbox.backlogs[each].total)) for each in unserved}
+        for target, is_expired, _ in sorted(states - self._warned):
+            name = subscriptions.find_name(target)
+            if is_expired:
+                advice = f"Its subscription has expired, so no more are stored. Start it, or: af messages retire {name}"
+            elif target in outbox.names:
+                advice = f"Start a process that has this listener. If it was removed, run: af messages retire {name}"
+            else:
+                advice = f"Restore it until they are delivered, or delete them: af messages discard {name}"
+            text = "%d events wait for %r, which no running process delivers. %s"
+            _logger.warning(text, outbox.backlogs[target].total, name, advice)
+        self._warned = states
 
     async def _warn_of_stranded_events(self) -> None:
-        for name, backlog in (await self.outbox.count_backlogs()).items():
-            if name not in self.outbox.names:
+        outbox = self.outbox
+        await outbox.count_backlogs()
+        self._warn_of_unserved_targets()
+        for target, dispatcher in self.dispatchers.items():
+            if dropped := outbox.subscriptions.list_dropped_types(target):
                 _logger.warning(
-                    "%d events wait for %r, which this application does not have. If it was renamed, restore the name "
-                    "until they are delivered. To delete them: af messages discard %s",
-                    *(backlog.waiting + backlog.dead, name, name),
+                    "%r is subscribed to %s, for which this version has no method. Such events hold back their keys. "
+                    "If no newer version takes them, run: af messages retire %s",
+                    *(dispatcher.target.label, ", ".join(dropped), dispatcher.target.label),
                 )
-        for name in await self._sessions.read(list_former_names, self.outbox.application, self.outbox.names):
+        for name in await self._sessions.read(
+            list_former_names, outbox.application, outbox.names, outbox.clock.now_s()
+        ):
             text = (
                 "events of the application %r are waiting. If app.name has changed, restore it until they are delivered"
             )

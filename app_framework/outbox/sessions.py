@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import partial
+from dataclasses import replace
+from functools import cached_property, partial
 from typing import Concatenate, ParamSpec, TypeVar
 
 from sqlalchemy import Connection
@@ -11,6 +12,7 @@ from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.orm import Session
 
 from app_framework.boot.units.functions import call_in_thread
+from app_framework.sql.connection_guard import GUARD
 from app_framework.sql.database import SqlDatabase, has_async_driver, has_blocking_driver
 from app_framework.sql.errors import TransactionError
 from app_framework.sql.transactions import AnySession, Transaction, blocking_session, current_transaction, transaction
@@ -23,19 +25,46 @@ class Sessions:
     """The two sessions of the main database. `Session` and `AsyncSession` are separate connections."""
 
     def __init__(self, database: SqlDatabase) -> None:
-        self._database = database
+        self.database = database
         self._has_async = has_async_driver(database.settings.url)
         self._has_blocking = has_blocking_driver(database.settings.url)
 
     @property
     def is_in_test(self) -> bool:
         """True within `rolled_back`, where all work shares one connection, so nothing may run in the background."""
-        return self._database._bound_to is not None
+        return self.database._bound_to is not None
 
     async def read(self, work: Callable[Concatenate[Connection, P], T], *args: P.args, **kwargs: P.kwargs) -> T:
         """Call a function in a new transaction that takes no write lock."""
         async with transaction(new=True, read_only=True):
             return await self.join(work, *args, **kwargs)
+
+    async def read_aside(self, work: Callable[[Connection], object]) -> None:
+        """Call a function on a connection outside of the pool, whose last one the caller may be holding."""
+        token = GUARD.set(None)
+        try:
+            if self._has_async:
+                async with self._spare.async_engine.connect() as connection:
+                    await connection.run_sync(work)
+            else:
+                await self._spare.run(work)
+        finally:
+            GUARD.reset(token)
+
+    async def close(self) -> None:
+        """Close the connection of `read_aside`."""
+        await self._spare.close()
+
+    async def begin_writing(self, whole: Transaction) -> None:
+        """Let a transaction write that has begun as a reader. SQLite allows that only with a new snapshot."""
+        whole.may_write = True
+        for session in self._list_open(whole):
+            if blocking_session(session).has_changes(None):
+                continue
+            if isinstance(session, AsyncSession):
+                await session.run_sync(Session.commit)
+            else:
+                await call_in_thread(partial(Session.commit, session))
 
     async def commit(self, work: Callable[Concatenate[Connection, P], T], *args: P.args, **kwargs: P.kwargs) -> T:
         """Call a function in a new transaction."""
@@ -52,23 +81,23 @@ class Sessions:
             return work(session.connection(), *args, **kwargs)
 
         if not self.prefers_blocking(default=False):
-            return await self._database.async_session.run_sync(call)
-        result: T = await call_in_thread(partial(call, self._database.session))
+            return await self.database.async_session.run_sync(call)
+        result: T = await call_in_thread(partial(call, self.database.session))
         return result
 
     def join_in_thread(self, work: Callable[[Connection], object]) -> None:
         """Do the same with the `Session`, in a thread."""
         if (running := current_transaction()) is None:
             with transaction():
-                work(self._database.session.connection())
+                work(self.database.session.connection())
         else:
             self._require_one_writer(running.whole)
-            work(self._database.session.connection())
+            work(self.database.session.connection())
 
     def prefers_blocking(self, *, default: bool) -> bool:
         """Return whether `Session` is the one to use. `default` decides if the transaction has used neither."""
         if self.is_in_test:
-            return isinstance(self._database._bound_to, Connection)
+            return isinstance(self.database._bound_to, Connection)
         if not (self._has_async and self._has_blocking):
             return self._has_blocking
         running = current_transaction()
@@ -77,8 +106,12 @@ class Sessions:
             used = [each for each in used if blocking_session(each).has_changes(None)]
         return not isinstance(used[0], AsyncSession) if used else default
 
+    @cached_property
+    def _spare(self) -> SqlDatabase:
+        return SqlDatabase(replace(self.database.settings, pool_size=1))
+
     def _list_open(self, whole: Transaction) -> list[AnySession]:
-        keys = (self._database.async_session, self._database.session)
+        keys = (self.database.async_session, self.database.session)
         return [whole._sessions[key] for key in keys if key in whole._sessions]
 
     def _require_one_writer(self, whole: Transaction) -> None:

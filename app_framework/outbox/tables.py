@@ -6,7 +6,7 @@ A delivery is in one of four states:
 state    column that is set
 =======  =================  ======================================================================
 ready    ``due``            it can be claimed from that time on, if it is the first of its key
-claimed  ``claimed_until``  a process is handling it. Afterwards, another one may take it over
+claimed  ``claimed_until``  a process is handling it, until that time or the end of its heartbeat
 dead     ``dead_since``     it waits for an operator
 parked   none               it waits for an earlier delivery of its key, which has ``has_followers``
 =======  =================  ======================================================================
@@ -18,6 +18,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import sqlite3
 import threading
 from collections.abc import Callable
 
@@ -68,9 +69,48 @@ received = sa.Table(
     sa.Column("event", sa.Text, primary_key=True),  # a digest of application, type and id
     sa.Column("expires", sa.Double, nullable=False, index=True),
 )
+EVENT_COLUMNS = ("application", "target", "sequence", "event", "type", "key", "traceparent", "tracestate", "body")
+delayed = sa.Table(
+    "af_delayed",
+    metadata,
+    sa.Column("id", deliveries.c.id.type, primary_key=True),
+    *(sa.Column(name, deliveries.c[name].type) for name in ("created", "due", *EVENT_COLUMNS)),
+    sa.Index("af_delayed_due", "application", "due", "id"),
+    sa.Index("af_delayed_created", "application", "created"),
+)
+subscriptions = sa.Table(
+    "af_subscriptions",
+    metadata,
+    *(sa.Column(name, sa.Text, primary_key=True) for name in ("application", "name", "type")),
+    sa.Column("target", sa.Text, nullable=False),
+    sa.Column("key", sa.Text, nullable=False),
+    sa.Column("json_key", sa.Text),
+    sa.Column("has_secrets", sa.Boolean, nullable=False),
+    sa.Column("since", sa.Double, nullable=False),
+    sa.Column("until", sa.Double),  # NULL once a process has had the listener, and 0 when it is retired
+)
+processes = sa.Table(
+    "af_processes",
+    metadata,
+    sa.Column("id", sa.Text, primary_key=True),
+    sa.Column("application", sa.Text, nullable=False),
+    sa.Column("work", sa.Text, nullable=False),  # a JSON list of its targets or tasks
+    sa.Column("beats", sa.BigInteger, nullable=False),
+    sa.Column("seen", sa.Double, nullable=False),
+)
+schedules = sa.Table(
+    "af_schedules",
+    metadata,
+    *(sa.Column(name, sa.Text, primary_key=True) for name in ("application", "task")),
+    sa.Column("runs", sa.BigInteger, nullable=False),
+    sa.Column("due", sa.Double, nullable=False),
+    sa.Column("began", sa.Double, nullable=False),
+    sa.Column("process", sa.Text, nullable=False),
+    sa.Column("running_on", sa.Text, nullable=False),  # the process for people; empty when the run has ended
+)
 versions = sa.Table("af_outbox_versions", metadata, sa.Column("version", sa.Integer, primary_key=True))
 
-UPGRADES: list[Callable[[sa.Connection], object]] = []
+UPGRADES: list[Callable[[sa.Connection], object]] = [metadata.create_all]
 """The steps from version 1 on. They only add, because nodes of the previous release still use the tables."""
 
 
@@ -100,6 +140,19 @@ def _read_version(connection: sa.Connection) -> int:
     if not sa.inspect(connection).has_table(versions.name):
         return 0
     return connection.scalar(sa.select(sa.func.max(versions.c.version))) or 0
+
+
+def check_writable(connection: sa.Connection) -> None:
+    """Raise the error of the database if the tables can only be read."""
+    connection.execute(processes.delete().where(sa.false()))
+
+
+def is_forbidden(error: Exception) -> bool:
+    """Return whether an error says that the database is read-only, or that its user lacks a right."""
+    cause = getattr(error, "orig", None)
+    if isinstance(cause, sqlite3.Error):
+        return getattr(cause, "sqlite_errorcode", 0) & 0xFF in (sqlite3.SQLITE_READONLY, sqlite3.SQLITE_CANTOPEN)
+    return (getattr(cause, "sqlstate", None) or getattr(cause, "pgcode", None)) in ("25006", "42501", "3F000")
 
 
 def make_digest(*texts: str) -> str:

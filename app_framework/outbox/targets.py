@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import inspect
 import json
 import random
 from abc import ABC, abstractmethod
-from collections.abc import Awaitable, Callable, Iterable
-from typing import TypeAlias
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Any, TypeAlias
 
+import sqlalchemy as sa
 from typing_extensions import override
 
 from app_framework._internal.error_codes import CODES
@@ -17,19 +19,29 @@ from app_framework.boot.deferred_calls import CURRENT_WORK
 from app_framework.errors import FrameworkError
 from app_framework.messaging.errors import MessengerError, PayloadTooLargeError, RemoteError
 from app_framework.messaging.messenger import Messenger
+from app_framework.messaging.properties import DurableProperties
 from app_framework.messaging.typed.declarations import ATTEMPTS, BACKOFF_S, Delivery
 from app_framework.messaging.typed.headers import ID_HEADER, REPEATED_HEADER, TYPE_HEADER
 from app_framework.messaging.typed.listeners import Listener
-from app_framework.messaging.typed.message_type import InvalidMessageError
-from app_framework.outbox.queue import Claim
-from app_framework.sql.errors import TransactionError
-from app_framework.sql.transactions import rollback_only, transaction
+from app_framework.messaging.typed.message_type import INVALID_PAYLOAD, InvalidMessageError
+from app_framework.outbox.attempt import OVERDUE_FACTOR, Attempt
+from app_framework.outbox.queue import Claim, Queue
+from app_framework.outbox.sessions import Sessions
+from app_framework.outbox.tables import deliveries
+from app_framework.sql.errors import BusyDatabaseError, TransactionError
+from app_framework.sql.transactions import READS_ONLY, current_transaction, rollback_only, transaction
 
 Completion: TypeAlias = Callable[[], Awaitable[None]]
 """Deletes the delivery in the current transaction, or in a new one."""
 
 PAUSE_S_MAX = 600.0
 ABSENT_PAUSE_S_MAX = 10.0
+OFFER_AGAIN_S = 5.0
+"""The shortest pause before a receiver gets a dead letter again. It grows to a quarter of the event's age."""
+JITTER = 1.2
+REVIVED_MAX = 256
+
+_row = deliveries.c
 
 
 class UndeliverableError(FrameworkError):
@@ -39,10 +51,25 @@ class UndeliverableError(FrameworkError):
 class Target(ABC):
     """The destination of some deliveries."""
 
-    name: str
+    is_refused: sa.ColumnElement[bool]  # matches the deliveries that another version of the code may take
+
+    def __init__(self, name: str, properties: DurableProperties) -> None:
+        self.name = self.label = name  # in the tables, and for people
+        self.concurrency = properties.concurrency
+        self.attempts = ATTEMPTS
+        self.timeout_s = self.longest_s = properties.timeout.total_seconds()  # the latter includes overdue threads
+        self.pause_s_max = PAUSE_S_MAX * JITTER
+
+    def choose_timeout(self, claim: Claim) -> float:
+        """Return the time limit for an attempt."""
+        return self.timeout_s
 
     @abstractmethod
-    async def deliver(self, claim: Claim, complete: Completion) -> None:
+    def find_revivable(self, connection: sa.Connection, queue: Queue) -> list[int]:
+        """Return some refused deliveries that this process should try."""
+
+    @abstractmethod
+    async def deliver(self, claim: Claim, attempt: Attempt, complete: Completion) -> None:
         """Make one attempt, and return when the completion is committed."""
 
     @abstractmethod
@@ -53,20 +80,48 @@ class Target(ABC):
         """Return whether an error would also meet all other deliveries now."""
         return False
 
+    def was_dead(self, claim: Claim, reason: str) -> bool:
+        """Return whether a new dead letter has been reported with the same reason before."""
+        return False
+
+    def _select_refused(self, queue: Queue) -> sa.Select[Any]:
+        is_ours = (_row.application == queue.application) & (_row.target == self.name)
+        return sa.select(_row.id).where(is_ours, self.is_refused, _row.claim.is_(None))
+
 
 class ListenerTarget(Target):
     """The methods with one `durable` name."""
 
-    def __init__(self, name: str, listeners: Iterable[Listener], context: ApplicationContext) -> None:
-        self.name = name
-        self._listeners = {each.kind.subject: each for each in listeners if each.options.durable == name}
-        self._context = context
+    is_refused = _row.error.like(f"{INVALID_PAYLOAD}%") | _row.error.like("FrameworkError: '%' has no method for %")
+
+    def __init__(
+        self,
+        name: str,
+        listeners: Sequence[Listener],
+        context: ApplicationContext,
+        sessions: Sessions,
+        properties: DurableProperties,
+    ) -> None:
+        super().__init__(name, properties)
+        self._listeners = {each.kind.subject: each for each in listeners}
+        self._timeouts = {each.kind.subject: each.options.timeout_s or self.timeout_s for each in listeners}
+        self.label = str(listeners[0].options.durable)
+        self.concurrency = max(each.options.concurrency or 0 for each in listeners) or self.concurrency
+        self.attempts = min(each.options.attempts for each in listeners)
+        self.timeout_s = max(self._timeouts.values())
+        has_threads = not all(inspect.iscoroutinefunction(each.function) for each in listeners)
+        self.longest_s = self.timeout_s * (OVERDUE_FACTOR if has_threads else 1)
+        self.pause_s_max = max(PAUSE_S_MAX, *(each.options.backoff_s for each in listeners)) * JITTER
+        is_sqlite = sessions.database.settings.url.get_backend_name() == "sqlite"
+        self._readers = {each for each in listeners if is_sqlite and getattr(each.function, READS_ONLY, False)}
+        self._unreadable: set[int] = set()  # the refused deliveries that this version cannot read either
+        self._context, self._sessions = context, sessions
         self._delivery = context.definition_of(Delivery).name
 
     @override
-    async def deliver(self, claim: Claim, complete: Completion) -> None:
+    async def deliver(self, claim: Claim, attempt: Attempt, complete: Completion) -> None:
         if (listener := self._listeners.get(claim.type)) is None:  # during an upgrade, another node may have one
-            raise FrameworkError(f"{self.name!r} has no method for {claim.type!r} in this version of the application")
+            raise FrameworkError(f"{self.label!r} has no method for {claim.type!r} in this version of the application")
         # The first claim that expired proves nothing, because other events were running in the same process.
         if claim.takeovers > 1 and claim.attempts > listener.options.attempts:
             raise UndeliverableError("the process ended or stood still during the last attempts")
@@ -75,20 +130,28 @@ class ListenerTarget(Target):
                 message = listener.kind.decode(claim.body)
             except InvalidMessageError as error:
                 raise UndeliverableError(str(error)) from None
-            commits: list[bool] = []
-            async with self._context.unit() as scope:
-                scope.give(self._delivery, Delivery(claim.event, claim.attempts))
-                async with transaction():  # in a block, `commit()` of the listener is only a savepoint
-                    await listener.call(message, scope)
+            if listener in self._readers and not self._sessions.is_in_test:
                 try:
-                    await complete()
-                except BaseException:
-                    rollback_only()  # a request-scoped component may call `commit()` while it is closed
-                    raise
-                if (work := CURRENT_WORK.get()()) is not None:
-                    work.defer(lambda: commits.append(True))
-            if not commits:
-                raise TransactionError("a request-scoped component has rolled back the listener's transaction")
+                    return await self._call(listener, message, claim, attempt, complete, may_write=False)
+                except _UnexpectedWriteError:  # as with a request, the mark is only a hint
+                    self._readers.discard(listener)
+            return await self._call(listener, message, claim, attempt, complete, may_write=True)
+
+    @override
+    def choose_timeout(self, claim: Claim) -> float:
+        return self._timeouts.get(claim.type, self.timeout_s)
+
+    @override
+    def find_revivable(self, connection: sa.Connection, queue: Queue) -> list[int]:
+        refused = set(connection.scalars(self._select_refused(queue)))
+        self._unreadable &= refused
+        if ids := sorted(refused - self._unreadable)[:REVIVED_MAX]:
+            for row in connection.execute(sa.select(_row.id, _row.type, _row.body).where(_row.id.in_(ids))):
+                try:
+                    self._listeners[row.type].kind.decode(row.body)
+                except Exception:
+                    self._unreadable.add(row.id)
+        return [each for each in ids if each not in self._unreadable]
 
     @override
     def choose_pause(self, claim: Claim, error: Exception) -> float | None:
@@ -97,20 +160,70 @@ class ListenerTarget(Target):
             return None
         return _back_off(options.backoff_s if options else BACKOFF_S, claim.attempts, PAUSE_S_MAX)
 
+    async def _call(
+        self,
+        listener: Listener,
+        message: object,
+        claim: Claim,
+        attempt: Attempt,
+        complete: Completion,
+        *,
+        may_write: bool,
+    ) -> None:
+        commits: list[bool] = []
+        async with self._context.unit() as scope:
+            scope.give(self._delivery, Delivery(claim.event, claim.attempts))
+            whole = current_transaction()
+            assert whole is not None
+            whole.may_write = may_write
+            try:
+                async with transaction():  # in a block, `commit()` of the listener is only a savepoint
+                    await listener.call(message, scope, attempt.call_in_thread)
+            except BusyDatabaseError as error:
+                if may_write:
+                    raise
+                raise _UnexpectedWriteError from error
+            try:
+                if not may_write:
+                    await self._sessions.begin_writing(whole)
+                await complete()
+            except BaseException:
+                rollback_only()  # a request-scoped component may call `commit()` while it is closed
+                raise
+            if (work := CURRENT_WORK.get()()) is not None:
+                work.defer(lambda: commits.append(True))
+        if not commits:
+            raise TransactionError("a request-scoped component has rolled back the listener's transaction")
+
+
+class _UnexpectedWriteError(Exception):
+    """Raised when a listener that is marked as read-only has written, and met another writer."""
+
 
 class ReceiverTarget(Target):
     """Anything that answers a request after it has stored the event: a service, a JetStream stream or a feed."""
 
-    def __init__(self, name: str, subject: str, messenger: Messenger, timeout_s: float) -> None:
-        self.name = name
-        self._subject, self._messenger, self._timeout_s = subject, messenger, timeout_s
+    is_refused = _row.dead_since.is_not(None)
+
+    def __init__(self, name: str, subject: str, messenger: Messenger, properties: DurableProperties) -> None:
+        super().__init__(name, properties)
+        self._subject, self._messenger = subject, messenger
 
     @override
-    async def deliver(self, claim: Claim, complete: Completion) -> None:
+    def find_revivable(self, connection: sa.Connection, queue: Queue) -> list[int]:
+        # Nothing tells a publisher that its receiver was upgraded.
+        rested = sa.func.abs(queue.clock.now_s() - _row.dead_since)
+        is_due = (rested > PAUSE_S_MAX) | ((rested > OFFER_AGAIN_S) & (rested * 4 > _row.dead_since - _row.created))
+        return list(
+            connection.scalars(self._select_refused(queue).where(is_due).order_by(_row.dead_since).limit(REVIVED_MAX))
+        )
+
+    @override
+    async def deliver(self, claim: Claim, attempt: Attempt, complete: Completion) -> None:
         headers = {ID_HEADER: claim.event, TYPE_HEADER: claim.type}
         if claim.attempts > 1 or claim.error:
             headers[REPEATED_HEADER] = "true"
-        reply = await self._messenger.request(self._subject, claim.body, headers=headers, timeout_s=self._timeout_s)
+        reply = await self._messenger.request(self._subject, claim.body, headers=headers, timeout_s=self.timeout_s)
         raise_jetstream_error(self._subject, reply.data)
         await complete()
 
@@ -128,6 +241,10 @@ class ReceiverTarget(Target):
     @override
     def is_absent(self, error: Exception) -> bool:
         return _read_status(error) in (429, 503, 504)
+
+    @override
+    def was_dead(self, claim: Claim, reason: str) -> bool:
+        return bool(claim.error == reason and claim.attempts not in (1, ATTEMPTS))
 
 
 def raise_jetstream_error(subject: str, answer: bytes) -> None:
@@ -153,4 +270,4 @@ def _read_status(error: Exception) -> int:
 
 def _back_off(first_s: float, attempts: int, most_s: float) -> float:
     doubled_s = first_s * 2.0 ** min(attempts - 1, 40)
-    return min(doubled_s, max(most_s, first_s)) * random.uniform(1, 1.2)  # noqa: S311 - retries do not come at once
+    return min(doubled_s, max(most_s, first_s)) * random.uniform(1, JITTER)  # noqa: S311 - it spreads retries

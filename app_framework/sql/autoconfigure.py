@@ -111,7 +111,11 @@ _NO_MODEL_SESSION = without_own("sqlmodel:Session")
 
 
 @auto_configuration(
-    on_condition(has_address, late=False), properties=[SqlProperties], after=["database"], before=["web"]
+    on_condition(has_address, late=False),
+    properties=[SqlProperties],
+    includes=["app_framework.outbox.schedules.autoconfigure:SchedulesAutoConfiguration"],
+    after=["database"],
+    before=["web"],
 )
 class SqlAutoConfiguration:
     """Connects to relational databases, with SQLAlchemy."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import math
+import threading
 import time
 from collections.abc import Callable
 from contextlib import nullcontext
@@ -20,6 +21,7 @@ from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine, AsyncSession, a
 from sqlalchemy.orm import Session, sessionmaker
 from sqlalchemy.pool import AsyncAdaptedQueuePool, PoolProxiedConnection
 
+from app_framework.sql.connection_guard import GUARD
 from app_framework.sql.errors import NoFreeConnectionError, TransactionError, UnreachableDatabaseError
 from app_framework.sql.postgresql import refuse_aborted_commits
 from app_framework.sql.postgresql_address import split_parameters
@@ -118,6 +120,7 @@ class SqlDatabase:
         self._is_sqlite = settings.url.get_backend_name() == "sqlite"
         self._file = SqliteFile(settings.section, settings.pool_timeout_s)
         self._bound_to: AsyncConnection | Connection | None = None
+        self._background_write = threading.Lock()  # held by threads that write unless a test is running
         if self._is_sqlite and settings.creates_file and not str(settings.url.database).startswith("file:"):
             Path(str(settings.url.database)).parent.mkdir(parents=True, exist_ok=True)
 
@@ -158,6 +161,9 @@ class SqlDatabase:
         else:
             self._bound_to = await self.async_engine.connect()
             await self._bound_to.begin()
+        if self._background_write.locked():  # on SQLite, its commit would outdate what the test reads
+            await asyncio.to_thread(self._background_write.acquire)
+            self._background_write.release()
 
     async def end_test(self) -> None:
         """Undo everything since `begin_test`."""
@@ -285,14 +291,20 @@ class _Pool(QueuePool):
     __module__ = QueuePool.__module__  # the name of its logger, which is as quiet as SQLAlchemy's others
 
     def connect(self) -> PoolProxiedConnection:
-        is_full = not isinstance(self, AsyncAdaptedQueuePool) and self.checkedout() >= self.size()
+        is_async, guard = isinstance(self, AsyncAdaptedQueuePool), GUARD.get()
+        if guard is not None:
+            guard.admit(is_async=is_async)
+        is_full = not is_async and self.checkedout() >= self.size()
         try:
             with spare_thread() if is_full else nullcontext():
-                return super().connect()
+                connection = super().connect()
         except TimeoutError:
             raise NoFreeConnectionError(self.logging_name or "sql", self.size()) from None
         except OSError as error:  # asyncpg raises those of the network
             raise _unreachable(self.logging_name or "sql", error) from error
+        if guard is not None and not is_async:
+            guard.watch(connection)
+        return connection
 
 
 class _AsyncPool(_Pool, AsyncAdaptedQueuePool):

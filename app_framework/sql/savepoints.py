@@ -6,11 +6,14 @@ import asyncio
 import re
 from collections.abc import Callable
 from dataclasses import dataclass
+from itertools import groupby
 from typing import TYPE_CHECKING, Any
 
-from sqlalchemy import Connection, event
+from sqlalchemy import Connection, Executable, event
 from sqlalchemy.orm import Session, SessionTransaction
 from typing_extensions import override
+
+from app_framework.sql.postgresql import refuse_aborted
 
 if TYPE_CHECKING:
     ModelSession = Session
@@ -25,6 +28,9 @@ _WRITES = re.compile(
     rf"{COMMENTS}(?:insert|update|delete|merge|replace|truncate|create|alter|drop|call|do"
     r"|with\b(?s:.*)[()]\s*(?:insert|update|delete|merge))\b",
     re.IGNORECASE,
+)
+_SAVEPOINT = re.compile(
+    rf'{COMMENTS}(savepoint|release|rollback)\s+(?:(?:work|transaction|to|savepoint)\s+)*"?([^\s";]+)', re.IGNORECASE
 )
 _USERS = "_app_framework_sessions"
 """The attribute of a connection with the sessions that use it, the innermost last. Only tests have several."""
@@ -59,7 +65,9 @@ class FollowedSession(ModelSession):
         self.turn = asyncio.Lock()
         self.entered_with_changes: list[bool] = []
         self.commit_with: Callable[[FollowedSession], None] = Session.commit
-        self._is_committed = False
+        self._last_rows: list[tuple[Executable, dict[str, Any]]] = []  # to be inserted just before the commit
+        self._rows_before: list[tuple[str, int]] = []  # their number at each savepoint, also those of plain SQL
+        self._is_committing = self._is_committed = False
         self._users: list[FollowedSession] = []
 
     @override
@@ -104,8 +112,31 @@ class FollowedSession(ModelSession):
 
 def count_write(connection: Connection, _cursor: object, statement: str, *_: object) -> None:
     """Count a statement for the session that has sent it, if it writes. This is a listener for engines."""
-    if (users := vars(connection).get(_USERS)) and _WRITES.match(statement):
-        users[-1].writes += 1
+    if users := vars(connection).get(_USERS):
+        if _WRITES.match(statement):
+            users[-1].writes += 1
+        elif found := _SAVEPOINT.match(statement):
+            _follow_savepoint(users[-1], found[1].lower(), found[2].lower())
+
+
+def insert_at_commit(connection: Connection, statement: Executable, rows: list[dict[str, Any]]) -> None:
+    """Insert rows when a transaction has all its other locks, so that their ids follow the order of its changes."""
+    session: FollowedSession = vars(connection)[_USERS][-1]
+    if session._is_committing:  # the caller is a later listener of the commit
+        connection.execute(statement, rows)
+    else:
+        session.writes += 1
+        session._last_rows += [(statement, row) for row in rows]
+
+
+def _follow_savepoint(session: FollowedSession, action: str, name: str) -> None:
+    marks = session._rows_before
+    if action == "savepoint":
+        marks.append((name, len(session._last_rows)))
+    elif places := [place for place, (each, _) in enumerate(marks) if each == name]:
+        if action == "rollback":
+            del session._last_rows[marks[places[-1]][1] :]
+        del marks[places[-1] + (action == "rollback") :]
 
 
 # Listeners of the class are set up once. Those of an instance would cost each request more than a statement.
@@ -124,6 +155,19 @@ def _after_begin(session: FollowedSession, transaction: SessionTransaction) -> N
         session.savepoints.append(Savepoint(transaction, session.writes))
 
 
+@event.listens_for(FollowedSession, "before_commit")
+def _before_commit(session: FollowedSession) -> None:
+    if session.savepoints:
+        return
+    if session._last_rows:
+        refuse_aborted(session.connection(), session.info[DATABASE])
+        session.flush()
+        rows, session._last_rows = session._last_rows, []
+        for statement, group in groupby(rows, key=lambda each: each[0]):
+            session.connection().execute(statement, [row for _, row in group])
+    session._is_committing = True
+
+
 @event.listens_for(FollowedSession, "after_commit")
 def _after_commit(session: FollowedSession) -> None:
     if session.savepoints:
@@ -140,5 +184,6 @@ def _after_end(session: FollowedSession, transaction: SessionTransaction) -> Non
     elif transaction.parent is None:
         session.is_rolled_back |= not session._is_committed
         session._is_committed, session.writes = False, 0
+        session._is_committing, session._last_rows, session._rows_before = False, [], []
         if session in session._users:
             session._users.remove(session)

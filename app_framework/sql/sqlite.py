@@ -25,6 +25,7 @@ from sqlalchemy.engine import ExceptionContext
 from sqlalchemy.pool import ConnectionPoolEntry, PoolProxiedConnection, PoolResetState
 from sqlalchemy.util import await_only
 
+from app_framework.sql.connection_guard import GUARD
 from app_framework.sql.errors import AbortedTransactionError, BusyDatabaseError
 from app_framework.sql.savepoints import COMMENTS
 from app_framework.sql.transactions import current_owners, may_write, note_commit, note_conflict
@@ -95,6 +96,8 @@ class SqliteFile:
         """Return a view of an engine whose connections wait for their turn, unless the current work only reads."""
 
         def connect() -> PoolProxiedConnection:
+            if (guard := GUARD.get()) is not None:  # work that has to wait must not hold the turn meanwhile
+                guard.admit(is_async=engine.dialect.is_async)
             use = _Use(current_owners(), locks_first=may_write())
             try:
                 if use.locks_first:

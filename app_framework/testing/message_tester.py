@@ -5,12 +5,13 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Coroutine
+from datetime import timedelta
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from app_framework.boot import ApplicationContext
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.typed.listeners import Listeners
-from app_framework.messaging.typed.messages import Messages
+from app_framework.messaging.typed.messages import Messages, read_seconds
 
 if TYPE_CHECKING:
     from app_framework.outbox.service import DurableEvents
@@ -44,6 +45,21 @@ class MessageTester:
             each[Messages]._observers.append(self.published.append)
             for listeners in each.all(Listeners):
                 listeners.observers.append(self._failures.append)
+
+    def advance(self, by: float | timedelta) -> None:
+        """Let a time, or some seconds, pass for the events that were published with `delay`. No clock changes."""
+        self._contexts[0].call(self.advanced(by))
+
+    async def advanced(self, by: float | timedelta) -> None:
+        """Do the same in an async test."""
+        seconds = read_seconds("by", by)
+        outboxes = {  # the nodes of an application share theirs
+            (each.application_name, events.outbox.sessions.database.settings.url): (each, events)
+            for each in self._contexts
+            if (events := _find_durable_events(each))
+        }
+        for context, found in outboxes.values():
+            await _run_in(context, found.advance(seconds))
 
     def wait_until_delivered(self, *, timeout_s: float = 30.0, allow_failures: bool = False) -> None:
         """Wait until listeners have handled all messages, also those that they publish. Retries skip their pauses.
@@ -97,7 +113,9 @@ async def _list_waiting(context: ApplicationContext) -> list[str]:
     if unread := await events.inbox.count_unread():
         waiting.append(f"{unread} in streams")
     for name, backlog in (await events.outbox.count_backlogs()).items():
-        if name in events.dispatchers and (backlog.active or events.dispatchers[name].running):
+        if name in events.dispatchers and (
+            backlog.active or events.dispatchers[name].running or await events.revive(name)
+        ):
             waiting.append(f"{backlog.waiting} for {name}" + (f" ({backlog.error})" if backlog.error else ""))
     if waiting:
         await events.hurry()

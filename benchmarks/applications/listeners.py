@@ -97,6 +97,7 @@ class Shop(Countdown):
         async with transaction():
             for number in range(KEYS):
                 await self.messages.publish(OrderPlaced(number=number, customer=number))
+        async with transaction():
             for copy in range(1, waiting // KEYS):
                 later = (each + copy if each.name in ("created", "due") else each for each in columns)
                 first = sa.select(*later).order_by(deliveries.c.id).limit(KEYS)

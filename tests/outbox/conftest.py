@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from app_framework.outbox import heartbeat
 from app_framework.testing import fresh_database
 from tests.docs.conftest import announce
 from tests.outbox.shop import JetStream, create_tables
@@ -40,3 +41,8 @@ def jetstream(tmp_path: Path) -> Iterator[JetStream]:
     started.start()
     yield started
     started.kill()
+
+
+@pytest.fixture
+def quick_beats(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(heartbeat, "BEAT_S", 0.5)

@@ -12,11 +12,11 @@ import sqlalchemy as sa
 from pydantic import BaseModel
 from sqlalchemy.ext.asyncio import AsyncSession
 
-from app_framework import Application, component
+from app_framework import Application, ApplicationContext, component
 from app_framework.messaging import Delivery, Messages, find_binary, free_port, message, on_message
 from app_framework.sql import transactional
 from app_framework.sql.database import read_address
-from app_framework.testing import ContextRunner
+from app_framework.testing import Client, ContextRunner
 
 metadata = sa.MetaData()
 orders, invoices = (
@@ -65,7 +65,13 @@ class Invoices:
 
 def make_runner(address: str, *sources: object, name: str = "shop") -> ContextRunner:
     settings = {"sql.url": address, "server.enabled": False, "management.endpoints.web.exposure.include": "*"}
+    settings["management.endpoint.health.show-details"] = "always"
     return ContextRunner.of(Application(name, sources=[Orders, *sources])).properties(settings)
+
+
+def read_health(context: ApplicationContext) -> dict[str, Any]:
+    with Client(context) as client:
+        return client.get("/actuator/health").json()["components"]["messages"]["details"]
 
 
 def create_tables(address: str) -> str:

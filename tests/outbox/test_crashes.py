@@ -17,6 +17,7 @@ from tests.outbox.shop import Invoices, JetStream, Orders, check_invoices, creat
 
 pytestmark = pytest.mark.processes
 
+ROOT = Path(__file__).parents[2]
 STORING = ["after INSERT INTO af_deliveries", "committed INSERT INTO af_deliveries"]
 DELIVERING = [
     *(f"{moment} UPDATE af_deliveries SET begun" for moment in ("after", "committed")),
@@ -31,7 +32,9 @@ class Shops:
         self.folder = folder
         self.programs: dict[str, subprocess.Popen[bytes]] = {}
 
-    def start(self, name: str, application: str, steps: list[str], address: str, more: dict | None = None) -> None:
+    def start(
+        self, name: str, application: str, steps: list[str], address: str, more: dict | None = None, code: Path = ROOT
+    ) -> None:
         settings = {
             "sql.url": address,
             "messaging.durable": {"timeout": "2s", "poll-interval": "200ms"},
@@ -40,7 +43,7 @@ class Shops:
         self.programs[name] = subprocess.Popen(
             [sys.executable, "-m", "tests.outbox.killed_shop", json.dumps([name, application, steps, settings])],
             cwd=self.folder,
-            env={**os.environ, "PYTHONPATH": f"{Path(__file__).parents[2]}:{os.environ['PYTHONPATH']}"},
+            env={**os.environ, "PYTHONPATH": f"{code}:{ROOT}:{os.environ['PYTHONPATH']}"},
             start_new_session=True,
         )
 

@@ -2,15 +2,17 @@
 
 import json
 from pathlib import Path
+from typing import Annotated
 
 import pytest
 from alembic import command
 from alembic.config import Config
 from click.testing import CliRunner
+from pydantic import BaseModel, PlainSerializer, SecretStr
 
 from app_framework import Application, component
 from app_framework.cli.program import program
-from app_framework.messaging import Messages, on_message
+from app_framework.messaging import Messages, message, on_message
 from app_framework.outbox import tables
 from app_framework.sql import Migrations
 from app_framework.testing import Client, MessageTester
@@ -132,3 +134,22 @@ def test_the_tables_come_with_the_first_listener_and_are_upgraded_once(
         with Application("shop", sources=[Invoices]).open(properties={"sql.url": sqlite}) as shop:
             shop[Messages].publish(OrderPlaced(number=1))
     assert query(sqlite, "SELECT added FROM af_deliveries") == [None] * 4
+
+
+def test_a_dead_letter_shows_no_secret(sqlite: str, caplog: pytest.LogCaptureFixture) -> None:
+    @message("codes.sent")
+    class CodesSent(BaseModel):
+        codes: list[Annotated[SecretStr, PlainSerializer(SecretStr.get_secret_value)]]
+
+    @component
+    class Broken:
+        @on_message(durable="codes", attempts=1)
+        async def send(self, event: CodesSent) -> None:
+            raise ValueError(event)
+
+    with make_runner(sqlite, Broken).run() as context, Client(context) as client:
+        context[Messages].publish(CodesSent(codes=["hunter2"]))
+        MessageTester(context).wait_until_delivered(allow_failures=True)
+        for path in ("/actuator/messages", "/actuator/messages/1"):
+            assert "codes.sent" in (shown := client.get(path).text)
+            assert "hunter2" not in shown + caplog.text

@@ -4,13 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import io
-import os
-import shutil
-import socket
-import subprocess
-import tempfile
 import textwrap
-import time
 from argparse import Namespace
 from collections.abc import Iterator
 from contextlib import nullcontext
@@ -32,6 +26,7 @@ from app_framework.sql.autoconfigure import SqlAutoConfiguration
 from app_framework.sql.database import read_address
 from app_framework.sql.migrations.locks import LOCKS
 from app_framework.testing import ContextRunner, fresh_database
+from tests.sql.pgbouncer import run_pgbouncer
 
 
 class Project:
@@ -372,34 +367,8 @@ def test_after_two_heads_only_the_new_migration_is_missing(each: Project) -> Non
 @pytest.fixture(params=["psycopg", pytest.param("asyncpg", marks=pytest.mark.acceptance)])
 def pooled(request: pytest.FixtureRequest, pg: Project) -> Iterator[Project]:
     """The same project behind PgBouncer in transaction mode, which uses its connections in turn."""
-    program = shutil.which("pgbouncer", path=f"{os.environ['PATH']}:/usr/sbin")
-    if program is None:
-        pytest.skip("needs PgBouncer: apt-get install pgbouncer")
-    url = read_address(pg.address)
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        port = probe.getsockname()[1]
-    with tempfile.TemporaryDirectory() as folder:
-        Path(folder).chmod(0o755)
-        server = (
-            f"host={url.host or url.query['host']} port={url.port or url.query.get('port', 5432)} user={url.username}"
-        )
-        Path(folder, "pool.ini").write_text(
-            f"[databases]\n* = {server}{f' password={url.password}' if url.password else ''}\n"
-            f"[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\n"
-            "auth_type = any\npool_mode = transaction\nserver_round_robin = 1\n"
-        )
-        with subprocess.Popen(
-            [program, "-q", "pool.ini"], cwd=folder, user="postgres" if os.geteuid() == 0 else None
-        ) as process:
-            try:
-                while process.poll() is None:
-                    with socket.socket() as probe:
-                        if probe.connect_ex(("127.0.0.1", port)) == 0:
-                            break
-                    time.sleep(0.02)
-                yield Project(f"postgresql+{request.param}://{url.username}@127.0.0.1:{port}/{url.database}", pg.folder)
-            finally:
-                process.kill()
+    with run_pgbouncer(pg.address, request.param) as address:
+        yield Project(address, pg.folder)
 
 
 def test_the_lock_holds_to_the_end_and_no_longer_behind_pgbouncer(pooled: Project, pg: Project) -> None:

@@ -54,7 +54,8 @@ def list_events(connection: Connection, base_path: str, app: str | None, after: 
     if output == "json":
         click.echo(as_json(report))
         return
-    click.echo(table(("TARGET", "WAITING", "OLDEST", "DEAD", "ERROR"), map(_describe_target, report["targets"])))
+    headings = ("TARGET", "WAITING", "RUNNING", "DELAYED", "OLDEST", "DEAD", "ERROR")
+    click.echo(table(headings, map(_describe_target, report["targets"])))
     if letters := report["dead"]:
         fields = ("id", "target", "type", "key", "attempts", "error")
         rows = ([_shorten(each[name]) for name in fields] for each in letters)
@@ -95,11 +96,27 @@ def retry(connection: Connection, chosen: str, base_path: str, app: str | None) 
 def discard(connection: Connection, chosen: str, base_path: str, app: str | None) -> None:
     """Delete a dead letter, or all those of a target.
 
-    Later events of the same key are then delivered. Of a target that the application no longer has, the waiting events
-    are deleted, too.
+    Later events of the same key are then delivered. Of a retired listener or a removed receiver, the waiting and
+    delayed events are deleted, too.
     """
     count = _call(connection, base_path, app, body={"discard": chosen})["discarded"]
     click.echo(f"Discarded {count:,} event{'' if count == 1 else 's'}.")
+
+
+@command.command("retire")
+@click.argument("name")
+@connecting
+@_BASE_PATH
+@_APP
+@DEBUG
+def retire(connection: Connection, name: str, base_path: str, app: str | None) -> None:
+    """Stop storing events for a listener that was removed.
+
+    Its waiting events are kept. If the application still has the listener, only the types that it no longer takes
+    are retired.
+    """
+    types = ", ".join(_call(connection, base_path, app, body={"retire": name})["types"])
+    click.echo(f"Retired {name}{f' for {types}' if types else ''}. To delete what is left: af messages discard {name}")
 
 
 def _call(
@@ -146,7 +163,11 @@ def _call_without_node(selection: Selection, letter: str, after: int, body: obje
 def _describe_target(target: Mapping[str, Any]) -> list[str]:
     age = str(timedelta(seconds=round(target["oldestAgeSeconds"]))) if target["waiting"] else "-"
     error = target["error"] if target["known"] else "the application has no such target"
-    return [target["name"], f"{target['waiting']:,}", age, f"{target['dead']:,}", _shorten(error)]
+    if not (error or target.get("served", True)):
+        error = "no running process delivers it"
+    # Nodes of 0.4 report only the first.
+    counts = [f"{target[name]:,}" if name in target else "-" for name in ("waiting", "running", "delayed")]
+    return [target["name"], *counts, age, f"{target['dead']:,}", _shorten(error)]
 
 
 def _shorten(value: object) -> str:

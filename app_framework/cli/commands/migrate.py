@@ -18,7 +18,9 @@ from app_framework.cli.output import say, toned
 from app_framework.cli.selection import MAIN_MODULE, TAKES_SETTINGS, Selection, selecting
 
 if TYPE_CHECKING:
+    from app_framework.boot import ApplicationContext
     from app_framework.sql import Migrations
+    from app_framework.sql.database import SqlDatabase
 
 T = TypeVar("T")
 
@@ -140,7 +142,6 @@ def _with_migrations(
     from sqlalchemy import MetaData
     from sqlalchemy.exc import SQLAlchemyError
 
-    from app_framework.outbox.tables import prepare_tables
     from app_framework.sql.autoconfigure import migrations_of, open_database
     from app_framework.sql.errors import MigrationError
     from app_framework.sql.migrations.runner import describe_failure
@@ -156,12 +157,8 @@ def _with_migrations(
         database = open_database(name or MAIN, context.environment)
         try:
             result = await work(migrations_of(name or MAIN, database, context, models))
-            if (
-                prepares_outbox
-                and (name or MAIN) == MAIN
-                and any(each.owner == "outbox" for each in context.definitions.values())
-            ):
-                await prepare_tables(database)  # the user of the running application may not have the right
+            if prepares_outbox and (name or MAIN) == MAIN:
+                await _prepare_outbox(database, context)
             return result
         finally:
             await database.close()
@@ -172,6 +169,19 @@ def _with_migrations(
         raise CommandError(*describe_failure(error)) from error
     except SQLAlchemyError as error:
         raise CommandError(f"{getattr(error, 'orig', None) or error}".strip(), "See the settings of `sql`.") from error
+
+
+async def _prepare_outbox(database: SqlDatabase, context: ApplicationContext) -> None:
+    """Create the framework's own tables, which the running application may not be allowed to, and record listeners."""
+    from app_framework.outbox.tables import prepare_tables
+
+    owners = {each.owner for each in context.definitions.values()}
+    if owners & {"outbox", "schedules"}:
+        await prepare_tables(database)
+    if "outbox" in owners:
+        from app_framework.outbox.subscriptions import Subscriptions
+
+        await database.run(Subscriptions.of(context).record)
 
 
 def _warn(warnings: list[str]) -> None:

@@ -110,7 +110,8 @@ class MessagesAutoConfiguration:
 def _check(environment: Environment, definitions: Definitions) -> list[Declaration]:
     """Return the marked methods, or raise the mistakes in them and in the settings."""
     properties = environment.bind(MessagingProperties)
-    if not (properties.forward or properties.streams or list_marks(definitions.values())):
+    deliver = properties.durable.deliver
+    if not (properties.forward or properties.streams or deliver is not None or list_marks(definitions.values())):
         return []
     cure = ""
     if not definitions.providing(EventStore):
@@ -129,7 +130,15 @@ def _check(environment: Environment, definitions: Definitions) -> list[Declarati
         action = "Write the subject as in @message, and let the application import that class."
         mistake = f"names {subject!r}, which is not the subject of a message class"
         refuse("messaging.forward", mistake, action, near_matches(subject, DECLARED_SUBJECTS))
-    if properties.streams and not any(each.options.durable for each in declarations):
+    names = {each.options.durable for each in declarations if each.options.durable}
+    if deliver is not None and cure:
+        refuse("messaging.durable.deliver", "needs SQLite or PostgreSQL, where events wait", f"{cure}.")
+    for name in sorted(set(deliver or ()) - names):
+        mistake = f"names {name!r}, which is not a durable listener of this process"
+        action = 'Write the name as in @on_message(durable="NAME"), and activate its component.'
+        refuse("messaging.durable.deliver", mistake, action, near_matches(name, names))
+    has_workers = not cure and (deliver is not None or not properties.forward)  # they may share these settings
+    if properties.streams and not (names or has_workers):
         refuse("messaging.streams", "is only read for durable listeners", 'Add one: @on_message(durable="NAME").')
     is_nats = canonical_name(messenger_type(environment)) == "nats"
     if properties.streams and not (is_nats and environment.contains("nats.servers")):

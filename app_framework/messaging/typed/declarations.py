@@ -6,7 +6,9 @@ import inspect
 import math
 import re
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from dataclasses import dataclass
+from datetime import timedelta
 from types import NoneType
 from typing import Any, TypeVar, overload
 
@@ -16,6 +18,7 @@ from app_framework.boot.assembly import method_requirements
 from app_framework.boot.autowiring.annotations import UnresolvableHintError, read_hints
 from app_framework.boot.autowiring.forms import alternatives, unwrap
 from app_framework.boot.autowiring.methods import method_parameters
+from app_framework.boot.conditions import ConditionContext
 from app_framework.boot.decorators import MethodMark, mark, marked_attributes
 from app_framework.boot.definition import Definition, locate
 from app_framework.errors import FrameworkError
@@ -26,6 +29,8 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 ATTEMPTS = 10
 BACKOFF_S = 1.0
+TIMEOUT_S_MAX = 7 * 86_400
+CONCURRENCY_MAX = 1_024
 _NAME = re.compile(r"[^\W\d][\w.-]{0,99}")
 
 
@@ -33,7 +38,14 @@ _NAME = re.compile(r"[^\W\d][\w.-]{0,99}")
 def on_message(method: F, /) -> F: ...
 @overload
 def on_message(
-    *, durable: str | None = ..., attempts: int = ..., backoff: float = ..., every_node: bool = ...
+    *,
+    durable: str | None = ...,
+    attempts: int = ...,
+    backoff: float = ...,
+    every_node: bool = ...,
+    formerly: str | None = ...,
+    timeout: float | timedelta | None = ...,
+    concurrency: int | None = ...,
 ) -> Callable[[F], F]: ...
 def on_message(
     method: Any = None,
@@ -43,6 +55,9 @@ def on_message(
     attempts: int = ATTEMPTS,
     backoff: float = BACKOFF_S,
     every_node: bool = False,
+    formerly: str | None = None,
+    timeout: float | timedelta | None = None,
+    concurrency: int | None = None,
 ) -> Any:
     """Mark a component's method that receives the messages of its first parameter's type, which may be a union.
 
@@ -56,8 +71,13 @@ def on_message(
         attempts: the number of failed attempts after which a durable event becomes a dead letter.
         backoff: the seconds before the second attempt. The pause doubles each time, up to ten minutes.
         every_node: whether each node and worker of the application gets the message, and not just one.
+        formerly: the previous `durable` name of a renamed listener, whose events it takes over.
+        timeout: the seconds that one attempt may take; by default `messaging.durable.timeout`.
+        concurrency: the number of events that each process handles at once under this `durable` name; by default
+            `messaging.durable.concurrency`.
     """
-    record = MessageMark(durable, attempts, backoff, every_node)
+    timeout_s = timeout.total_seconds() if isinstance(timeout, timedelta) else timeout
+    record = MessageMark(durable, attempts, backoff, every_node, formerly, timeout_s, concurrency)
     if isinstance(method, str | type):
         raise TypeError("@on_message takes no subject or class. The type of the method's first parameter decides")
     return mark(method, record) if method is not None else lambda function: mark(function, record)
@@ -89,6 +109,9 @@ class MessageMark(MethodMark):
     attempts: int
     backoff_s: float
     every_node: bool
+    formerly: str | None
+    timeout_s: float | None
+    concurrency: int | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,13 +160,27 @@ def read_declarations(definitions: Iterable[Definition], database_cure: str = ""
         for method, options in marked_attributes(component.provided_class, MessageMark):
             try:
                 _check_options(options, database_cure)
+                _check_job_options(options)
                 for each in _read_method(component, method, options):
                     _refuse_rivals(each, found)
+                    _refuse_contradictions(each, found)
                     found.append(each)
             except _MistakeError as error:
                 problems.append(describe_mistake(component.provided_class, method, *error.args))
     if problems:
         raise ListenerError(problems)
+    return found
+
+
+def read_switched_off(context: ConditionContext, *, by_profile: bool = False) -> list[Declaration]:
+    """Return the durable listeners of components whose conditions do not match, or only those of other profiles."""
+    found: list[Declaration] = []
+    for component, conditions in context._conditional:
+        with suppress(Exception):  # code that is switched off must not stop the start
+            durable = [each for each in read_declarations([component]) if each.options.durable]
+            if durable and not any(each.target is component.target for each in context.definitions):
+                others = (each for each in conditions if not each.name.startswith("on_profile("))
+                found += durable if not by_profile or all(each(context).matched for each in others) else []
     return found
 
 
@@ -167,6 +204,19 @@ def _check_options(options: MessageMark, database_cure: str) -> None:
         raise _MistakeError(f"has backoff={options.backoff_s!r}", "Write a number of seconds, 0 or more")
     elif database_cure:
         raise _MistakeError("is durable, which needs SQLite or PostgreSQL", database_cure)
+
+
+def _check_job_options(options: MessageMark) -> None:
+    former, timeout_s, count = options.formerly, options.timeout_s, options.concurrency
+    for name, value in (("formerly", former), ("timeout", timeout_s), ("concurrency", count)):
+        if value is not None and options.durable is None:
+            raise _MistakeError(f"has `{name}`, which is for durable listeners", 'Add durable="NAME"')
+    if former is not None and not (isinstance(former, str) and _NAME.fullmatch(former) and former != options.durable):
+        raise _MistakeError(f"has formerly={former!r}", "Write the `durable` name that it had before")
+    if timeout_s is not None and not (type(timeout_s) in (int, float) and 0 < timeout_s <= TIMEOUT_S_MAX):
+        raise _MistakeError(f"has timeout={timeout_s!r}", "Write a number of seconds above 0, up to seven days")
+    if count is not None and not (type(count) is int and 1 <= count <= CONCURRENCY_MAX):
+        raise _MistakeError(f"has concurrency={count!r}", f"Write a whole number from 1 to {CONCURRENCY_MAX:,}")
 
 
 def _read_method(component: Definition, name: str, options: MessageMark) -> list[Declaration]:
@@ -212,3 +262,17 @@ def _refuse_rivals(new: Declaration, earlier: list[Declaration]) -> None:
         if new.options.durable and new.options.durable == other.options.durable:
             mistake = f"has durable={new.options.durable!r} for {subject!r}, and so has {other.name}"
             raise _MistakeError(mistake, "Give each its own name")
+
+
+def _refuse_contradictions(new: Declaration, earlier: list[Declaration]) -> None:
+    ours = new.options
+    for other in earlier:
+        theirs = other.options
+        if ours.durable == theirs.durable:
+            for option in ("formerly", "concurrency"):
+                if len({getattr(ours, option), getattr(theirs, option)} - {None}) > 1:
+                    mistake = f"shares durable={ours.durable!r} with {other.name}, but has a different `{option}`"
+                    raise _MistakeError(mistake, "Give both the same value")
+        elif shared := ({ours.durable, ours.formerly} & {theirs.durable, theirs.formerly}) - {None}:
+            mistake = f"would take the events of {shared.pop()!r}, and so would {other.name}"
+            raise _MistakeError(mistake, "Remove `formerly`, or one of the listeners")

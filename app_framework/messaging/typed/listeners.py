@@ -22,7 +22,7 @@ from app_framework.boot.autowiring.factories import by_keywords
 from app_framework.boot.autowiring.methods import method_parameters
 from app_framework.boot.autowiring.parameters import Parameter
 from app_framework.boot.request_scope import RequestScope
-from app_framework.boot.units.functions import call_in_thread
+from app_framework.boot.units.functions import BlockingCaller, call_in_thread
 from app_framework.boot.wiring import Binding
 from app_framework.messaging.bus import Message
 from app_framework.messaging.errors import DeadlineExceededError, DisconnectedError
@@ -51,6 +51,7 @@ class Listener:
         self.answer = declaration.answer
         component, self._method = declaration.component, declaration.method
         cls = component.provided_class
+        self.function = getattr(cls, self._method)
         self._owner = Binding(Parameter("self", cls), (component.name,))
         self._parameters = method_parameters(cls, self._method, 1)
         required = method_requirements(component, cls, self._method, self.options)
@@ -62,7 +63,7 @@ class Listener:
         """Return the span of one call, which is a child of the publisher's."""
         return SPANS.begin(self._span, "server", self._attributes, caller=headers.get(TRACEPARENT))
 
-    async def call(self, message: object, scope: RequestScope) -> Any:
+    async def call(self, message: object, scope: RequestScope, call_blocking: BlockingCaller = call_in_thread) -> Any:
         """Call the method in a unit of work, and return its result."""
         method = getattr(await scope.value_of(self._owner), self._method)
         is_async = inspect.iscoroutinefunction(method)
@@ -71,7 +72,7 @@ class Listener:
             method = partial(by_keywords(method, self._parameters), **components)
         if is_async:
             return await method(message)
-        result = await call_in_thread(partial(method, message))
+        result = await call_blocking(partial(method, message))
         return await result if inspect.isawaitable(result) else result
 
 

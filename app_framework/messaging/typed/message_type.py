@@ -3,15 +3,22 @@
 from __future__ import annotations
 
 import dataclasses
+import json
+import re
+import weakref
 from collections.abc import Callable
+from contextlib import suppress
 from functools import cached_property, lru_cache
+from types import SimpleNamespace
 from typing import Any, TypeVar
+from uuid import UUID
 
 from pydantic import BaseModel, TypeAdapter, ValidationError
 
 from app_framework.boot.definition import type_name
 from app_framework.errors import UserError, near_matches, with_near
 from app_framework.messaging.subject import check_subject
+from app_framework.messaging.typed.round_trip import RoundTrip, contains_secret, read_field_types
 
 C = TypeVar("C", bound=type)
 
@@ -19,6 +26,10 @@ PROBLEMS_SHOWN = 10
 
 DECLARED_SUBJECTS: set[str] = set()
 """The subjects of all message classes that this process has imported, for finding typos in the configuration."""
+DECLARED_TYPES: weakref.WeakSet[MessageType] = weakref.WeakSet()
+INVALID_PAYLOAD = "the payload is not a valid "
+"""The start of the error for an unreadable payload. Dead letters are found by it, also those of earlier releases."""
+_INPUT_VALUE = re.compile(r"input_value=.*, (?=input_type=)| with value `.*`")
 _TYPE = "__message_type__"
 
 
@@ -53,7 +64,8 @@ def message(subject: str, *, key: str = "") -> Callable[[C], C]:
             raise TypeError(f"{cls.__name__} must be a pydantic model or a dataclass. Put @message above @dataclass")
         if key and key not in fields and not isinstance(getattr(cls, key, None), property | cached_property):
             raise TypeError(with_near(f"The key {key!r} is not a field of {cls.__name__}.", near_matches(key, fields)))
-        setattr(cls, _TYPE, MessageType(cls, subject, key))
+        setattr(cls, _TYPE, kind := MessageType(cls, subject, key))
+        DECLARED_TYPES.add(kind)
         DECLARED_SUBJECTS.add(subject)
         return cls
 
@@ -82,7 +94,7 @@ class JsonCodec:
         try:
             return self.adapter.dump_json(value, by_alias=True, round_trip=self._is_round_trip, warnings="error")
         except ValueError as error:
-            raise TypeError(f"the value is not a valid {self._name}: {error}") from None
+            raise TypeError(f"the value is not a valid {self._name}: {_INPUT_VALUE.sub('', str(error))}") from None
 
     def decode(self, data: bytes) -> Any:
         """Return the value for some JSON.
@@ -91,11 +103,15 @@ class JsonCodec:
             InvalidMessageError: when it is invalid. The message leaves out the values, because it is logged.
         """
         try:
-            return self.adapter.validate_json(data, by_name=True)
+            return self._round_trip.validator.validate_json(data, by_name=True)
         except ValidationError as error:
             found = error.errors()[:PROBLEMS_SHOWN]
             problems = (f"{'.'.join(map(str, each['loc']))}: {each['msg']}".removeprefix(": ") for each in found)
-            raise InvalidMessageError(f"the payload is not a valid {self._name}: {'; '.join(problems)}") from None
+            raise InvalidMessageError(f"{INVALID_PAYLOAD}{self._name}: {'; '.join(problems)}") from None
+
+    @cached_property
+    def _round_trip(self) -> RoundTrip:
+        return RoundTrip(self.adapter)
 
     @property
     def _name(self) -> str:
@@ -110,10 +126,77 @@ class MessageType(JsonCodec):
         self.subject = subject
         self.key = key
 
+    @cached_property
+    def has_secrets(self) -> bool:
+        """True if a field at any depth is a secret, such as a `SecretStr`."""
+        return contains_secret(self.hint, set())
+
+    @cached_property
+    def json_key(self) -> str | None:
+        """The name of the key in JSON, if the value there is its text."""
+        hint = read_field_types(self.hint).get(self.key)
+        is_plain = any(hint in (each, each | None) for each in (str, int, UUID))
+        return self._round_trip.json_names.get((self.hint, self.key)) if is_plain else None
+
+    def encode_exactly(self, value: object) -> bytes:
+        """Return the JSON of a message, from which a listener gets the same values.
+
+        Raises:
+            TypeError: when a field would arrive with another value, or not at all. It shows no value.
+        """
+        try:
+            payload = self.encode(value)
+        except TypeError as error:
+            raise TypeError(f"{self._name_unwritable_field(value)}{error}") from None
+        try:
+            path = self._round_trip.find_change(value, self.decode(payload))
+        except InvalidMessageError as error:
+            names = self._round_trip.json_names
+            alias = str(error).removeprefix(f"{INVALID_PAYLOAD}{self._name}: ").partition(":")[0].partition(".")[0]
+            field = next((f".{name}" for (cls, name), each in names.items() if cls is self.hint and each == alias), "")
+            raise TypeError(
+                f"no listener could read {self._name}{field}, because {error}. Correct the value, or give an excluded "
+                "field a default"
+            ) from None
+        if path is not None:
+            cure = "Declare its exact type, let its serializer and validator agree, or set Field(exclude=True)"
+            if path and contains_secret(read_field_types(self.hint).get(path[0]), set()):
+                cure = "Secrets are written as asterisks. Send an id instead, or reveal it with a @field_serializer"
+            raise TypeError(f"{'.'.join([self._name, *path])} would reach its listeners with another value. {cure}")
+        return payload
+
+    def find_key(self, payload: bytes) -> str | None:
+        """Return the key in some JSON, also if only a later version of the class can read its other fields."""
+        if not self.key:
+            return None
+        with suppress(Exception):  # validators and properties may raise anything
+            return self.read_key(self.decode(payload))
+        with suppress(Exception):
+            document, values = json.loads(payload), {}
+            for name, hint in read_field_types(self.hint).items():
+                values[name] = document.get(self._round_trip.json_names.get((self.hint, name)), document.get(name))
+                with suppress(Exception):
+                    values[name] = find_codec(hint).adapter.validate_python(values[name])
+            key = (
+                values[self.key]
+                if self.key in values
+                else getattr(self.hint, self.key).__get__(SimpleNamespace(**values))
+            )
+            return None if key is None else str(key)
+        return None
+
     def read_key(self, value: object) -> str | None:
         """Return the key of a message as text, or None if its order does not matter."""
         key = getattr(value, self.key) if self.key else None
         return None if key is None else str(key)
+
+    def _name_unwritable_field(self, value: object) -> str:
+        for name in read_field_types(self.hint):
+            try:
+                self.adapter.dump_json(value, include={name}, warnings="error")
+            except ValueError:
+                return f"{self._name}.{name} has no JSON form, so "
+        return ""
 
 
 def find_message_type(cls: object) -> MessageType | None:

@@ -5,11 +5,13 @@ from __future__ import annotations
 import asyncio
 import inspect
 import logging
+import math
 import uuid
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Generator
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
+from datetime import timedelta
 from functools import partial
 from typing import Any, NoReturn, TypeVar
 
@@ -45,22 +47,30 @@ class Messages:
         self._held: list[Envelope] | None = None  # messages of components that start before the listeners
         self._observers: list[Callable[[object], None]] = []
 
-    def publish(self, message: object) -> Awaitable[None]:
+    def publish(self, message: object, *, delay: float | timedelta = 0) -> Awaitable[None]:
         """Publish a message if the current request or transaction succeeds, and at once if there is none.
 
         Write ``await messages.publish(…)``. In a thread, such as that of a route without `async`, leave out `await`.
         Methods with `@on_event` get the message, too, before this returns.
 
+        Args:
+            message: the message.
+            delay: the time, or the seconds, for which it waits in the database. Only durable listeners and the
+                receivers of `messaging.forward` get a delayed message.
+
         Raises:
-            TypeError: when its class has no `@message`, or a field has a value of the wrong type.
+            TypeError: when its class has no `@message`, or a field would not arrive with its value.
+            ValueError: when the delay is not a time of 0 or more.
+            FrameworkError: when nobody would get a delayed message.
             PayloadTooLargeError: when it is larger than the messenger allows.
         """
+        delay_s = read_seconds("delay", delay) if delay != 0 else 0.0
         running = asyncio._get_running_loop()
         if running is self._loop or (running is None and not self._loop.is_running() and not self._loop.is_closed()):
-            return self._publish(message)  # the loop of a simulated node rests while the test prepares a call
+            return self._publish(message, delay_s)  # the loop of a simulated node rests while the test prepares a call
         if running is not None:
-            return asyncio.to_thread(self._publish_in_thread, message)
-        self._publish_in_thread(message)
+            return asyncio.to_thread(self._publish_in_thread, message, delay_s)
+        self._publish_in_thread(message, delay_s)
         return _Finished()
 
     async def request(self, message: object, answer: type[T], *, timeout_s: float | None = None) -> T:
@@ -109,32 +119,42 @@ class Messages:
     def __repr__(self) -> str:
         return f"<Messages over {self._messenger.protocol if self._messenger else 'SQL only'}>"
 
-    async def _publish(self, message: object) -> None:
-        envelope = self._wrap(message)
+    async def _publish(self, message: object, delay_s: float) -> None:
+        if self._store is not None and self._store.is_stale():
+            await self._store.refresh(_read_type(message).subject)
+        envelope = self._wrap(message, delay_s)
         if envelope.id and self._store is not None:
             await self._store.add(envelope)
-        await self._events.publish(message)
+        if not delay_s:
+            await self._events.publish(message)
         if not self._defer(envelope):
             await self._send(envelope)
 
-    def _publish_in_thread(self, message: object) -> None:
-        envelope = self._wrap(message)
+    def _publish_in_thread(self, message: object, delay_s: float) -> None:
+        if self._store is not None and self._store.is_stale():
+            self._wait_for(self._store.refresh(_read_type(message).subject))
+        envelope = self._wrap(message, delay_s)
         if envelope.id and self._store is not None:
             self._store.add_in_thread(envelope)
         for kind, listener in list(self._events._listeners):  # those without `async` may use the caller's `Session`
-            if isinstance(message, kind) and inspect.isawaitable(answer := listener(message)):
+            if not delay_s and isinstance(message, kind) and inspect.isawaitable(answer := listener(message)):
                 self._wait_for(answer)
         if not self._defer(envelope):
             self._wait_for(self._send(envelope))
 
-    def _wrap(self, message: object) -> Envelope:
+    def _wrap(self, message: object, delay_s: float) -> Envelope:
         """Encode a message, and refuse it now if it could not be sent after the commit."""
         kind = _read_type(message)
         with _begin_span("publish", kind.subject):
-            envelope = Envelope(message, kind, kind.encode(message), read_trace())
+            envelope = Envelope(message, kind, kind.encode_exactly(message), read_trace(), delay_s)
         check_size(envelope.payload, self._messenger)
         if self._store is not None and self._store.keeps(kind.subject):
             envelope.id = uuid.uuid4().hex
+        elif delay_s:
+            raise FrameworkError(
+                f"{kind.subject!r} cannot be delayed, because no durable listener or receiver takes it. Add "
+                '@on_message(durable="NAME")'
+            )
         else:
             self._require_messenger(kind.subject)
         return envelope
@@ -157,6 +177,8 @@ class Messages:
     async def _send(self, envelope: Envelope, *, is_committed: bool = False) -> None:
         for observe in self._observers:
             observe(envelope.message)
+        if envelope.delay_s:
+            return
         subject = envelope.kind.subject
         if envelope.id and self._store is not None:
             self._store.wake(subject)
@@ -209,11 +231,20 @@ class Envelope:
     kind: MessageType
     payload: bytes
     trace: dict[str, str]  # the headers that continue the trace of the publisher
+    delay_s: float
     id: str = ""  # only durable events have one
 
 
 class EventStore(ABC):
     """The storage of durable events."""
+
+    @abstractmethod
+    def is_stale(self) -> bool:
+        """Return whether `refresh` has to come before `keeps`."""
+
+    @abstractmethod
+    async def refresh(self, subject: str) -> None:
+        """Learn of the listeners that other processes have added, before an event is published."""
 
     @abstractmethod
     def keeps(self, subject: str) -> bool:
@@ -238,6 +269,14 @@ class EventStore(ABC):
     @abstractmethod
     def wake(self, subject: str) -> None:
         """Begin to deliver events that were just committed."""
+
+
+def read_seconds(name: str, value: float | timedelta) -> float:
+    """Return the seconds in an argument, or raise a `ValueError`."""
+    seconds = value.total_seconds() if isinstance(value, timedelta) else value
+    if isinstance(seconds, bool) or not isinstance(seconds, int | float) or not 0 <= seconds < math.inf:
+        raise ValueError(f"`{name}` must be a timedelta or a number of seconds, 0 or more, not {value!r}")
+    return float(seconds)
 
 
 def check_size(payload: bytes, messenger: Messenger | None) -> None:

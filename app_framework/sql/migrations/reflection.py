@@ -32,7 +32,15 @@ from app_framework.sql.migrations.sql_text import (
 from app_framework.sql.migrations.sqlite_definition import Clause, TableDefinition
 
 VERSION_TABLE = "alembic_version"
-OUTBOX_TABLES = ("af_deliveries", "af_received", "af_outbox_versions")
+OUTBOX_TABLES = (
+    "af_deliveries",
+    "af_received",
+    "af_outbox_versions",
+    "af_subscriptions",
+    "af_delayed",
+    "af_processes",
+    "af_schedules",
+)
 """The tables of durable events. Migrations leave them alone, also those of an application that only shares them."""
 
 _RELATIONS = """

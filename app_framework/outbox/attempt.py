@@ -1,0 +1,148 @@
+"""Keeps one attempt within its timeout and the connection budget, also if it runs in a thread."""
+
+from __future__ import annotations
+
+import asyncio
+import concurrent.futures
+import contextvars
+import threading
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+from sqlalchemy.pool import PoolProxiedConnection
+from sqlalchemy.util import await_only
+
+from app_framework.boot.units.functions import call_in_thread
+from app_framework.outbox.limits import SharedLimits
+from app_framework.sql.connection_guard import GUARD, cut_connection
+from app_framework.sql.errors import TransactionError
+
+OVERDUE_FACTOR = 10
+"""A thread cannot be cancelled, and a retry beside it would repeat its effects. So it gets this many timeouts."""
+RENEW_S = 0.25
+
+
+class Attempt:
+    """The limits of one attempt. It is the `ConnectionGuard` of the listener's code.
+
+    Args:
+        name: the target.
+        timeout_s: the time limit, without the wait for a place in the budget.
+        limits: the limits of the process.
+        keep_claim: called again and again during that wait.
+        on_overdue: called when the time is over while the listener's thread is running.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        timeout_s: float,
+        limits: SharedLimits,
+        keep_claim: Callable[[], Awaitable[None]],
+        on_overdue: Callable[[], None],
+    ) -> None:
+        self._name, self._timeout_s, self._limits = name, timeout_s, limits
+        self._keep_claim, self._on_overdue = keep_claim, on_overdue
+        self._loop = asyncio.get_running_loop()
+        self._variables = contextvars.copy_context()  # without the listener's transaction and this guard
+        self._deadline = asyncio.timeout(None)
+        self._place: asyncio.Future[None] | None = None
+        self._waiting: asyncio.Task[None] | None = None
+        self._thread_ended: asyncio.Future[None] | None = None
+        self._connections: list[PoolProxiedConnection] = []
+        self._is_admitted = self._is_overdue = self._is_abandoned = False
+
+    async def run(self, work: Callable[[], Awaitable[None]]) -> None:
+        """Do the work of the attempt, in a task of its own.
+
+        Raises:
+            TimeoutError: when it takes too long.
+        """
+        GUARD.set(self)
+        self._timer = self._loop.call_later(self._timeout_s, self._expire)
+        try:
+            async with self._deadline:
+                await work()
+        except Exception:
+            if not self._deadline.expired():
+                raise
+            limit = f"{OVERDUE_FACTOR} times {self._timeout_s:g}" if self._is_overdue else f"{self._timeout_s:g}"
+            raise TimeoutError(f"it took longer than {limit} s (`timeout`, or messaging.durable.timeout)") from None
+        finally:
+            self.skip_budget()  # for tasks that outlive the attempt
+            self._timer.cancel()
+            if self._waiting is not None:
+                self._waiting.cancel()
+            if self._place is not None:
+                self._limits.connections.release(self._name, self._place)
+
+    def skip_budget(self) -> None:
+        """Let further statements run without a place, because the slow part is over."""
+        self._is_admitted = True
+
+    async def call_in_thread(self, call: Callable[[], Any]) -> Any:
+        """Call a listener without `async`. If the attempt is cancelled, the thread goes on without any database."""
+        outcome: concurrent.futures.Future[Any] = concurrent.futures.Future()
+        ended = self._thread_ended = self._loop.create_future()
+
+        def run() -> None:
+            try:
+                outcome.set_result(call())
+            except BaseException as error:
+                outcome.set_exception(error)
+            with suppress(RuntimeError):  # the event loop is closed
+                self._loop.call_soon_threadsafe(ended.set_result, None)
+
+        variables = contextvars.copy_context()
+        threading.Thread(target=variables.run, args=[run], name=f"listener {self._name}", daemon=True).start()
+        try:
+            await asyncio.shield(ended)
+        except asyncio.CancelledError:
+            self._is_abandoned = True
+            for connection in self._connections:
+                await call_in_thread(partial(cut_connection, connection))
+            raise
+        return outcome.result()
+
+    def admit(self, *, is_async: bool) -> None:
+        """Wait for a place in the budget."""
+        if not self._is_admitted:
+            running = asyncio._get_running_loop()
+            if running is not self._loop:
+                asyncio.run_coroutine_threadsafe(self._join_budget(), self._loop).result()
+            elif is_async:  # a blocking call on the event loop cannot wait for other tasks
+                await_only(self._join_budget())
+        if self._is_abandoned:
+            raise TransactionError(f"this attempt of {self._name!r} was given up, so it cannot use a database")
+
+    def watch(self, connection: PoolProxiedConnection) -> None:
+        """Remember a connection, to cut it if the thread hangs."""
+        self._connections = [*(each for each in self._connections if each.is_valid), connection]
+
+    async def _join_budget(self) -> None:
+        if self._place is None and not self._is_admitted:
+            self._place = self._limits.connections.request(self._name)
+            if not self._place.done():
+                self._waiting = self._loop.create_task(self._wait_for(self._place), context=self._variables)
+        if self._waiting is not None:
+            await asyncio.wait([self._waiting])
+        self._is_admitted = True
+
+    async def _wait_for(self, place: asyncio.Future[None]) -> None:
+        left_s = self._timer.when() - self._loop.time()
+        self._timer.cancel()
+        while not place.done():
+            await asyncio.wait([place], timeout=RENEW_S)
+            await self._keep_claim()
+        self._timer = self._loop.call_later(max(left_s, RENEW_S), self._expire)
+
+    def _expire(self) -> None:
+        if self._thread_ended is not None and not self._is_overdue:
+            self._is_overdue = True
+            self._timer = self._loop.call_later((OVERDUE_FACTOR - 1) * self._timeout_s, self._expire)
+            self._limits.hung.add(self._name, self._thread_ended)
+            self._on_overdue()
+        elif not self._deadline.expired():
+            self._deadline.reschedule(self._loop.time())

@@ -1,0 +1,167 @@
+"""Shows that a process is alive, and what it works on. Its claims hold while it has a row in `af_processes`.
+
+No clock decides about that. A process removes the rows that have not changed during several of its own beats in a row,
+so neither a wrong clock nor an outage of the database makes a living process look dead.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import concurrent.futures
+import json
+import logging
+import threading
+import time
+import uuid
+from collections.abc import Callable, Iterable
+from contextlib import closing, suppress
+from dataclasses import dataclass, replace
+from typing import Any
+
+import sqlalchemy as sa
+from typing_extensions import override
+
+from app_framework.outbox.clock import DatabaseClock
+from app_framework.outbox.tables import processes
+from app_framework.sql.database import SqlDatabase
+
+_logger = logging.getLogger(__name__)
+
+BEAT_S = 2.0
+SILENT_BEATS = 5
+"""The number of beats after which a silent process counts as dead."""
+RECENT_S = 30.0
+"""The age up to which reports trust a row. After a crash, nobody may be left to remove it."""
+ID_CHARS = 32
+
+_row = processes.c
+_BEAT = sa.text(
+    "INSERT INTO af_processes VALUES (:id, :application, :work, 0, :now) "
+    "ON CONFLICT (id) DO UPDATE SET beats = af_processes.beats + 1, seen = excluded.seen"
+)
+_OTHERS = processes.select().where(_row.application == sa.bindparam("application"), _row.id != sa.bindparam("id"))
+
+
+@dataclass(slots=True)
+class Peer:
+    """Another process of the application."""
+
+    work: list[str]
+    beats: int
+    is_older: bool  # whether it had a row when this process started
+    is_stale: bool  # whether its last beat was long ago then, and none has followed
+    is_confirmed: bool = False  # whether this process has seen it beat
+    missed: int = 0
+
+
+class Heartbeat:
+    """Beats in a thread and on a connection of its own, so that neither a busy event loop nor a full pool stops it.
+
+    Attributes:
+        id: the id of this process.
+        peers: the other processes at the last beat, by id.
+        on_departure: called on the event loop when one of them has stopped or died.
+    """
+
+    def __init__(self, application: str, database: SqlDatabase, clock: DatabaseClock) -> None:
+        self.id = uuid.uuid4().hex
+        self.peers: dict[str, Peer] = {}
+        self.on_departure: Callable[[], None] = lambda: None
+        self._database, self._clock = database, clock
+        self._values = {"id": self.id, "application": application}
+        self._loop = asyncio.get_running_loop()
+        self._stopping = threading.Event()
+        self._thread: threading.Thread | None = None
+        self._last_s: float | None = None
+
+    async def start(self, work: Iterable[str]) -> None:
+        """Make the first beat, with the names of the targets or tasks of this process, and go on in the background."""
+        self._values["work"] = json.dumps(sorted(work))
+        first: concurrent.futures.Future[None] = concurrent.futures.Future()
+
+        def run() -> None:
+            with closing(asyncio.new_event_loop()) as loop:  # for drivers such as asyncpg
+                loop.set_default_executor(_SameThread())
+                loop.run_until_complete(self._run(first))
+
+        self._thread = threading.Thread(target=run, name="heartbeat", daemon=True)
+        self._thread.start()
+        try:
+            await asyncio.to_thread(first.result)
+        except asyncio.CancelledError:
+            self._stopping.set()
+            raise
+
+    async def stop(self) -> None:
+        """Remove the row, which frees all claims of this process."""
+        self._stopping.set()
+        if self._thread is not None:
+            await asyncio.to_thread(self._thread.join, self._database.settings.pool_timeout_s)
+
+    async def _run(self, first: concurrent.futures.Future[None]) -> None:
+        own = SqlDatabase(replace(self._database.settings, pool_size=1, slow_s=0))
+        try:
+            await self._execute(own, self._beat)
+        except Exception as error:
+            await own.close()
+            first.set_exception(error)
+            return
+        first.set_result(None)
+        while not self._stopping.wait(BEAT_S):
+            try:
+                await self._execute(own, self._beat)
+            except Exception as error:
+                _logger.debug("the heartbeat was not stored: %s", error)
+                self._forget_silence()
+        with suppress(Exception):  # otherwise, the other processes remove it
+            await self._execute(own, lambda each: each.execute(processes.delete().where(_row.id == self.id)))
+        await own.close()
+
+    async def _execute(self, own: SqlDatabase, work: Callable[[sa.Connection], object]) -> None:
+        with self._database._background_write:
+            if self._database._bound_to is None:
+                await own.run(work, isolation_level="AUTOCOMMIT")  # a frozen process must hold no lock
+
+    def _beat(self, connection: sa.Connection) -> None:
+        self._clock.adjust(connection)
+        now_s, is_first = self._clock.now_s(), self._last_s is None
+        # Reading comes first, so that two processes never both take the other for the older one.
+        rows = connection.execute(_OTHERS, self._values).all()
+        connection.execute(_BEAT, {**self._values, "now": now_s})
+        if self._last_s is not None and time.monotonic() - self._last_s > BEAT_S * SILENT_BEATS / 2:
+            self._forget_silence()  # whatever has held up this process may have held up the others
+        self._last_s, peers = time.monotonic(), {}
+        for row in rows:
+            if (peer := self.peers.get(row.id)) is None:
+                peer = Peer(json.loads(row.work), row.beats, is_older=is_first, is_stale=row.seen < now_s - RECENT_S)
+            elif peer.beats == row.beats:
+                peer.missed += 1
+            else:
+                peer.beats, peer.missed, peer.is_confirmed, peer.is_stale = row.beats, 0, True, False
+            if peer.missed < SILENT_BEATS:
+                peers[row.id] = peer
+            else:
+                connection.execute(processes.delete().where(_row.id == row.id, _row.beats == row.beats))
+        departed, self.peers = self.peers.keys() - peers.keys(), peers
+        if departed:
+            self._loop.call_soon_threadsafe(self.on_departure)
+
+    def _forget_silence(self) -> None:
+        for peer in self.peers.values():
+            peer.missed = 0
+
+
+class _SameThread(concurrent.futures.ThreadPoolExecutor):
+    """Makes blocking calls at once. The heartbeat has nothing else to do, and simulated nodes run threads in turns."""
+
+    @override
+    def submit(self, call: Callable[..., Any], /, *args: Any, **kwargs: Any) -> concurrent.futures.Future[Any]:
+        result: concurrent.futures.Future[Any] = concurrent.futures.Future()
+        result.set_result(call(*args, **kwargs))
+        return result
+
+
+def list_served(connection: sa.Connection, application: str, now_s: float) -> set[str]:
+    """Return the targets and tasks that running processes work on."""
+    query = sa.select(_row.work).where(_row.application == application, _row.seen > now_s - RECENT_S)
+    return {name for work in connection.scalars(query) for name in json.loads(work)}

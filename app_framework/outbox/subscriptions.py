@@ -1,0 +1,199 @@
+"""Records which listener takes which type, so that processes without that listener store its events, too.
+
+Events are stored under a listener's *target*, which is its first name. Later names are aliases, so a rename keeps the
+order of events, and can be rolled back. A start only adds, because it cannot know what other processes have.
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+import time
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Any
+
+import sqlalchemy as sa
+
+from app_framework._internal.clock import RetentionClock
+from app_framework.boot import ApplicationContext, ConditionContext
+from app_framework.messaging.typed.declarations import (
+    Declaration,
+    ListenerError,
+    describe_mistake,
+    read_declarations,
+    read_switched_off,
+)
+from app_framework.messaging.typed.message_type import MessageType
+from app_framework.outbox.clock import DatabaseClock
+from app_framework.outbox.tables import subscriptions
+
+_logger = logging.getLogger(__name__)
+
+FRESH_S = 2.0
+"""No publisher uses an older copy."""
+EXPECTED_S = 86_400.0
+"""The time for which events are stored for a listener of another profile that has never started."""
+RETIRED = 0.0
+
+_row = subscriptions.c
+_READ = subscriptions.select().where(_row.application == sa.bindparam("own")).order_by(_row.since)
+_ADD = (
+    "INSERT INTO af_subscriptions VALUES "
+    "(:application, :name, :type, :target, :key, :json_key, :has_secrets, :since, :until) "
+    "ON CONFLICT (application, name, type) DO "
+)
+_EXPECT = sa.text(_ADD + "NOTHING")
+_SUBSCRIBE = sa.text(
+    _ADD + "UPDATE SET key = excluded.key, json_key = excluded.json_key, has_secrets = excluded.has_secrets, "
+    "since = excluded.since, until = NULL"
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Subscription:
+    """The way in which one listener takes one type."""
+
+    key: str  # the field or property that orders its events
+    json_key: str | None  # the name of that field in JSON, if its value can be read without the class
+    kind: MessageType | None = None  # the class, if this process has the listener
+
+
+class Subscriptions:
+    """This process's copy of the subscriptions of an application.
+
+    Args:
+        application: the name of the application.
+        active: the durable listeners of this process.
+        expected: those that only a profile switches off.
+
+    Attributes:
+        clock: the clock of the database, which each reading adjusts.
+        by_subject: the subscriptions for which events are stored, by subject and target.
+        expired: the targets of other profiles that no process has started in time.
+        known_at_s: the monotonic time from which all publishers know the recorded listeners.
+        is_first: whether the application had no subscriptions before this process recorded its own.
+    """
+
+    def __init__(self, application: str, active: Sequence[Declaration], expected: Sequence[Declaration]) -> None:
+        self.active, self.expected = active, expected
+        self.by_subject: dict[str, dict[str, Subscription]] = {}
+        self.expired: set[str] = set()
+        self.known_at_s = self._read_s = -math.inf
+        self.is_first = False
+        self._application, self.clock = application, DatabaseClock()
+        marks = [each.options for each in (*expected, *active)]
+        self._former_names = {each.durable: each.formerly for each in marks if each.formerly}
+        self._rows: Sequence[sa.Row[Any]] = ()
+        self._targets: dict[str, str] = {}  # by name; the current name of a target comes last
+
+    @classmethod
+    def of(cls, context: ApplicationContext) -> Subscriptions:
+        """Return those of a prepared application. They have yet to be read or recorded."""
+        conditions = ConditionContext(context.environment, context._assembly.definitions)
+        conditions._conditional = context._assembly.conditional
+        active = [each for each in read_declarations(context.definitions.values()) if each.options.durable]
+        return cls(context.application_name, active, read_switched_off(conditions, by_profile=True))
+
+    @property
+    def is_stale(self) -> bool:
+        """True if the copy is too old for publishing."""
+        return time.monotonic() - self._read_s > FRESH_S
+
+    @property
+    def targets(self) -> list[str]:
+        """The targets for which events are stored."""
+        return sorted({target for each in self.by_subject.values() for target in each})
+
+    def knows(self, name: str) -> bool:
+        """Return whether a listener has ever had this name."""
+        return name in self._targets
+
+    def find_target(self, name: str | None) -> str:
+        """Return the target for a current or former name."""
+        return self._targets.get(str(name), str(name))
+
+    def find_name(self, target: str) -> str:
+        """Return the current name of a target."""
+        return next((name for name, each in reversed(self._targets.items()) if each == target), target)
+
+    def has_secrets(self, subject: str) -> bool:
+        """Return whether any listener reads secrets from the events of a type."""
+        return any(row.has_secrets for row in self._rows if row.type == subject)
+
+    def list_dropped_types(self, target: str) -> list[str]:
+        """Return the subjects that are stored for a target, although this version has no method for them."""
+        return [subject for subject, each in self.by_subject.items() if target in each and not each[target].kind]
+
+    def read(self, connection: sa.Connection) -> None:
+        """Renew the copy."""
+        began_s = time.monotonic()
+        self.clock.adjust(connection)
+        rows = connection.execute(_READ, {"own": self._application}).all()
+        if began_s < self._read_s:  # a later reading has overtaken this one
+            return
+        now_s, targets = self._expiry_clock.now_s(), {row.name: row.target for row in rows}
+        found: dict[str, dict[str, Subscription]] = {}
+        for row in rows:
+            if row.until is None or row.until > now_s:
+                found.setdefault(row.type, {})[row.target] = Subscription(row.key, row.json_key)
+        ended = {(row.type, row.target) for row in rows if row.target not in found.get(row.type, ())}
+        for listeners in (self.expected, self.active):
+            for each in listeners:
+                name, kind = str(each.options.durable), each.kind
+                former = self._former_names.get(name, name)
+                target = targets[name] = targets.pop(name, None) or targets.get(former, former)
+                if listeners is self.active or (kind.subject, target) not in ended:
+                    found.setdefault(kind.subject, {})[target] = Subscription(kind.key, kind.json_key, kind)
+        self._rows, self._targets, self.by_subject, self._read_s = rows, targets, found, began_s
+        self.expired = {row.target for row in rows if row.until != RETIRED} - set(self.targets)
+
+    def record(self, connection: sa.Connection) -> None:
+        """Store the listeners of this process. If they are stored already, this only reads.
+
+        Raises:
+            ListenerError: when two of them would share their events.
+        """
+        self.read(connection)
+        self._check_names()
+        self.is_first = not self._rows
+        now_s, stored = self.clock.now_s(), {(row.name, row.type): row for row in self._rows}
+        newest_s = max((row.since for row in self._rows), default=0.0)
+        connection.rollback()  # SQLite lets a writer wait only if it has not read
+        for each in sorted([*self.active, *self.expected], key=lambda each: (each.options.durable, each.kind.subject)):
+            name, kind, is_active = each.options.durable, each.kind, each in self.active
+            until = None if is_active else now_s + EXPECTED_S
+            values = {"key": kind.key, "json_key": kind.json_key, "has_secrets": kind.has_secrets, "until": until}
+            row = stored.get((name, kind.subject))
+            if row is None or (is_active and any(row._mapping[field] != values[field] for field in values)):
+                names = {"application": self._application, "name": name, "target": self.find_target(name)}
+                statement = _SUBSCRIBE if is_active else _EXPECT
+                connection.execute(statement, {**values, **names, "type": kind.subject, "since": now_s})
+                newest_s = now_s
+        connection.commit()
+        self.known_at_s = time.monotonic() + FRESH_S - max(now_s - newest_s, 0)
+
+    def retire(self, connection: sa.Connection, target: str, subjects: Sequence[str] | None) -> None:
+        """Store no more events of some or all types for a target. Those that wait are kept."""
+        change = subscriptions.update().where(_row.application == self._application, _row.target == target)
+        connection.execute((change.where(_row.type.in_(subjects)) if subjects else change).values(until=RETIRED))
+
+    @cached_property
+    def _expiry_clock(self) -> RetentionClock:
+        return RetentionClock(self.clock)  # not before the clock is adjusted
+
+    def _check_names(self) -> None:
+        owners: dict[str, str] = {}
+        for each in self.active:
+            name, former = str(each.options.durable), each.options.formerly
+            target = self.find_target(name)
+            if (other := owners.setdefault(target, name)) != name:
+                mistake = f"has durable={name!r}, but {name!r} and {other!r} are names of one renamed listener"
+                cure = "Give the new listener a name that was not used before"
+                raise ListenerError([describe_mistake(each.component.provided_class, each.method, mistake, cure)])
+            if former and self.find_target(former) != target and self.find_target(former) in self.targets:
+                _logger.warning(
+                    "%r has started without formerly=%r before, so these stay two listeners with events of their own",
+                    *(name, former),
+                )
