@@ -14,7 +14,6 @@ import shlex
 import shutil
 import signal
 import socket
-import subprocess
 import sys
 import tempfile
 import time
@@ -25,6 +24,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from types import FrameType
 
+from app_framework._internal.system.processes import ChildProcess
+from app_framework._internal.system.signals import STOP_SIGNALS
+
 AF = Path(sys.executable).with_name("af")
 TARGET = "sample_app.main:app"
 AIRPORTS = ("EWR", "JFK", "LGA")
@@ -33,7 +35,6 @@ PORT = 8080
 PORT_OPTION = "--server.port="
 LOOK_AGAIN_S = 0.2
 ANSWER_S = 30.0
-PR_SET_PDEATHSIG = 1
 FLIGHTS = {"measures": ["flights"]}
 FLIGHT = '{"day": "2014-01-01", "origin": "JFK", "dest": "LAX", "carrier": "AA", "dep_time": 915, "dep_delay": 25}'
 BY_YEAR = "nyc --by year,origin --measure flights,avg_dep_delay"
@@ -56,7 +57,7 @@ class DemoNode:
     folder: Path
     peer: DemoNode | None = None
     arguments: Sequence[str] = ()
-    process: subprocess.Popen[bytes] | None = field(default=None, repr=False)
+    process: ChildProcess | None = field(default=None, repr=False)
 
     @property
     def name(self) -> str:
@@ -77,15 +78,10 @@ class DemoNode:
         return ("af", "node", "start", TARGET, "--profile", "three-nodes", *named, *peer, stored, *self.arguments)
 
     def start(self) -> None:
-        """Start the node in a session of its own, so that only the demo receives a Ctrl+C and passes it on once."""
+        """Start the node. Only the demo receives a Ctrl+C, and passes it on once."""
         command = [str(AF), *self.command[1:], "--ready-file", str(self.ready_file)]
         environment = {**os.environ, "AIRPORT": self.airport}
-        self.process = subprocess.Popen(  # noqa: S603
-            command,
-            env=environment,
-            start_new_session=True,
-            preexec_fn=end_with_parent,  # noqa: PLW1509
-        )
+        self.process = ChildProcess(command, env=environment)
 
     @property
     def ready_file(self) -> Path:
@@ -125,7 +121,7 @@ class Demo:
         """Send every node the signal to stop."""
         for node in self.nodes:
             if node.process is not None and not node.ended:
-                node.process.terminate()
+                node.process.request_stop()
 
     def pass_signals_on(self) -> None:
         """Pass signals that end the demo on to the nodes. After a second Ctrl+C they stop at once."""
@@ -133,7 +129,7 @@ class Demo:
         def stop(_number: int, _frame: FrameType | None) -> None:
             self.stop()
 
-        for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        for number in (*STOP_SIGNALS, getattr(signal, "SIGHUP", signal.SIGTERM)):
             signal.signal(number, stop)
 
     def wait_until_one(self) -> bool:
@@ -171,7 +167,7 @@ def main(arguments: Sequence[str]) -> int:
     try:
         ports = free_ports([port and port + i for i in range(len(AIRPORTS))])
     except OSError as error:
-        print(f"The demo needs the ports {port} to {port + 2}: {error.strerror}.", file=sys.stderr)
+        print(f"The demo needs the ports {port} to {port + 2}: {os.strerror(error.errno or 0)}.", file=sys.stderr)
         print(f"End what uses them, or: make demo ARGS={PORT_OPTION}0", file=sys.stderr)
         return 1
     if port == 0:
@@ -184,19 +180,8 @@ def main(arguments: Sequence[str]) -> int:
 def free_ports(wanted: Sequence[int]) -> list[int]:
     """Return the wanted ports, with any free one instead of 0. The nodes need each other's ports before they start."""
     with ExitStack() as stack:
-        sockets = [stack.enter_context(socket.socket()) for _ in wanted]
-        for each, port in zip(sockets, wanted, strict=True):
-            each.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # the nodes listen with the same option
-            each.bind(("127.0.0.1", port))
+        sockets = [stack.enter_context(socket.create_server(("127.0.0.1", port))) for port in wanted]
         return [int(each.getsockname()[1]) for each in sockets]
-
-
-def end_with_parent() -> None:
-    """Let Linux send SIGTERM to this process when its parent ends for any reason, so that no node is left behind."""
-    if sys.platform == "linux":
-        import ctypes
-
-        ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGTERM)
 
 
 def answers(url: str) -> bool:

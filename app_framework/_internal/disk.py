@@ -6,11 +6,14 @@ import asyncio
 import errno
 import os
 import shutil
-import sys
 import tempfile
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
+
+from app_framework._internal.system.durability import sync, sync_descriptor
+from app_framework._internal.system.files import rename_over
+from app_framework._internal.system.locks import CAN_LOCK_FOLDERS, lock_shared, try_lock
 
 MEGABYTE = 1 << 20
 RESERVE_BYTES_MAX = 16 * MEGABYTE
@@ -21,8 +24,6 @@ TEMPORARY = "tmp"
 KEEP_EVERY_S = 10.0
 SETTLED_S = 1.0
 """The time that a start has after it is complete, for example to write its ready file."""
-_LOCKED_BYTE = 1 << 20
-"""The byte that is locked on Windows. Others cannot read a locked byte there, so it lies beyond the content."""
 
 
 class DiskReserve:
@@ -89,9 +90,7 @@ def temporary_files(data_folder: Path) -> Iterator[None]:
 
 @contextmanager
 def _temporary_folder(folder: Path) -> Iterator[None]:
-    try:
-        import fcntl
-    except ImportError:  # without locks on folders, the files of another process could be deleted
+    if not CAN_LOCK_FOLDERS:  # the files of another process could be deleted
         yield
         return
     folder.mkdir(parents=True, exist_ok=True)
@@ -100,7 +99,7 @@ def _temporary_folder(folder: Path) -> Iterator[None]:
         if _is_ours(opened):
             for left in folder.iterdir():
                 shutil.rmtree(left, ignore_errors=True) if left.is_dir() else left.unlink(missing_ok=True)
-        fcntl.flock(opened, fcntl.LOCK_SH)
+        lock_shared(opened)
         os.environ["TMPDIR"], tempfile.tempdir = str(folder), None
         try:
             yield
@@ -121,29 +120,6 @@ def _is_ours(folder: int) -> bool:
         return try_lock(folder)
     except OSError:
         return False
-
-
-def try_lock(file: int) -> bool:
-    """Lock an open file until it is closed. Return False if somebody else holds the lock.
-
-    Raises:
-        OSError: the file system or the platform has no locks.
-    """
-    try:
-        if sys.platform == "win32":
-            import msvcrt
-
-            os.lseek(file, _LOCKED_BYTE, os.SEEK_SET)
-            msvcrt.locking(file, msvcrt.LK_NBLCK, 1)
-        else:
-            import fcntl
-
-            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except (BlockingIOError, PermissionError):
-        return False
-    except ImportError:
-        raise OSError(errno.ENOLCK, "this Python cannot lock files") from None
-    return True
 
 
 def disk_trouble(folder: Path, size: int) -> str:
@@ -206,7 +182,7 @@ def allocate(path: Path, size: int) -> None:
         else:
             file.write(bytes(size - file.tell()))
         file.flush()
-        os.fsync(file.fileno())
+        sync_descriptor(file.fileno())
 
 
 def replace_file(path: Path, content: bytes, *, is_durable: bool = True) -> None:
@@ -223,8 +199,8 @@ def replace_file(path: Path, content: bytes, *, is_durable: bool = True) -> None
         file.write(content)
         if is_durable:
             file.flush()
-            os.fsync(file.fileno())
-    draft.replace(path)
+            sync_descriptor(file.fileno())
+    rename_over(draft, path)
     if is_durable:
         sync(path.parent)
 
@@ -233,17 +209,6 @@ def find_state_folder() -> Path:
     """Return the folder in which commands keep what belongs to this user. It may not exist yet."""
     base = os.environ.get("XDG_STATE_HOME") or ""
     return (Path(base) if Path(base).is_absolute() else Path.home() / ".local" / "state") / "app-framework"
-
-
-def sync(path: Path) -> None:
-    """Wait until a file, or the names in a folder, are on the disk. Only POSIX systems can do that for folders."""
-    if os.name != "posix" and path.is_dir():
-        return
-    opened = os.open(path, os.O_RDONLY)
-    try:
-        os.fsync(opened)
-    finally:
-        os.close(opened)
 
 
 def measure_with_logs(path: Path) -> int:

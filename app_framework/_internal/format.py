@@ -32,6 +32,9 @@ def seconds_of(duration: object) -> float | None:
     return float(found[1]) * _UNITS_S[found[2]] if found else None
 
 
+_UNPADDED = re.compile(r"%%|%-([deHIjmMSUVWy])")
+
+
 class FormatError(ValueError):
     """Raised when a text is not a valid format."""
 
@@ -47,7 +50,18 @@ def time_format(text: str) -> Format:
     """
     if "%" not in text:
         raise FormatError(f"{text!r} is not a valid date format; use one such as `%d.%m.%Y`")
-    return lambda value: value.strftime(text) if isinstance(value, date | time) else None
+    return lambda value: _format_time(value, text) if isinstance(value, date | time) else None
+
+
+def _format_time(value: date | time, text: str) -> str:
+    """Return `strftime`, with numbers without padding such as ``%-d``, which Windows does not know.
+
+    >>> _format_time(date(2025, 2, 1), "%-d.%-m. %%-d")
+    '1.2. %-d'
+    """
+    if "%-" in text:
+        text = _UNPADDED.sub(lambda code: str(int(value.strftime(f"%{code[1]}"))) if code[1] else code[0], text)
+    return value.strftime(text)
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,11 +7,13 @@ from __future__ import annotations
 
 import json
 import re
-import shlex
 from importlib.metadata import Distribution, PackageNotFoundError, distribution
 from pathlib import Path
 from typing import Any
 from urllib.parse import unquote, urlsplit
+
+from app_framework._internal.system.files import read_url_path
+from app_framework._internal.system.terminal import join_command
 
 FRAMEWORK = "app-framework"
 STARTER = "app-framework-starter-"
@@ -45,7 +47,7 @@ def install_command(requirement: str, *options: str) -> str:
     if name == FRAMEWORK and (extras := _EXTRAS.search(requirement)):
         place = places.pop()
         places.append(f"{name}{extras[0]} @ {place}" if "://" in place else place + extras[0])
-    return shlex.join(["pip", "install", *options, *places])
+    return join_command(["pip", "install", *options, *places])
 
 
 def source_of(installed: str | Distribution) -> dict[str, Any]:
@@ -92,4 +94,4 @@ def _place(source: dict[str, Any], below: str = "") -> list[str]:
 
 
 def _path(source: dict[str, Any]) -> Path:
-    return Path(unquote(urlsplit(source.get("url", "")).path))
+    return read_url_path(unquote(urlsplit(source.get("url", "")).path))

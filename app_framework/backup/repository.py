@@ -22,7 +22,7 @@ from pathlib import Path, PurePosixPath
 from typing import Any
 
 from app_framework._internal.data_files import Evidence, delete_data
-from app_framework._internal.disk import sync
+from app_framework._internal.system.durability import sync
 from app_framework.backup.errors import BackupAddressError, DamagedBackupError, UnknownBackupError
 from app_framework.backup.installation import Installation
 from app_framework.backup.labels import ID, LABEL, TIME, UNLABELLED, Label, select_until, time_of
@@ -331,7 +331,9 @@ class BackupRepository:
         )
         names = ("base", "position", "facts", "size", "sha256", "by", "full")
         manifest = {"format": FORMAT, **{name: getattr(backup, name) for name in names}}
-        (new.folder / MANIFEST).write_text(json.dumps(manifest, ensure_ascii=False, indent=1))
+        (new.folder / MANIFEST).write_text(
+            json.dumps(manifest, ensure_ascii=False, indent=1), encoding="utf-8", newline="\n"
+        )
         if self._writer is not None:
             (new.folder / LABEL).write_bytes(self._create_label(self._writer, backup).to_bytes())
             if new.kind in REPLICATED and (item_id := content.position.get("id")):
@@ -355,7 +357,7 @@ class BackupRepository:
             return
         folder = self.storage.working_folder(ADOPTED_BY)
         try:
-            (folder / MANIFEST).write_text(json.dumps({"format": FORMAT}))
+            (folder / MANIFEST).write_text(json.dumps({"format": FORMAT}), encoding="utf-8", newline="\n")
             self.storage.commit(folder, f"{ADOPTED_BY}/{installation.id}")
         except OSError:
             if self._find_adopter() is None:  # else another node was quicker

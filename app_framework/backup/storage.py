@@ -18,7 +18,7 @@ from typing import Any, Protocol
 
 from typing_extensions import override
 
-from app_framework._internal.disk import sync
+from app_framework._internal.system.durability import sync
 from app_framework.backup.errors import BackupAddressError
 from app_framework.database.files.remote import open_bucket
 from app_framework.errors import plain_words

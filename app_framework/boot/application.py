@@ -23,6 +23,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar, overload
 
 from app_framework._internal.disk import is_full, temporary_files
+from app_framework._internal.system.event_loops import create_runner
 from app_framework.boot.actuator import EndpointRegistry
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.boot.context import ApplicationContext
@@ -191,7 +192,7 @@ class Application:
         )
         signals = StopSignals(context)
         code = 0
-        with signals.ending_at_once(), asyncio.Runner() as runner:
+        with signals.ending_at_once(), create_runner(context._watches_sockets) as runner:
             try:
                 runner.run(_serve(context, ready_file, signals, before_start))
                 code = context.exit_code
@@ -239,7 +240,7 @@ def _announced(context: ApplicationContext, ready_file: Path | None) -> Iterator
     partial = ready_file.with_name(ready_file.name + ".partial")
     try:
         ready_file.parent.mkdir(parents=True, exist_ok=True)
-        partial.write_text(json.dumps(facts) + "\n")
+        partial.write_text(json.dumps(facts) + "\n", encoding="utf-8", newline="\n")
         partial.replace(ready_file)
     except OSError as error:
         if not is_full(error):

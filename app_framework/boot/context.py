@@ -27,6 +27,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, overload
 from app_framework._internal.background import BackgroundTasks
 from app_framework._internal.clock import Clock, SystemClock
 from app_framework._internal.disk import DiskReserve
+from app_framework._internal.system.event_loops import has_imported_psycopg
 from app_framework.boot.assembly import Assembly, Requirement, assemble, method_requirements, property_models
 from app_framework.boot.autowiring.annotations import UnresolvableHintError, read_signature
 from app_framework.boot.autowiring.diagnosis import find_flaw, near_misses
@@ -165,6 +166,14 @@ class ApplicationContext:
         for each in self.definitions.values():
             for name, mark in marked_attributes(each.provided_class, ScheduledMark):
                 configured(mark, f"{each.name}.{name}", getattr(each.provided_class, name), environment)
+
+    def _watches_sockets(self) -> bool:
+        """Return whether the event loop has to watch sockets. Checking the address of a database imports its driver."""
+        try:
+            self.prepare()
+        except Exception:  # the start raises it again
+            return False
+        return has_imported_psycopg() or self.environment.contains("cluster.ssl")
 
     def check(self) -> None:
         """Run the configuration checks of all starters, which create no components.

@@ -20,6 +20,7 @@ from logging import getLogger
 from types import FrameType
 from typing import Any
 
+from app_framework._internal.system.signals import interrupt_after
 from app_framework.boot.container import ComponentStore
 from app_framework.boot.definition import Definition, FactoryKind
 from app_framework.boot.management.health import error_text
@@ -412,35 +413,23 @@ class _BlockedError(TimeoutError):
     """Raised when a call blocks the event loop for too long."""
 
 
-@contextlib.contextmanager
-def _interrupt_blocking_call(timeout_s: float) -> Iterator[None]:
+def _interrupt_blocking_call(timeout_s: float) -> contextlib.AbstractContextManager[None]:
     """Limit the time of a call that blocks the event loop, which `asyncio.timeout` cannot interrupt.
 
     It uses a timer signal, so it works only in the main thread and on platforms with such signals. Elsewhere a blocking
     call has no time limit.
     """
-    usable = hasattr(signal, "setitimer") and threading.current_thread() is threading.main_thread()
-    if not usable or signal.getitimer(signal.ITIMER_REAL)[0]:
-        yield
-        return
     # The timeout of the event loop comes first and disarms this one, so only blocking calls are interrupted here.
-    before = signal.signal(signal.SIGALRM, _raise_blocked)
-    signal.setitimer(signal.ITIMER_REAL, timeout_s + 0.25)
-    try:
-        yield
-    finally:
-        signal.setitimer(signal.ITIMER_REAL, 0)
-        signal.signal(signal.SIGALRM, before)
+    return interrupt_after(timeout_s + 0.25, _raise_blocked)
 
 
-def _raise_blocked(_number: int, frame: FrameType | None) -> None:
+def _raise_blocked(frame: FrameType | None) -> None:
     """Interrupt a call made by a component, but not the event loop while it waits, because that would end the loop."""
     ours = {LifecycleRunner._within.__code__, LifecycleRunner._finalize.__code__}
     while frame is not None:
         if frame.f_code in ours:
             raise _BlockedError
         frame = frame.f_back
-    signal.setitimer(signal.ITIMER_REAL, 1.0)  # another task is running: check again
 
 
 def _leave(generator: Generator[Any, None, None]) -> None:

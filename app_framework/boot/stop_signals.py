@@ -10,10 +10,10 @@ import threading
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
+from app_framework._internal.system.signals import handle_stop_signals
+
 if TYPE_CHECKING:
     from app_framework.boot.context import ApplicationContext
-
-_STOPPING = (signal.SIGTERM, signal.SIGINT)
 
 
 class StopSignals:
@@ -54,20 +54,9 @@ class StopSignals:
         if threading.current_thread() is not threading.main_thread():
             yield
             return
-        loop, starter = asyncio.get_running_loop(), asyncio.current_task()
+        starter = asyncio.current_task()
         assert starter is not None
-
-        def stop_soon(number: int, _: object) -> None:
-            loop.call_soon_threadsafe(self._stop, number, starter)
-
-        with contextlib.ExitStack() as handlers:
-            for number in _STOPPING:
-                try:
-                    loop.add_signal_handler(number, self._stop, number, starter)
-                except NotImplementedError:  # the event loops of Windows
-                    handlers.callback(signal.signal, number, signal.signal(number, stop_soon))
-                else:
-                    handlers.callback(loop.remove_signal_handler, number)
+        with handle_stop_signals(lambda number: self._stop(number, starter)):
             yield
 
     def _stop(self, number: int, starter: asyncio.Task[object]) -> None:

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import re
-import shlex
 from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
 import click
 
+from app_framework._internal.system.terminal import join_command
 from app_framework.cli.failures import CommandError
 
 if TYPE_CHECKING:
@@ -93,7 +93,7 @@ def _options(advice: str, file: str) -> str:
             return ""
         is_plain = isinstance(value, str) and value.isprintable() and _value(name.replace("-", "_"), value) == value
         plain = value if is_plain else r"\t" if value == "\t" else text
-        options.append(f"--set {shlex.quote(f'{file}:' * bool(file and name not in _HARMLESS) + f'{name}={plain}')}")
+        options.append(join_command(["--set", f"{file}:" * bool(file and name not in _HARMLESS) + f"{name}={plain}"]))
     return " ".join(options)
 
 

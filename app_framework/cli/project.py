@@ -63,13 +63,15 @@ def write_project(folder: Path, name: str, kind: Kind = "cubes") -> Iterator[Pat
     }
     wheels = write_wheels(folder / "wheels", starters=kind != "starter")
     requirements = "".join(f"./{wheel.relative_to(folder).as_posix()}\n" for wheel in wheels)
-    (folder / "requirements.txt").write_text(_ABOUT_REQUIREMENTS + requirements, encoding="utf-8")
+    (folder / "requirements.txt").write_text(_ABOUT_REQUIREMENTS + requirements, encoding="utf-8", newline="\n")
     yield from (folder / "requirements.txt", *wheels)
     for templates in _FOLDERS[kind]:
         for place, template in _templates(files("app_framework.cli") / "templates" / templates, PurePosixPath()):
             path = folder / str(place).replace("module/", f"{values['module']}/")
             path.parent.mkdir(parents=True, exist_ok=True)
-            path.write_text(Template(template.read_text(encoding="utf-8")).substitute(values), encoding="utf-8")
+            path.write_text(
+                Template(template.read_text(encoding="utf-8")).substitute(values), encoding="utf-8", newline="\n"
+            )
             yield path
 
 

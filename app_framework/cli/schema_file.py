@@ -24,4 +24,4 @@ def schema_text(environment: Environment) -> str:
 def write_schema(environment: Environment, path: Path) -> None:
     """Write the schema to a file, and create its folder if necessary."""
     path.parent.mkdir(parents=True, exist_ok=True)
-    path.write_text(schema_text(environment) + "\n", encoding="utf-8")
+    path.write_text(schema_text(environment) + "\n", encoding="utf-8", newline="\n")

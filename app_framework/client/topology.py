@@ -16,6 +16,7 @@ from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Any
 
+from app_framework._internal.system.files import is_own_file
 from app_framework.client.address import Address, is_same_node
 from app_framework.errors import UserError
 
@@ -163,7 +164,7 @@ def _stored(path: Path) -> NodeTopology | None:
     """Return the topology in a file, or None if it is damaged, missing, too large or of another user."""
     try:
         stat = path.stat()
-        if stat.st_size > FILE_BYTES_MAX or (hasattr(os, "getuid") and stat.st_uid != os.getuid()):
+        if stat.st_size > FILE_BYTES_MAX or not is_own_file(stat):
             return None
         document = json.loads(path.read_text(encoding="utf-8"))
         if "cluster_id" in document:  # a file of an earlier release

@@ -17,7 +17,8 @@ from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from typing import IO, Any, Literal
 
-from app_framework._internal.disk import replace_file, try_lock
+from app_framework._internal.disk import replace_file
+from app_framework._internal.system.locks import try_lock
 from app_framework.cluster.errors import ClusterDataError
 
 StoreKind = Literal["sqlite", "jetstream", "memory"]
@@ -201,7 +202,7 @@ def lock_folder(folder: Path) -> IO[str]:
     Raises:
         ClusterDataError: another process has reserved it.
     """
-    lock = (folder / "LOCK").open("a+")
+    lock = (folder / "LOCK").open("a+", encoding="utf-8", newline="\n")
     try:
         is_ours = try_lock(lock.fileno())
     except OSError:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 from pydantic import AfterValidator, ValidationError, create_model, model_validator
 
-from app_framework._internal.machine import processors
+from app_framework._internal.system.machine import processors
 from app_framework.boot import ConfigGlob, ConfigPath, ConfigProperties, DataSize, Duration, Field
 from app_framework.database.database import DatabaseLimits
 from app_framework.database.files.formats import FORMATS, SOURCES

@@ -13,6 +13,7 @@ from app_framework._internal.background import BackgroundTasks, begin_again
 from app_framework._internal.clock import Clock
 from app_framework._internal.features import Feature
 from app_framework._internal.lazy_exports import lazy_exports
+from app_framework._internal.system.machine import raise_file_limit
 from app_framework.boot import (
     ApplicationContext,
     ConditionContext,
@@ -116,7 +117,7 @@ class StorageService(Lifecycle):
 
     async def start(self) -> None:
         """Open the storage."""
-        _raise_file_limit()
+        raise_file_limit(OPEN_FILES)  # each database has about ten
         await self._storage.open()
         if self._declared:
             tried = asyncio.Event()
@@ -512,18 +513,6 @@ def _measure(metrics: Metrics, tasks: DatabaseTasks, database: str, name: str) -
 
         metrics.gauge(f"documents.task.{number}", read, description, labels={"database": database, "task": name})
     metrics.only_grow("documents.task.documents")
-
-
-def _raise_file_limit() -> None:
-    """Permit as many open files as the system does, because each database has about ten."""
-    try:
-        import resource
-    except ImportError:  # Windows has no such limit
-        return
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    wanted = OPEN_FILES if hard == resource.RLIM_INFINITY else min(OPEN_FILES, hard)
-    if soft != resource.RLIM_INFINITY and soft < wanted:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
 
 
 def _membership(node: ClusterNode) -> dict[str, Any]:

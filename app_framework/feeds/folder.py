@@ -174,7 +174,7 @@ class Folder:
         target = self._free("failed", name)
         report = target.with_name(f"{target.name}.problems.json")
         text = json.dumps({"file": name, "problems": list(problems)}, ensure_ascii=False, indent=1)
-        report.write_text(text + "\n", encoding="utf-8", errors="backslashreplace")
+        report.write_text(text + "\n", encoding="utf-8", errors="backslashreplace", newline="\n")
         if move:
             (self.path / name).rename(target)
         return report

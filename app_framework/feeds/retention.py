@@ -7,7 +7,6 @@ import logging
 import os
 import re
 import stat
-import sys
 import threading
 from collections.abc import Iterator
 from contextlib import suppress
@@ -18,6 +17,7 @@ from pathlib import Path
 from typing_extensions import override
 
 from app_framework._internal.data_files import Evidence, delete_data
+from app_framework._internal.system.files import is_own_file
 from app_framework.database.database import Database
 from app_framework.database.retention import Retention
 from app_framework.database.versions.receipt import Receipt
@@ -75,4 +75,4 @@ class FileRetention(Retention):
 
 
 def _can_set_time(found: os.stat_result) -> bool:
-    return stat.S_ISREG(found.st_mode) and (sys.platform == "win32" or found.st_uid == os.geteuid())
+    return stat.S_ISREG(found.st_mode) and is_own_file(found)

@@ -13,15 +13,15 @@ import logging
 import os
 import re
 import secrets
-import signal
-import socket
 import subprocess
-import sys
 from collections.abc import AsyncIterator, Collection, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from app_framework._internal.disk import replace_file, size_of, try_lock
+from app_framework._internal.disk import replace_file, size_of
+from app_framework._internal.system.locks import try_lock
+from app_framework._internal.system.processes import CAN_RELOAD, ChildProcess
+from app_framework._internal.system.sockets import is_port_free
 from app_framework.messaging.connection import NatsConnection
 from app_framework.messaging.errors import NatsServerError
 from app_framework.messaging.server_binary import check_version, server_version
@@ -41,30 +41,11 @@ _PORT_STRIDE = 7919
 nodes may be about to use, are tried late."""
 _POLL_S = 0.005
 
-_GUARD = """
-import ctypes, os, sys
-parent, signal, *command = sys.argv[1:]
-ctypes.CDLL(None).prctl(1, int(signal), 0, 0, 0)
-if os.getppid() != int(parent):
-    os._exit(1)
-try:
-    os.execv(command[0], command)
-except OSError as error:
-    sys.exit(f"{command[0]}: {error}")
-"""
-"""A program that replaces itself by the server, after it has asked Linux to send a signal when its parent ends.
-
-The 1 is PR_SET_PDEATHSIG, which `execv` keeps. The parent may have ended before, so this is checked. It is a separate
-program, which takes 7 ms, because Python code between fork and exec is not safe in a process with threads.
-"""
-
 
 class NatsServer:
     """A nats-server process with its folder.
 
-    The server ends with this process, even if this one is killed with -9. Linux ties it to the *thread* that started
-    it. Call `start` in a thread that lives as long as the server is needed, never in one of a pool. On other systems, a
-    killed process leaves its server running. The next start then fails with an error that names it.
+    The server ends with this process, even if this one is killed with -9.
 
     The server process holds the lock of its folder until it ends, so two servers never use the same store.
 
@@ -78,7 +59,7 @@ class NatsServer:
         self.binary = binary
         self._folder = ServerFolder(settings.directory)
         self._client_port = settings.client_port
-        self._process: subprocess.Popen[bytes] | None = None
+        self._process: ChildProcess | None = None
         self._version = ""
         self._dialled: tuple[str, ...] | None = None
         """The routes in the configuration of the process; None until it is ready."""
@@ -128,18 +109,20 @@ class NatsServer:
         """Stop the server. JetStream first hands over its leaderships. If it does not end in time, it is killed."""
         if self._process is None or self._process.poll() is not None:
             return
-        self._process.send_signal(signal.SIGTERM)
+        self._process.request_stop()
         try:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(timeout_s):
-                    await _ended(self._process)
+                    await self._process.wait_for_exit()
         finally:
             self.kill()
 
     def reload(self) -> None:
         """Let the server read its certificate again. Open connections keep the old one."""
-        if self._process is not None:
-            self._process.send_signal(signal.SIGHUP)  # nothing happens if it has ended
+        if not CAN_RELOAD:
+            _logger.warning("nats-server cannot load a new certificate on Windows. Restart the node to use it")
+        elif self._process is not None:
+            self._process.request_reload()  # nothing happens if it has ended
 
     def _dial_only(self, routes: Collection[str]) -> None:
         """Let the running server give up those of its routes that are not among these.
@@ -150,7 +133,7 @@ class NatsServer:
             OSError: the configuration cannot be written.
         """
         kept = tuple(route for route in self.settings.routes if route in routes)
-        if self.running and self._dialled not in (None, kept) and hasattr(signal, "SIGHUP"):
+        if self.running and self._dialled not in (None, kept) and CAN_RELOAD:
             text = configuration(replace(self.settings, client_port=self._client_port, routes=kept))
             replace_file(self._folder.configuration, text.encode(), is_durable=False)
             self._dialled = kept
@@ -167,8 +150,7 @@ class NatsServer:
         process = self._process
         if process is None:
             raise RuntimeError(f"{self!r} was never started")
-        await _ended(process)
-        return process.wait()
+        return await process.wait_for_exit()
 
     @property
     def running(self) -> bool:
@@ -218,22 +200,12 @@ class NatsServer:
         user = self.settings.credentials.system
         return NatsConnection((self.client_url,), user.name, user.password)
 
-    def _spawned(self, lock: Sequence[int]) -> subprocess.Popen[bytes]:
+    def _spawned(self, lock: Sequence[int]) -> ChildProcess:
         command = [str(self.binary), "-c", str(self._folder.configuration)]
-        if sys.platform == "linux" and sys.executable:
-            command = [sys.executable, "-I", "-S", "-c", _GUARD, str(os.getpid()), str(int(signal.SIGTERM)), *command]
         with self._folder.errors.open("wb") as errors:
-            return subprocess.Popen(  # noqa: S603 the operator's own program
-                command,
-                stdin=subprocess.DEVNULL,
-                stdout=subprocess.DEVNULL,
-                stderr=errors,
-                # Ctrl+C signals all processes of a terminal session. The server must outlive our own orderly stop.
-                start_new_session=True,
-                pass_fds=lock,
-            )
+            return ChildProcess(command, locks=lock, stdout=subprocess.DEVNULL, stderr=errors)
 
-    async def _ready(self, process: subprocess.Popen[bytes]) -> None:
+    async def _ready(self, process: ChildProcess) -> None:
         """Wait until the server has written its ports, which means that it accepts clients."""
         while not self._folder.announces_ports(process.pid):
             if process.poll() is not None:
@@ -262,26 +234,6 @@ async def keep_running(server: NatsServer, start_timeout_s: float = 20.0) -> Non
             await server.start(start_timeout_s)
 
 
-async def _ended(process: subprocess.Popen[bytes]) -> None:
-    """Wait for a process to end, on the event loop of any thread."""
-    if process.poll() is not None:
-        return
-    try:
-        watched = os.pidfd_open(process.pid)
-    except (AttributeError, OSError):  # not Linux, or other code has just collected its exit code
-        while process.poll() is None:  # noqa: ASYNC110 there is no event for this
-            await asyncio.sleep(_POLL_S)
-        return
-    loop = asyncio.get_running_loop()
-    readable = asyncio.Event()
-    loop.add_reader(watched, readable.set)
-    try:
-        await readable.wait()
-    finally:
-        loop.remove_reader(watched)
-        os.close(watched)
-
-
 def free_port(taken: Collection[int] = (), host: str = "127.0.0.1") -> int:
     """Return an unused port.
 
@@ -295,19 +247,9 @@ def free_port(taken: Collection[int] = (), host: str = "127.0.0.1") -> int:
     start = secrets.randbelow(len(PORTS))
     for step in range(len(PORTS)):
         port = PORTS[(start + step * _PORT_STRIDE) % len(PORTS)]
-        if port not in taken and _is_free(host, port):
+        if port not in taken and is_port_free(host, port):
             return port
     raise NatsServerError("nats-server", f"no free port was found on {host} between {PORTS.start} and {PORTS[-1]}")
-
-
-def _is_free(host: str, port: int) -> bool:
-    with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET) as probe:
-        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # like the server
-        try:
-            probe.bind((host.strip("[]"), port))
-        except OSError:
-            return False
-    return True
 
 
 LOCK_WAIT_S = 5.0
@@ -344,9 +286,6 @@ class ServerFolder:
             FolderInUseError: when another server has locked it.
         """
         self.path.mkdir(parents=True, exist_ok=True, mode=0o700)
-        if sys.platform == "win32":
-            yield ()
-            return
         lock = os.open(self.path / "LOCK", os.O_RDWR | os.O_CREAT, 0o600)
         try:
             try:

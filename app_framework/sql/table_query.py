@@ -4,21 +4,19 @@
 
 from __future__ import annotations
 
-import os
 import re
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass
-from pathlib import Path
-from typing import IO, Any
+from typing import Any
 
 from sqlalchemy import Connection, inspect, text, types
 from sqlalchemy.exc import DBAPIError
 from sqlalchemy.sql import column
 from typing_extensions import override
 
+from app_framework._internal.system.files import pipe_into
 from app_framework.database.feeding.row_copy import RowCopy
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.quoting import quote
@@ -234,23 +232,15 @@ class PostgresQuery(TableQuery):
         query = f"SELECT {listed} FROM ({self.sql}\n) AS source{where and f' WHERE {where}'}"
         copy = f"COPY ({query}) TO STDOUT (FORMAT csv, ENCODING 'UTF8')"
         kinds = {name: sent[name].type for name in table.columns}
-        with _driver_cursor(connection) as cursor, _csv_reader(rows, kinds) as pipe, cursor.copy(copy) as blocks:
+        with (
+            _driver_cursor(connection) as cursor,
+            pipe_into(lambda path: rows.read_csv(path, kinds)) as pipe,
+            cursor.copy(copy) as blocks,
+        ):
             for block in blocks:
                 check()
                 pipe.write(block)
         self.relations_read(connection)
-
-
-@contextmanager
-def _csv_reader(rows: RowCopy, types: Mapping[str, DataType | None]) -> Iterator[IO[bytes]]:
-    """Yield a file whose rows are read while they are written, so that they need no place on the disk."""
-    reading_end, writing_end = os.pipe()
-    with ThreadPoolExecutor(1, thread_name_prefix="read rows") as reader:
-        reading = reader.submit(rows.read_csv, Path(f"/dev/fd/{reading_end}"), types)
-        reading.add_done_callback(lambda _: os.close(reading_end))
-        with suppress(BrokenPipeError), os.fdopen(writing_end, "wb") as pipe:  # then the reader has failed, see below
-            yield pipe
-        reading.result()
 
 
 class _TruthValue(types.UserDefinedType[object]):

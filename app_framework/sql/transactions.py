@@ -24,6 +24,7 @@ from sqlalchemy.exc import DBAPIError, IllegalStateChangeError
 from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.orm import Session
 
+from app_framework._internal.system.event_loops import has_imported_psycopg, run_in_new_loop
 from app_framework._internal.uninterrupted import CancelledAfterSuccessError, in_thread, uninterrupted
 from app_framework.boot.deferred_calls import CURRENT_WORK, make_deferred
 from app_framework.errors import RepeatRequestError
@@ -244,7 +245,7 @@ class Transaction:
         if calls and _on_event_loop():
             await make_deferred(calls)
         elif calls:
-            asyncio.run(make_deferred(calls))
+            run_in_new_loop(make_deferred(calls), has_imported_psycopg)
 
     def _usable(self) -> list[AnySession]:
         """Return the sessions that this code can use. An `AsyncSession` needs the event loop."""

@@ -29,9 +29,11 @@ class Relation:
 @cache
 def relations() -> Mapping[tuple[str, str], Relation]:
     """Return the relations by their schema and name. A relation that another one reads stands before it."""
-    queries = re.split(r"^-- relation (\S+)\n", (FOLDER / "rows.sql").read_text(), flags=re.MULTILINE)
+    queries = re.split(r"^-- relation (\S+)\n", (FOLDER / "rows.sql").read_text(encoding="utf-8"), flags=re.MULTILINE)
     rows = dict(zip(queries[1::2], queries[2::2], strict=True))
-    lines = {line.partition(" ")[0]: line for line in (FOLDER / "relations.txt").read_text().splitlines()}
+    lines = {
+        line.partition(" ")[0]: line for line in (FOLDER / "relations.txt").read_text(encoding="utf-8").splitlines()
+    }
     found = {}
     for full_name in (*rows, *lines.keys() - rows.keys()):
         _, oid, kind, *columns = lines[full_name].split()

@@ -12,6 +12,8 @@ import secrets
 from collections.abc import Iterable
 from pathlib import Path
 
+from app_framework._internal.system.durability import sync_descriptor
+
 MARK_BYTES = 33
 """The length of two texts with a space."""
 
@@ -31,7 +33,7 @@ class FileMark:
     def accepts(self, text: str) -> bool:
         """Return whether a file with this text is the newest one."""
         try:
-            return bool(text) and text in self.path.read_text().split()
+            return bool(text) and text in self.path.read_text(encoding="utf-8").split()
         except FileNotFoundError:
             return False
 
@@ -45,7 +47,7 @@ class FileMark:
             file.write(" ".join(texts).ljust(MARK_BYTES).encode())
             file.flush()
             if self._is_durable:
-                os.fsync(file.fileno())
+                sync_descriptor(file.fileno())
 
     def remove(self) -> None:
         """Accept no file."""

@@ -100,7 +100,7 @@ class FolderAge:
 
     def _compare(self, known: int) -> tuple[int, bool]:
         path = self._folder / FILE
-        age = int(path.read_text() or 0) if path.exists() else 0
+        age = int(path.read_text(encoding="utf-8") or 0) if path.exists() else 0
         marks = list(self._folder.glob(self._marks)) if age < known else []
         for mark in marks:
             mark.unlink(missing_ok=True)

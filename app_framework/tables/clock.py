@@ -48,7 +48,7 @@ class TableClock:
     def open(self) -> None:
         """Read the difference of the last run."""
         with suppress(OSError, ValueError):  # there is none yet, or a power failure has damaged it
-            self._ahead_ms = self._stored_ms = int(self._path.read_text())
+            self._ahead_ms = self._stored_ms = int(self._path.read_text(encoding="utf-8"))
 
     @property
     def is_settled(self) -> bool:
@@ -126,4 +126,4 @@ class TableClock:
         if abs(ahead_ms - self._stored_ms) >= STORED_FROM_MS:
             self._stored_ms = ahead_ms
             with suppress(OSError):  # the disk is full; other nodes tell it after the next start
-                self._path.write_text(str(ahead_ms))
+                self._path.write_text(str(ahead_ms), encoding="utf-8", newline="\n")

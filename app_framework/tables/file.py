@@ -17,6 +17,7 @@ from pathlib import Path
 
 from app_framework._internal.disk import with_free_space
 from app_framework._internal.json_text import parse
+from app_framework._internal.system.durability import set_synchronous
 from app_framework.cluster.membership.conflicts import conflicts_folder, keep_conflicts
 from app_framework.documents.errors import DatabaseFileError, DatabaseWriteError
 from app_framework.storage.file_mark import FileMark, new_text
@@ -289,7 +290,7 @@ class TableFile:
     def _connect(self) -> sqlite3.Connection:
         connection = sqlite3.connect(self.path, isolation_level=None, check_same_thread=False, cached_statements=64)
         try:
-            connection.execute(f"PRAGMA synchronous={self._synchronous}")
+            set_synchronous(connection, self._synchronous)
         except sqlite3.Error:  # the file is damaged
             connection.close()
             raise

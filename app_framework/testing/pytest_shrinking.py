@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shlex
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
@@ -11,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from _pytest.runner import runtestprotocol
 
+from app_framework._internal.system.terminal import join_command
 from app_framework.testing.clusters.shrinking import shrink
 
 if TYPE_CHECKING:
@@ -85,7 +85,7 @@ def run_and_shrink(
     first = run()
     if first.failure is not None and first.helper is not None and first.cluster is not None:
         file = os.path.relpath(item.path, item.config.invocation_params.dir)
-        command = "pytest " + shlex.quote(f"{file}::{item.nodeid.partition('::')[2]}")
+        command = join_command(["pytest", f"{file}::{item.nodeid.partition('::')[2]}"])
         command += f" --distribution-seed={first.helper.seed}"
         is_chosen = item.config.getoption("--distribution-faults") is not None
         runs_max = 0 if is_chosen else item.config.getoption("--distribution-shrink")

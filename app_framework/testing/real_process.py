@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import signal
-import subprocess
 import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
@@ -17,6 +15,7 @@ from typing import Any
 
 import httpx
 
+from app_framework._internal.system.processes import ChildProcess
 from app_framework.client.errors import problem_error
 from app_framework.errors import FrameworkError
 
@@ -49,7 +48,7 @@ class RealProcess:
         self._document = dict(document)
         self._ready = folder / "ready.json"
         self._log = folder / "node.log"
-        self._process: subprocess.Popen[bytes] | None = None
+        self._process: ChildProcess | None = None
         self._http: httpx.Client | None = None
         self._paused = False
         folder.mkdir(parents=True)
@@ -67,7 +66,7 @@ class RealProcess:
     @property
     def log(self) -> str:
         """The output of the process."""
-        return self._log.read_text(errors="replace") if self._log.exists() else ""
+        return self._log.read_text(errors="replace", encoding="utf-8") if self._log.exists() else ""
 
     @property
     def url(self) -> str:
@@ -86,7 +85,9 @@ class RealProcess:
             ProcessEndedError: if the process ended or took too long.
         """
         # JSON is valid YAML.
-        (self._folder / "application.yml").write_text(json.dumps(self._document, indent=1, default=str))
+        (self._folder / "application.yml").write_text(
+            json.dumps(self._document, indent=1, default=str), encoding="utf-8", newline="\n"
+        )
         self.launch(["app_framework", "run"], self._folder)
         self.wait_until_ready()
 
@@ -94,11 +95,10 @@ class RealProcess:
         """Start a Python module in a working folder. Its last argument is the ready file, which it has to write."""
         self._ready.unlink(missing_ok=True)
         with self._log.open("ab") as log:
-            self._process = subprocess.Popen(  # noqa: S603 - a fixed command
+            self._process = ChildProcess(
                 [sys.executable, "-m", *arguments, f"--ready-file={self._ready}"],
                 cwd=folder,
                 env={key: value for key, value in os.environ.items() if not key.startswith("APP_")},
-                stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
             )
@@ -115,7 +115,7 @@ class RealProcess:
             self.kill()
         if not self._ready.exists():
             raise ProcessEndedError(self.name, self.log)
-        facts = json.loads(self._ready.read_text())
+        facts = json.loads(self._ready.read_text(encoding="utf-8"))
         self._http = httpx.Client(base_url=str(facts["http"]), timeout=DEADLINE_S, trust_env=False)
 
     def kill(self) -> None:
@@ -132,18 +132,18 @@ class RealProcess:
     def request_stop(self) -> None:
         """Let the process begin a normal stop."""
         self.resume()
-        self._signal(signal.SIGTERM)
+        self._started.request_stop()
 
     def pause(self) -> None:
         """Pause the process."""
         if not self._paused:
-            self._signal(signal.SIGSTOP)
+            self._started.pause()
             self._paused = True
 
     def resume(self) -> None:
         """Resume the process."""
         if self._paused:
-            self._signal(signal.SIGCONT)
+            self._started.resume()
             self._paused = False
 
     def call(self, method: str, path: str, body: object = None) -> Any:
@@ -156,9 +156,10 @@ class RealProcess:
             raise problem_error(str(answer.url), answer.status_code, document)
         return document
 
-    def _signal(self, number: signal.Signals) -> None:
+    @property
+    def _started(self) -> ChildProcess:
         assert self._process is not None
-        self._process.send_signal(number)
+        return self._process
 
     def __repr__(self) -> str:
         return f"<RealProcess {self.name!r} {self.url if self.alive else 'down'}>"

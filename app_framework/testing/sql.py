@@ -21,6 +21,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
+from app_framework._internal.system.files import find_user_id
 from app_framework.boot import ApplicationContext
 from app_framework.boot.management.properties import SchedulingProperties
 from app_framework.errors import FrameworkError
@@ -36,10 +37,12 @@ class PostgresServer:
         folder: an empty folder.
 
     Raises:
-        unittest.SkipTest: when PostgreSQL is not installed.
+        unittest.SkipTest: when PostgreSQL is not installed, and on Windows.
     """
 
     def __init__(self, folder: Path) -> None:
+        if (user := find_user_id()) is None:
+            raise unittest.SkipTest(f"needs a running PostgreSQL on Windows: set {ADDRESS} to its address")
         installed = sorted(Path("/usr/lib/postgresql").glob("*/bin/pg_ctl"), key=lambda path: int(path.parts[-3]))
         program = shutil.which("pg_ctl") or next(map(str, reversed(installed)), None)
         if program is None:
@@ -47,7 +50,7 @@ class PostgresServer:
         self._folder = folder
         self._program = Path(program).resolve()
         self._owner: dict[str, Any] = {}
-        if os.geteuid() == 0:  # PostgreSQL refuses to run as root
+        if user == 0:  # PostgreSQL refuses to run as root
             self._owner = {"user": "postgres", "group": "postgres", "extra_groups": []}
             shutil.chown(folder, "postgres", "postgres")
         self.address = f"postgresql://postgres@/postgres?host={quote(str(folder), safe='')}"
@@ -71,7 +74,8 @@ class PostgresServer:
             stdin=subprocess.DEVNULL,
             stdout=subprocess.DEVNULL,
             stderr=subprocess.PIPE if "start" not in words else subprocess.DEVNULL,  # the server would keep the pipe
-            text=True,
+            encoding="utf-8",
+            errors="replace",
             **self._owner,
         )
         if done.returncode:

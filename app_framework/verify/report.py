@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import json
-import shlex
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, cast
 
+from app_framework._internal.system.terminal import join_command
 from app_framework.verify.statement import names_in
 
 if TYPE_CHECKING:
@@ -121,7 +121,7 @@ def _command(cube: str, question: Question) -> str:
         words += ["--totals", str(question["totals"])]
     if zone := question.get("time-zone"):
         words += ["--time-zone", str(zone)]
-    return shlex.join(words)
+    return join_command(words)
 
 
 def _filters(name: str, wanted: object) -> list[str] | None:

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from app_framework._internal.machine import file_system, memory_bytes, processors
+from app_framework._internal.system.machine import file_system, memory_bytes, processors
 
 MB = 1 << 20
 V2 = "30 23 0:26 / /sys/fs/cgroup ro,nosuid,nodev,noexec,relatime - cgroup2 cgroup rw,nsdelegate,memory_recursiveprot"

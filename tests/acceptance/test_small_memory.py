@@ -9,7 +9,7 @@ import duckdb
 import httpx
 import pytest
 
-from app_framework._internal.machine import NODE_BYTES
+from app_framework._internal.system.machine import NODE_BYTES
 from tests.acceptance import processes
 
 CONTAINER_BYTES = 512 << 20

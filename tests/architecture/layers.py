@@ -89,6 +89,8 @@ ALONE_MAY_IMPORT = (
     "errors",
     *(f"_internal.{name}" for name in ("background", "deprecation", "format", "json_text", "lazy_exports", "loopback")),
     *(f"_internal.{name}" for name in ("json_values", "marks", "problems", "row_json")),  # they are as on nodes
+    "_internal.system",
+    "_internal.system.files",
 )
 """The modules that they may import."""
 

@@ -8,7 +8,7 @@ import sys
 from collections.abc import Iterable, Mapping
 from typing import Protocol, runtime_checkable
 
-from app_framework._internal.machine import processors
+from app_framework._internal.system.machine import processors
 from app_framework.boot.actuator.endpoint import Endpoint, EndpointRequest, EndpointResponse
 
 

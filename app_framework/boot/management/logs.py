@@ -13,7 +13,7 @@ import os
 import sys
 import time
 from collections.abc import Iterable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from logging.handlers import RotatingFileHandler, TimedRotatingFileHandler
@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, TextIO
 
 from app_framework._internal.clock import RetentionClock, SystemClock
 from app_framework._internal.progress import clear
+from app_framework._internal.system.locks import lock_for_renaming
 from app_framework.boot.management.log_buffer import LogBuffer
 from app_framework.boot.management.log_console import KeptHandler
 from app_framework.boot.management.log_context import LogOwner, current_log_owner, set_log_owner
@@ -323,18 +324,9 @@ class _SizedFile(_LogFile, RotatingFileHandler):
 
     def doRollover(self) -> None:  # noqa: N802 (its own name for it)
         """Rotate the files, unless another process comes first."""
-        if sys.platform == "win32" or self.stream is None:
-            super().doRollover()
-            return
-        import fcntl
-
-        with os.fdopen(os.dup(self.stream.fileno()), "ab") as full:
-            fcntl.flock(full, fcntl.LOCK_EX)
-            try:
-                if not self._follow_rotation():
-                    super().doRollover()
-            finally:
-                fcntl.flock(full, fcntl.LOCK_UN)
+        with nullcontext() if self.stream is None else lock_for_renaming(self.stream.fileno()):
+            if not self._follow_rotation():
+                super().doRollover()
 
     def _follow_rotation(self) -> bool:
         """Open the file again if its name now belongs to another one, and return whether it did."""

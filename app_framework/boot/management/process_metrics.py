@@ -3,17 +3,12 @@
 from __future__ import annotations
 
 import gc
-import os
 import sys
 import threading
 import time
-from pathlib import Path
 
-from app_framework._internal.machine import processors
+from app_framework._internal.system.machine import count_open_files, processors, read_resident_bytes
 from app_framework.boot.management.metrics import Metrics
-
-_STATM = Path("/proc/self/statm")
-_FD = Path("/proc/self/fd")
 
 
 def add_process_metrics(metrics: Metrics) -> None:
@@ -28,9 +23,9 @@ def add_process_metrics(metrics: Metrics) -> None:
         metrics.gauge(name, time.process_time, "CPU time of the process.", unit="seconds")
     metrics.gauge("system.cpu.count", processors, "Processors that the process may use.")
     for name in ("process.resident.memory", "process.memory.rss"):
-        metrics.gauge(name, _resident_bytes, "Resident memory of the process.", unit="bytes")
+        metrics.gauge(name, read_resident_bytes, "Resident memory of the process.", unit="bytes")
     for name in ("process.open.fds", "process.files.open"):
-        metrics.gauge(name, _open_files, "Open file descriptors.")
+        metrics.gauge(name, count_open_files, "Open file descriptors.")
     metrics.gauge("python.threads.live", threading.active_count, "Live threads.")
     for generation in range(len(gc.get_stats())):
         _add_collections(metrics, generation)
@@ -47,24 +42,3 @@ def _add_collections(metrics: Metrics, generation: int) -> None:
     labels = {"generation": str(generation)}
     metrics.gauge("python.gc.collections", lambda: read("collections"), "Garbage collections.", labels=labels)
     metrics.gauge("python.gc.collected", lambda: read("collected"), "Objects collected.", labels=labels)
-
-
-def _resident_bytes() -> float | None:
-    """Return the resident memory, or its peak if /proc is missing."""
-    try:
-        return float(int(_STATM.read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE"))
-    except (OSError, ValueError):
-        pass
-    try:
-        import resource
-    except ImportError:
-        return None
-    peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
-    return float(peak if sys.platform == "darwin" else peak * 1024)
-
-
-def _open_files() -> float | None:
-    try:
-        return float(sum(1 for _ in _FD.iterdir()))
-    except OSError:
-        return None

@@ -15,6 +15,7 @@ from functools import partial
 from typing import Any, Self, TypeAlias, TypeVar, overload
 
 from app_framework._internal.daemon_threads import DaemonThread
+from app_framework._internal.system.event_loops import run_in_new_loop
 from app_framework._internal.uninterrupted import CancelledAfterSuccessError, uninterrupted
 from app_framework.boot.container import NodeOnlyError
 from app_framework.boot.context import ApplicationContext
@@ -51,7 +52,7 @@ class OpenApplication:
 
         def serve() -> None:
             try:
-                asyncio.run(context.serve(partial(opened.set_result, None)))
+                run_in_new_loop(context.serve(partial(opened.set_result, None)), context._watches_sockets)
             except BaseException as error:
                 if opened.done():
                     raise

@@ -30,6 +30,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from app_framework._internal import listening
+from app_framework._internal.system import event_loops
+from app_framework._internal.system.signals import STOP_SIGNALS
+from app_framework._internal.system.sockets import receive_sockets, send_socket, start_with_socket
 from app_framework.cli.output import say
 from app_framework.cli.reload.ports import OpenPorts
 from app_framework.cli.reload.source_files import SourceFiles
@@ -54,7 +57,7 @@ class ReloadedProcess:
         self._socket, theirs = socket.socketpair()
         command = [sys.executable, "-m", "app_framework", "run", f"--reload-socket={theirs.fileno()}", *arguments]
         with theirs:
-            self.process = subprocess.Popen(command, pass_fds=[theirs.fileno()])  # noqa: S603 - our own command line
+            self.process = start_with_socket(command, theirs)
         self._received = b""
 
     def fileno(self) -> int:
@@ -66,13 +69,10 @@ class ReloadedProcess:
         with contextlib.suppress(OSError):
             self._socket.sendall(json.dumps(message).encode() + b"\n")
 
-    def send_listener(self, listener: socket.socket | None) -> None:
+    def send_listener(self, listener: socket.socket | None, pid: int) -> None:
         """Answer a request for a listening socket, unless the process has ended."""
         with contextlib.suppress(OSError):
-            if listener is None:
-                self._socket.sendall(b"\n")
-            else:
-                socket.send_fds(self._socket, [b"\n"], [listener.fileno()])
+            send_socket(self._socket, listener, pid)
 
     def messages(self) -> list[dict[str, Any]]:
         """Return the messages that have arrived. An empty one means that the process has ended."""
@@ -126,7 +126,7 @@ class Reloader:
 
     def run(self) -> int:
         """Run until a signal arrives or the application stops by itself, and return the exit code."""
-        for number in (signal.SIGINT, signal.SIGTERM):
+        for number in STOP_SIGNALS:
             signal.signal(number, self._request_stop)
         self._read(is_restart=False)
         code: int | None = None
@@ -173,7 +173,8 @@ class Reloader:
                 self._files.use(message["files"], message["ignored"])
                 self._replace(process)
             case "binding":
-                process.send_listener(self._ports.lend(message["address"], message["port"], message["section"]))
+                listener = self._ports.lend(message["address"], message["port"], message["section"])
+                process.send_listener(listener, message["pid"])  # on Windows, our child is only a launcher
             case "ready":
                 self._ports.close_unused()
                 self._address = message["http"] or ""
@@ -234,10 +235,11 @@ class ReloaderLink:
     def __init__(self, descriptor: int) -> None:
         self.is_restart = False
         self.before_stop: set[Callable[[], object]] = set()
-        self._lent = queue.SimpleQueue[list[int] | None]()  # the descriptors of each answer; None after the last one
+        self._lent = queue.SimpleQueue[socket.socket | EOFError | None]()  # the answers, and their end
         self._socket = socket.socket(fileno=descriptor)
-        self._lines = self._socket.makefile("r")
-        os.set_inheritable(descriptor, False)
+        self._lines = self._socket.makefile("r", encoding="utf-8")
+        self._socket.set_inheritable(False)
+        event_loops.has_borrowed_sockets = True
 
     def wait_until_read(self) -> None:
         """Import the libraries that the reloader names, and return when code and configuration are to be read."""
@@ -266,15 +268,14 @@ class ReloaderLink:
 
     def borrow(self, address: str, port: int, section: str) -> socket.socket | None:
         """Return the reloader's socket for a section of the configuration, or None if it cannot listen there."""
-        self._send(state="binding", address=address, port=port, section=section)
-        descriptors = self._lent.get()
-        if descriptors is None:  # replaced during the start: the waiting connections are left to the successor
-            self._lent.put(None)
+        self._send(state="binding", address=address, port=port, section=section, pid=os.getpid())
+        answer = self._lent.get()
+        if isinstance(answer, EOFError):  # replaced during the start: the waiting connections are left to the successor
+            self._lent.put(answer)
             return socket.create_server(("127.0.0.1", 0))
-        if not descriptors:
-            return None
-        os.set_inheritable(descriptors[0], False)
-        return socket.socket(fileno=descriptors[0])
+        if answer is not None:
+            answer.set_inheritable(False)
+        return answer
 
     def report(self, failure: str) -> None:
         """Print why the application does not start, and report it to the reloader."""
@@ -294,9 +295,9 @@ class ReloaderLink:
     def _follow(self, stop: Callable[[], None]) -> None:
         """Receive sockets, and stop the application when the reloader closes the connection, or has ended."""
         with contextlib.suppress(OSError):
-            while (answer := socket.recv_fds(self._socket, 1, 1))[0]:
-                self._lent.put(answer[1])
-        self._lent.put(None)
+            for listener in receive_sockets(self._socket):
+                self._lent.put(listener)
+        self._lent.put(EOFError())
         for prepare in tuple(self.before_stop):
             with contextlib.suppress(RuntimeError, CancelledError):  # a signal has ended the event loop meanwhile
                 prepare()
@@ -307,7 +308,9 @@ class ReloaderLink:
             self._socket.sendall(json.dumps(message).encode() + b"\n")
 
     def _receive(self) -> dict[str, Any]:
-        line = self._lines.readline()
+        line = ""
+        with contextlib.suppress(ConnectionError):
+            line = self._lines.readline()
         if not line:
             os._exit(0)  # the reloader has another successor, or has ended
         command: dict[str, Any] = json.loads(line)

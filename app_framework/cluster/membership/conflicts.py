@@ -6,11 +6,11 @@ folder ``conflicts`` of the node, as a line of JSON, until somebody deletes the 
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
 from app_framework._internal.json_text import write
+from app_framework._internal.system.durability import sync_descriptor
 from app_framework.cluster.store.interface import Entry
 
 FOLDER = "conflicts"
@@ -41,7 +41,7 @@ def keep_conflicts(folder: Path, name: str, changes: Iterable[Mapping[str, objec
     with path.open("ab") as file:
         file.write("".join(f"{write(change)}\n" for change in changes).encode())
         file.flush()
-        os.fsync(file.fileno())
+        sync_descriptor(file.fileno())
     return path
 
 

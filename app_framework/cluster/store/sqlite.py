@@ -25,6 +25,7 @@ from pathlib import Path
 from typing_extensions import override
 
 from app_framework._internal.disk import with_free_space
+from app_framework._internal.system.durability import set_synchronous
 from app_framework.cluster.errors import (
     ClusterDataError,
     ConflictError,
@@ -289,7 +290,7 @@ def _opened(path: Path | None, first_revision: int) -> sqlite3.Connection:
     try:
         db = sqlite3.connect(path or ":memory:", timeout=BUSY_TIMEOUT_S, isolation_level=None, check_same_thread=False)
         db.execute("PRAGMA journal_mode = WAL")
-        db.execute("PRAGMA synchronous = FULL")
+        set_synchronous(db, "FULL")
         db.executescript(_SCHEMA)
         # SQLite adds this row with the first insertion. Adding it here sets the first revision.
         db.execute(

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from pathlib import Path
 
-from app_framework._internal.machine import data_memory_bytes, processors
+from app_framework._internal.system.machine import data_memory_bytes, processors
 from app_framework.database.engine.duckdb import MEMORY, Cursor, Engine
 from app_framework.database.errors import DatabaseError
 

@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING
 from typing_extensions import override
 
 from app_framework._internal.engine_reuse import REUSES_ENGINES
-from app_framework._internal.machine import data_memory_bytes, processors
+from app_framework._internal.system.machine import data_memory_bytes, processors
 from app_framework.database.engine.duckdb import MEMORY, Engine
 from app_framework.database.engine.scratch import ATTACH_SCRATCH, CATALOG
 from app_framework.database.errors import DatabaseError

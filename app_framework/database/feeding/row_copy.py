@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from app_framework._internal.machine import data_memory_bytes
+from app_framework._internal.system.machine import data_memory_bytes
 from app_framework.database.engine.duckdb import MEMORY, Cursor, Engine
 from app_framework.database.errors import EngineError, InvalidRowsError, RowProblem
 from app_framework.database.model.changes import Change, Condition, Delete, Insert

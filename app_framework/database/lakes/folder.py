@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePath, PurePosixPath
 from typing import TYPE_CHECKING
 
+from app_framework._internal.system.files import read_url_path
 from app_framework.database.files.errors import FileRefusedError
 from app_framework.database.files.formats import LakeFormat
 from app_framework.database.files.source_file import is_remote, shown_address
@@ -36,7 +37,7 @@ class Folder:
             FileRefusedError: the address cannot be used.
         """
         if not is_remote(place):
-            return cls(Path(place.removeprefix("file://")).resolve())
+            return cls(read_url_path(place.removeprefix("file://")).resolve())
         if not place.startswith("s3://"):
             raise FileRefusedError("a lake table is on disk or in S3", file=shown_address(place))
         from app_framework.database.files.remote import connect_to_bucket  # imports an HTTP client

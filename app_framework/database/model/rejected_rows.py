@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from urllib.parse import quote
 
+from app_framework._internal.system.durability import sync_descriptor
 from app_framework.database.errors import DatabaseError, DiskFullError, RejectsFullError, RowProblem
 
 
@@ -62,7 +63,7 @@ class Rejects:
                         raise RejectsFullError(str(self.folder), self.bytes_max)
                     lines.write(line)
                 lines.flush()
-                os.fsync(lines.fileno())
+                sync_descriptor(lines.fileno())
         except RejectsFullError:
             file.unlink(missing_ok=True)
             raise

@@ -16,6 +16,7 @@ from typing import Any
 
 from pydantic import BaseModel
 
+from app_framework._internal.system.durability import set_synchronous
 from app_framework.backup.errors import InvalidPositionError
 from app_framework.backup.positions import Number, Text, check_position
 from app_framework.backup.source import BackupContent
@@ -273,5 +274,5 @@ def _opened(path: Path) -> Iterator[sqlite3.Connection]:
     """Open a file that nobody else uses, and that is synchronised as a whole later."""
     with closing(sqlite3.connect(path, isolation_level=None)) as connection:
         connection.execute("PRAGMA trusted_schema=OFF")
-        connection.execute("PRAGMA synchronous=OFF")
+        set_synchronous(connection, "OFF")
         yield connection

@@ -32,6 +32,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
 from app_framework._internal.disk import size_of
+from app_framework._internal.system.durability import set_synchronous
 from app_framework.documents.model.query import parse_path
 from app_framework.documents.search.sql import Elements, Parameters, add_functions, sort_terms, value_of
 from app_framework.documents.storage.database_file import PARTITION, DatabaseFile
@@ -213,7 +214,7 @@ class DocumentIndexes:
         try:
             connection.execute(SHRINKABLE)  # has no effect on an existing file
             connection.execute("PRAGMA journal_mode=WAL")
-            connection.execute("PRAGMA synchronous=NORMAL")
+            set_synchronous(connection, "NORMAL")
             prepare_release(connection)
             add_functions(connection)
             connection.execute("ATTACH ? AS documents", (str(self._file.path),))

@@ -32,6 +32,7 @@ from pathlib import Path
 
 from app_framework._internal.disk import with_free_space
 from app_framework._internal.json_text import parse, write
+from app_framework._internal.system.durability import set_synchronous
 from app_framework.documents.errors import (
     ConcurrencyError,
     DatabaseFileError,
@@ -322,7 +323,7 @@ class DatabaseFile:
         new = path.with_name(f"{path.name}.new")
         new.unlink(missing_ok=True)
         with closing(sqlite3.connect(new, isolation_level=None)) as connection:
-            connection.execute(f"PRAGMA synchronous={_synchronous(is_durable)}")
+            set_synchronous(connection, _synchronous(is_durable))
             connection.execute(SHRINKABLE)
             connection.execute("PRAGMA journal_mode=WAL")
             connection.executescript(f"BEGIN;{_SCHEMA}{ATTACHMENTS}")
@@ -357,7 +358,7 @@ class DatabaseFile:
                 may have documents that are lost.
         """
         with closing(sqlite3.connect(copy, isolation_level=None)) as connection:
-            connection.execute(f"PRAGMA synchronous={_synchronous(is_durable)}")
+            set_synchronous(connection, _synchronous(is_durable))
             connection.execute("BEGIN IMMEDIATE")
             meta = dict(connection.execute("SELECT name, value FROM meta"))
             end = int(meta["end"]) if known is None else known
@@ -1068,7 +1069,7 @@ class DatabaseFile:
             raise DatabaseFileError(str(self.path), "it does not exist")
         connection = sqlite3.connect(self.path, isolation_level=None, check_same_thread=False, cached_statements=64)
         try:
-            connection.execute(f"PRAGMA synchronous={self._synchronous}")
+            set_synchronous(connection, self._synchronous)
         except sqlite3.Error:  # the file is damaged
             connection.close()
             raise

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import TYPE_CHECKING
 
-from app_framework._internal.machine import data_memory_bytes, processors
+from app_framework._internal.system.machine import data_memory_bytes, processors
 from app_framework.database.versions.history import DataView
 from app_framework.olap.model.dimension import JoinTree, Path
 from app_framework.olap.optimizer.date_ranges import DateRanges, find_date_ranges

@@ -13,7 +13,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
-from app_framework._internal.machine import data_memory_bytes, processors
+from app_framework._internal.system.machine import data_memory_bytes, processors
 from app_framework.database import DatabaseLimits, EngineError, ResultTooLargeError
 from app_framework.database.model.datatype import BIGINT
 from app_framework.olap.model.aggregation import COUNTED_BITS, MERGED_BITS, Argument, PartialState, StatePart

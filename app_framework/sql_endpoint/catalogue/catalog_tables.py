@@ -122,7 +122,7 @@ def create(connection: duckdb.DuckDBPyConnection) -> Names:
             for each in relations().values()
         ],
     )
-    connection.execute((FOLDER / "functions.sql").read_text())
+    connection.execute((FOLDER / "functions.sql").read_text(encoding="utf-8"))
     found = connection.execute("SELECT DISTINCT function_name FROM duckdb_functions() WHERE schema_name = 'postgres'")
     return Names(frozenset(name for (name,) in found.fetchall()), oids)
 

@@ -13,6 +13,7 @@ from typing import Any
 
 from pydantic import BaseModel
 
+from app_framework._internal.system.durability import set_synchronous
 from app_framework.backup.errors import DamagedBackupError, InvalidPositionError, RestoreTargetError
 from app_framework.backup.positions import Number, Text, check_position
 from app_framework.backup.source import BackupContent
@@ -60,7 +61,7 @@ async def write_entries(
             raise InvalidPositionError("positions")
     is_incremental = bool(positions)
     with closing(sqlite3.connect(path, isolation_level=None, check_same_thread=False)) as connection:
-        connection.execute("PRAGMA synchronous=OFF")
+        set_synchronous(connection, "OFF")
         connection.execute(_SCHEMA)
         connection.execute("BEGIN")
         async with aclosing(tables.read_all(name, positions)) as changes:

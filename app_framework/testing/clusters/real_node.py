@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from app_framework._internal.disk import replace_file
+from app_framework._internal.system.event_loops import run_in_new_loop
 from app_framework.boot import Application, ApplicationContext
 from app_framework.testing.clusters.status import read_status
 
@@ -21,12 +22,12 @@ STATUS_EVERY_S = 0.05
 
 def run_node(folder: Path, ready_file: Path) -> int:
     """Run the application that `launch.json` in a folder describes, and return the exit code."""
-    launch = json.loads((folder / "launch.json").read_text())
+    launch = json.loads((folder / "launch.json").read_text(encoding="utf-8"))
     context = _import_application(launch).context(
         profiles=launch["profiles"], environ=launch["environ"], properties=launch["properties"], manage_logging=True
     )
     try:
-        asyncio.run(_serve(context, folder / "status.json", ready_file))
+        run_in_new_loop(_serve(context, folder / "status.json", ready_file), context._watches_sockets)
     except Exception as error:  # the test shows the text
         sys.stderr.write(context.failure(error).to_text())
         return 1

@@ -147,7 +147,7 @@ async def _delete_all(kind: str, storage: Any, ids: list[str]) -> None:
 def _read_keys(disk: Path) -> Iterator[str]:
     """Yield the keys on a disk. Files are read as copies, because a killed node still has its locks."""
     if (disk / _LOSERS).exists():
-        yield from (json.loads(line)["key"] for line in (disk / _LOSERS).read_text().splitlines())
+        yield from (json.loads(line)["key"] for line in (disk / _LOSERS).read_text(encoding="utf-8").splitlines())
     for pattern, statement in _KEYS.items():
         for path in disk.glob(pattern):
             with tempfile.TemporaryDirectory() as folder:

@@ -25,6 +25,7 @@ from unittest import mock
 
 import time_machine
 
+from app_framework._internal.system import durability
 from app_framework.errors import FrameworkError
 from app_framework.testing.simulation.application_code import ApplicationCode
 from app_framework.testing.simulation.chance import replace_chance
@@ -95,6 +96,7 @@ class SimulatedMachine:
         self._replace_threads()
         self._watch_outside()
         self.replace(os, "fsync", self._for_processes(os.fsync, lambda _: None))  # there are no power failures
+        self.replace(durability, "try_full_sync", self._for_processes(durability.try_full_sync, lambda _: False))
         self._sqlite = SimulatedSqlite(self)
         exits.callback(self._killed.clear)  # a connection may outlive the test
 

@@ -21,6 +21,23 @@ from app_framework.web.studio.asset_files import CHART_LIBRARY, STATIC, find_ass
 
 HEADERS = {"Cache-Control": "private, max-age=86400", "Vary": "Accept-Encoding"}
 MEDIA_TYPE = "text/javascript"
+MEDIA_TYPES = {
+    ".css": "text/css; charset=utf-8",
+    ".gif": "image/gif",
+    ".html": "text/html; charset=utf-8",
+    ".ico": "image/vnd.microsoft.icon",
+    ".jpeg": "image/jpeg",
+    ".jpg": "image/jpeg",
+    ".js": f"{MEDIA_TYPE}; charset=utf-8",
+    ".json": "application/json",
+    ".mjs": f"{MEDIA_TYPE}; charset=utf-8",
+    ".png": "image/png",
+    ".svg": "image/svg+xml",
+    ".wasm": "application/wasm",
+    ".webp": "image/webp",
+    ".woff2": "font/woff2",
+}
+"""Starlette asks the host, and the registry of some Windows machines calls a script plain text."""
 LOOPBACK = ("127.0.0.1", "::1", "localhost")
 
 _IMPORT = re.compile(r'^import .* from "(\.[^"]+)";', re.MULTILINE)
@@ -37,7 +54,10 @@ class Assets(StaticFiles):
     async def get_response(self, path: str, scope: Scope) -> Response:
         if path == CHART_LIBRARY and scope["method"] in ("GET", "HEAD"):
             return await _send_chart_library(Request(scope))
-        return await super().get_response(path, scope)
+        response = await super().get_response(path, scope)
+        if isinstance(response, FileResponse) and (media_type := MEDIA_TYPES.get(Path(path).suffix.lower())):
+            response.headers["content-type"] = media_type
+        return response
 
 
 @cache

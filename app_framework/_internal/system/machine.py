@@ -8,14 +8,20 @@ from __future__ import annotations
 
 import math
 import os
+import sys
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import cache
 from pathlib import Path, PurePosixPath
 
+if sys.platform == "win32":
+    from app_framework._internal.system import windows
+
 NODE_BYTES = 256_000_000
 """The memory that a node needs beside its data, for code, connections and answers."""
 _ROOT = Path("/")
+_MACOS_OPEN_FILES = 10_240
+"""What every Mac permits, although it reports no limit."""
 
 
 def data_memory_bytes() -> int:
@@ -43,8 +49,45 @@ def memory_bytes(root: Path = _ROOT) -> int:
         root: the folder with `proc` and `sys`.
     """
     limits = [_numbers(each) for each in _settings(root, "memory", "memory.max", "memory.limit_in_bytes")]
-    physical = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
+    if sys.platform == "win32":
+        physical = windows.read_physical_bytes()
+    else:
+        physical = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
     return min([physical, *(limit[0] for limit in limits if limit)])
+
+
+def read_resident_bytes() -> int:
+    """Return the memory that this process uses. On macOS, it is the peak."""
+    if sys.platform == "win32":
+        return windows.read_resident_bytes()
+    elif pages := _numbers(_ROOT / "proc/self/statm"):
+        return pages[1] * os.sysconf("SC_PAGE_SIZE")
+    else:
+        import resource
+
+        return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * (1 if sys.platform == "darwin" else 1024)
+
+
+def count_open_files() -> int | None:
+    """Return the number of this process's file descriptors, or None on Windows."""
+    try:
+        return sum(1 for _ in Path("/dev/fd").iterdir())
+    except OSError:
+        return None
+
+
+def raise_file_limit(wanted: int) -> None:
+    """Permit this many open files, or as many as the system does. Windows has no such limit."""
+    if sys.platform != "win32":
+        with suppress(ImportError):
+            import resource
+
+            soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+            for limit in (wanted if hard == resource.RLIM_INFINITY else min(wanted, hard), _MACOS_OPEN_FILES):
+                with suppress(ValueError, OSError):
+                    if soft != resource.RLIM_INFINITY and soft < limit:
+                        resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard))
+                    return
 
 
 def file_system(folder: Path, root: Path = _ROOT) -> str:
@@ -72,7 +115,7 @@ def _processor_times(root: Path) -> Iterator[tuple[int, int]]:
 def _numbers(setting: Path) -> list[int]:
     """Return the numbers in a file; none if it says ``max`` or does not exist."""
     with suppress(OSError, ValueError):
-        return [int(word) for word in setting.read_text().split()]
+        return [int(word) for word in setting.read_text(encoding="utf-8").split()]
     return []
 
 
@@ -101,6 +144,6 @@ def _mounts(root: Path) -> list[tuple[list[str], list[str]]]:
 
 def _lines(file: Path) -> list[str]:
     try:
-        return file.read_text().splitlines()
+        return os.fsdecode(file.read_bytes()).splitlines()
     except OSError:  # not Linux
         return []

@@ -1,0 +1,35 @@
+"""The terminal, the shell and the screen of the user."""
+
+from __future__ import annotations
+
+import io
+import os
+import re
+import shlex
+import sys
+from collections.abc import Iterable
+
+HAS_OWN_DESKTOP = sys.platform in ("darwin", "win32")
+"""Whether a browser can be shown without a display server."""
+
+
+def use_utf8_streams() -> None:
+    """Let pipes and redirected files have UTF-8 and line feeds, unless `PYTHONIOENCODING` chooses an encoding."""
+    for stream in (sys.stdin, sys.stdout, sys.stderr):
+        if isinstance(stream, io.TextIOWrapper) and not stream.isatty():
+            if stream.encoding != "utf-8" and not os.environ.get("PYTHONIOENCODING"):
+                stream.reconfigure(encoding="utf-8", errors=stream.errors)
+            if stream is not sys.stdin:
+                stream.reconfigure(newline="\n")
+
+
+def join_command(words: Iterable[str]) -> str:
+    """Return a command as the user can type it. The command prompt of Windows knows only double quotes."""
+    if sys.platform == "win32":
+        return " ".join(each if re.fullmatch(r"[\w.:=/\\-]+", each) else _quote_for_windows(each) for each in words)
+    else:
+        return shlex.join(words)
+
+
+def _quote_for_windows(word: str) -> str:
+    return '"' + word.replace('"', '""') + '"'
