@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import importlib.util
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
@@ -12,6 +11,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import click
 
 from app_framework._internal.installation import install_command
+from app_framework._internal.system.event_loops import has_imported_psycopg, run_in_new_loop
 from app_framework.cli.failures import CommandError
 from app_framework.cli.lazy import CommandGroup
 from app_framework.cli.output import say, toned
@@ -164,7 +164,7 @@ def _with_migrations(
             await database.close()
 
     try:
-        return asyncio.run(run())
+        return run_in_new_loop(run(), has_imported_psycopg)
     except MigrationError as error:
         raise CommandError(*describe_failure(error)) from error
     except SQLAlchemyError as error:

@@ -19,6 +19,7 @@ from typing import Any, NoReturn, TypeVar
 import httpx
 from typing_extensions import override
 
+from app_framework._internal.system.processes import is_running
 from app_framework.boot import Application
 from app_framework.testing.clusters.cluster import REQUEST_TIMEOUT_S, ApplicationCluster, DiskSnapshot
 from app_framework.testing.clusters.node import ApplicationNode, NodeStartError
@@ -64,7 +65,7 @@ class RealCluster(ApplicationCluster):
                 "environ": settings.environ[name],
                 "properties": properties,
             }
-            (folder / name / "launch.json").write_text(json.dumps(launch, default=str))
+            (folder / name / "launch.json").write_text(json.dumps(launch, default=str), encoding="utf-8", newline="\n")
         self.nodes = {name: ApplicationNode(self, name, url, _client_of(url)) for name, url in urls.items()}
 
     @override
@@ -112,7 +113,7 @@ class RealCluster(ApplicationCluster):
         process, file = self.processes[name], self._folder / name / "status.json"
         if not process.alive or process.paused or not file.exists():
             return None
-        return NodeStatus(**json.loads(file.read_text()))
+        return NodeStatus(**json.loads(file.read_text(encoding="utf-8")))
 
     @override
     def is_connected(self) -> bool:
@@ -178,11 +179,7 @@ def _free_port(held: ExitStack) -> int:
 
 def _is_server_running(ports_file: Path) -> bool:
     """Return whether the NATS server that has written a file still runs. It removes the file unless it is killed."""
-    try:
-        os.kill(int(ports_file.stem.rpartition("_")[2]), 0)
-    except OSError:
-        return False
-    return ports_file.exists()
+    return is_running(int(ports_file.stem.rpartition("_")[2])) and ports_file.exists()
 
 
 def _client_of(url: str) -> httpx.Client:
