@@ -12,7 +12,7 @@ from app_framework._internal.row_json import list_rows
 from app_framework.client.access.cubes import ARROW, XLSX, CubeAccess
 from app_framework.client.answer import Answer, CellRows
 from app_framework.client.answer_source import AnswerSource
-from app_framework.client.cube_writes import CubeCommit, CubeWrite
+from app_framework.client.cube_writes import BranchChange, CubeCommit, CubeWrite
 from app_framework.client.description import Document, LevelTypes, MeasureNames, levels_of
 from app_framework.client.errors import ProblemError
 from app_framework.client.following import AsyncFollowing
@@ -284,6 +284,23 @@ class AsyncCube:
         if not isinstance(where, Mapping):
             raise TypeError(f"`where` maps columns to values, such as {{'id': 3}}, and is not {where!r}")
         return await self._access.write(self.name, CubeWrite(table, None, json_value(where), node, branch))
+
+    async def create_branch(self, name: str, *, follow: bool = False) -> None:
+        """Create a branch for a what-if scenario, on all nodes of the cube. The level ``@branch`` compares branches.
+
+        Args:
+            name: up to 64 letters, digits and characters from ``_.-``.
+            follow: whether the branch gets later commits of master, except for keys that it has written or deleted.
+
+        Raises:
+            ProblemError: with the code ``ALREADY_EXISTS`` if a node has the branch.
+            UnavailableProblemError: if a node does not answer. After ``PARTLY_WRITTEN``, delete the branch.
+        """
+        await self._access.change_branch(self.name, BranchChange("create", name, follow))
+
+    async def delete_branch(self, name: str) -> None:
+        """Delete a branch with its changes, on all nodes of the cube."""
+        await self._access.change_branch(self.name, BranchChange("delete", name))
 
     async def ask(self, door: str, question: Mapping[str, Any], accept: str | None = None) -> bytes:
         """Return the undecoded answer of one of the cube's endpoints to a query.

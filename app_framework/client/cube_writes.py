@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import Any, Literal
 
@@ -51,6 +51,21 @@ class CubeWrite:
         return write_arrow(self.content) if self.format == "arrow" else write_values(self.content).encode()
 
 
+@dataclass(frozen=True, slots=True)
+class BranchChange:
+    """The creation or deletion of a branch."""
+
+    action: Literal["create", "delete"]
+    name: str
+    follow: bool = False
+
+    @property
+    def route(self) -> tuple[str, str]:
+        """The method and the path of the request to one node, whose rights it needs."""
+        path = "/database/branches"
+        return ("POST", path) if self.action == "create" else ("DELETE", f"{path}/{self.name}")
+
+
 class WrittenVersions:
     """The versions of a client's recent writes. Several threads may use it."""
 
@@ -67,8 +82,21 @@ class WrittenVersions:
                 known[cube, branch, node] = max(known.get((cube, branch, node), (0, 0.0)), (version, now_s + KEPT_S))
             self._known = known
 
+    def forget(self, cube: str, branch: str) -> None:
+        """Drop the writes to a branch that was deleted."""
+        with self._lock:
+            self._known = {key: each for key, each in self._known.items() if key[:2] != (cube, branch)}
+
     def require(self, cube: str, query: Mapping[str, Any]) -> dict[str, Any]:
         """Return a query that sees the recorded writes, unless it names versions itself."""
-        place, now_s = (cube, query.get("branch", "master")), time.monotonic()
-        found = {key[2]: version for key, (version, end_s) in self._known.items() if key[:2] == place and end_s > now_s}
+        named = (query.get(field) for field in ("levels", "where", "coordinates"))
+        is_comparison = any(isinstance(each, Collection) and "@branch" in each for each in named)
+        found, now_s = dict[str, int](), time.monotonic()
+        for (name, branch, node), (version, end_s) in self._known.items():
+            if name != cube or end_s <= now_s:
+                continue
+            if branch in ("master", query.get("branch")):  # a branch may follow master
+                found[node] = max(version, found.get(node, 0))
+            elif is_comparison:
+                found[f"{node}@{branch}"] = version
         return {"min-version": found, **query} if found and "version" not in query else {**query}

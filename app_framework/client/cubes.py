@@ -144,6 +144,8 @@ class Cube:
     members = blocking(AsyncCube.members)
     insert = blocking(AsyncCube.insert)
     delete = blocking(AsyncCube.delete)
+    create_branch = blocking(AsyncCube.create_branch)
+    delete_branch = blocking(AsyncCube.delete_branch)
     ask = blocking(AsyncCube.ask)
     _ask = blocking(AsyncCube._ask)
 

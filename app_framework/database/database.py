@@ -389,13 +389,15 @@ class Database:
         """The branches beside master, by name."""
         return self._snapshots.branches
 
-    def create_branch(self, name: str, base: int | None = None) -> PendingResult[Branch]:
+    def create_branch(self, name: str, base: int | None = None, *, follow: bool = False) -> PendingResult[Branch]:
         """Create a branch based on a version of master, by default the newest one. Wait for the result.
+
+        With `follow`, it always has the newest rows of master, except for the keys that it has written or deleted.
 
         Raises:
             BranchConflictError, VersionGoneError: raised by the result if the branch cannot be created.
         """
-        return self._commit_job(lambda cursor: self._writer.create_branch(cursor, name, base))
+        return self._commit_job(lambda cursor: self._writer.create_branch(cursor, name, base, follow=follow))
 
     def delete_branch(self, name: str) -> PendingResult[Branch]:
         """Remove a branch. Wait for the result.

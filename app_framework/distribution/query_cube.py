@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
 
 from app_framework._internal.clock import Clock, SystemClock
 from app_framework._internal.features import ClusterFeatures
-from app_framework.client.cube_writes import CubeWrite
+from app_framework.client.cube_writes import BranchChange, CubeWrite
 from app_framework.cluster.store.records import change_record
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.discovery.description import (
@@ -37,9 +37,10 @@ from app_framework.distribution.querying.query_batch import QueryBatch
 from app_framework.distribution.querying.query_planner import no_number
 from app_framework.distribution.querying.query_runner import QueryRunner
 from app_framework.distribution.trees.check import TreeCheck
+from app_framework.distribution.writing.branch_writer import BranchWriter
 from app_framework.distribution.writing.cube_writer import CubeCommit, CubeWriter
 from app_framework.distribution.writing.guard import WriteGuard
-from app_framework.distribution.writing.table_write import TableWrite
+from app_framework.distribution.writing.table_write import Caller, TableWrite
 from app_framework.errors import ServiceUnavailableError
 from app_framework.olap.errors import QueryError, QueryProblem, WriteRefusedError
 from app_framework.olap.model.aggregation import AGGREGATIONS, Aggregations
@@ -47,6 +48,7 @@ from app_framework.olap.query import CubeQuery
 from app_framework.olap.relative_dates import RelativeDates
 from app_framework.olap.restricted_cube import without_definitions
 from app_framework.security.cube_rules import CubeRules, ReadablePart
+from app_framework.security.principal import Principal
 
 if TYPE_CHECKING:
     from app_framework.cluster.store.interface import ConsensusStore, Entry
@@ -493,6 +495,14 @@ class QueryCube:
         forwarded = TableWrite(write.table, write.branch, write.format, body)
         return await CubeWriter(self._started.registry).write(forwarded, write.node)
 
+    async def _forward_branch_change(self, change: BranchChange) -> dict[str, int]:
+        """Create or delete a branch for a component, and return its version by node."""
+        return await BranchWriter(self._started.registry, change, None).run()
+
+    async def _forward_branch_request(self, change: BranchChange, sender: Principal | None) -> dict[str, int]:
+        """Do the same for the sender of a request, whose rights each node checks."""
+        return await BranchWriter(self._started.registry, change, Caller.of(sender)).run()
+
     # -- for other packages --------------------------------------------------------------------------------------------
 
     @cached_property
@@ -504,6 +514,10 @@ class QueryCube:
 
     async def _catch_up(self, query: CubeQuery) -> None:
         await self._started.views.catch_up(query)
+
+    def _list_branches(self) -> frozenset[str]:
+        """Return the branches beside master that data cubes do not conceal."""
+        return self._registry.view.newest.topology.branches if self._registry else frozenset()
 
     def _open_batch(self, queries: Sequence[CubeQuery]) -> QueryBatch:
         return QueryBatch(self._started, queries)
@@ -674,6 +688,9 @@ class ReadableQueryCube(QueryCube):
     @property
     def _condition(self) -> str:
         return self._whole._condition
+
+    def _list_branches(self) -> frozenset[str]:
+        return self._whole._list_branches()
 
     def discovery(self) -> dict[str, object]:
         """Describe the readable part of the model. It is empty while nothing can be shown."""

@@ -26,6 +26,7 @@ from app_framework.olap.manager import ABREAST, Manager, Question, answer_all
 from app_framework.olap.optimizer.shared_scan import ScanNeed, SharedScan, find_fixed_conditions, plan_scans
 from app_framework.olap.optimizer.stored_groups import store_groups
 from app_framework.olap.planner.statement import write_sql
+from app_framework.olap.scenarios.level import uses_branch_level
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
@@ -43,7 +44,7 @@ async def answer_batch(manager: Manager, questions: Sequence[Question]) -> list[
     async with _sharing(manager, questions) as (planned, find_shared), _open_batches(manager, planned) as batches:
 
         async def ask(name: str, query: CubeQuery) -> CellSet:
-            if name in batches:
+            if name in batches and not uses_branch_level(query):
                 return await batches[name].query(query)
             shared = await find_shared(name, query)
             return await manager.query(name, query) if shared is None else shared.cube._annotated(shared.cells, query)
@@ -61,7 +62,7 @@ async def explain_batch(manager: Manager, questions: Sequence[Question]) -> list
                 return question
             try:
                 async with slots:
-                    if question[0] in batches:
+                    if question[0] in batches and not uses_branch_level(question[1]):
                         return await batches[question[0]].explain(question[1])
                     if (shared := await find_shared(*question)) is None:
                         return await manager.explain(*question)
@@ -89,7 +90,8 @@ class CubeBatch(Protocol):
 async def _open_batches(manager: Manager, questions: Sequence[Question]) -> AsyncIterator[Mapping[str, CubeBatch]]:
     by_cube: dict[str, list[CubeQuery]] = {}
     for name, query in (each for each in questions if not isinstance(each, Exception)):
-        by_cube.setdefault(name, []).append(query)
+        if not uses_branch_level(query):
+            by_cube.setdefault(name, []).append(query)
     async with AsyncExitStack() as stack:
         batches = {}
         for name, queries in by_cube.items():
@@ -122,7 +124,7 @@ async def _sharing(
             continue
         name, query = question
         try:
-            if not isinstance(cube := manager.cube(name), Cube) or not _may_share(cube):
+            if not isinstance(cube := manager._route_query(name, query), Cube) or not _may_share(cube):
                 continue
             query = await cube._dates.pin(query)
             plan = await cube._plan_aside(query)
@@ -154,7 +156,7 @@ async def _refresh_together(manager: Manager, questions: Sequence[Question]) -> 
 
     async def refresh(position: int, name: str, query: CubeQuery) -> None:
         try:
-            if isinstance(cube := manager.cube(name), Cube):
+            if isinstance(cube := manager._route_query(name, query), Cube):
                 # Only queries with the same time limit share scans.
                 found[position] = name, replace(await cube._prepare(query), timeout=query.timeout)
         except Exception as error:  # queries fail independently; the caller judges the errors

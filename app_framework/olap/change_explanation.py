@@ -70,7 +70,7 @@ async def explain_change(manager: Manager, cube: str, question: ChangeQuestion) 
     described: Mapping[str, Any] = manager.describe(cube)
     for period in (question.before, question.after):
         read = manager.read(cube, question.query_of(period))
-        if problems := await run_aside(partial(manager.cube(cube).check, read), if_long=is_long(read)):
+        if problems := await run_aside(partial(manager._route_query(cube, read).check, read), if_long=is_long(read)):
             raise QueryError.of(problems)
     question = await _pinned(manager, cube, question)
     measure = await _describe_measure(manager, cube, question, described)

@@ -27,6 +27,7 @@ from app_framework.olap.errors import (
     MeasureOverflowError,
     QueryError,
     QueryProblem,
+    refuse_fresh,
 )
 from app_framework.olap.freshness import mark_members
 from app_framework.olap.long_queries import is_long, run_aside
@@ -615,18 +616,31 @@ class Cube:
 
     async def _prepare(self, query: CubeQuery) -> CubeQuery:
         """Wait for the changes that a query must see, and return it with dates in its relative periods."""
-        if query.fresh:
+        if self._needs_refresh(query):
             began_s = self.database._clock.monotonic_s()
             await refresh_tables(self.database, self._list_reachable(query), query.timeout_s)
             query = self._end_refresh(query, began_s)
         return await self._dates.pin(query)
 
     def _prepare_sync(self, query: CubeQuery) -> CubeQuery:
-        if query.fresh:
+        if self._needs_refresh(query):
             began_s = self.database._clock.monotonic_s()
             refresh_tables_sync(self.database, self._list_reachable(query), query.timeout_s)
             query = self._end_refresh(query, began_s)
         return self._dates.pin_sync(query)
+
+    def _needs_refresh(self, query: CubeQuery) -> bool:
+        if query.fresh and self._is_frozen(query.branch):
+            raise refuse_fresh(query.branch)
+        return query.fresh
+
+    def _is_frozen(self, branch: str) -> bool:
+        found = self.database.branches.get(branch)
+        return found is not None and not found.follows
+
+    def _list_branches(self) -> Collection[str]:
+        """Return the branches beside master."""
+        return self.database.branches if self.outside is None else ()
 
     def _list_reachable(self, query: CubeQuery) -> set[str]:
         """Return the tables that a query may read. Its plan would tell more, but needs them to be complete."""
@@ -673,11 +687,11 @@ class Cube:
         return self._with_left_out(cells)
 
     def _mark_behind(self, tables: Collection[str], branch: str) -> tuple[Mark, ...]:
-        """Return a mark for each of some tables that cannot follow its source. Branches follow no source."""
+        """Return a mark for each of some tables that cannot follow its source. Frozen branches follow none."""
         return tuple(
             {"node": self.node, "members": {}, "reason": BEHIND, "table": table, "since": since}
             for table, since in self.database.behind.items()
-            if table in tables and branch == MASTER
+            if table in tables and not self._is_frozen(branch)
         )
 
     def _with_left_out(self, cells: Cells) -> Cells:
@@ -886,7 +900,7 @@ class Cube:
         if (wanted := query.min_version.get(self.node, 0)) > max([kept[-1], *(e.version for e in branches.values())]):
             raise ServiceUnavailableError(f"Node {self.node!r} does not have version {wanted} (`min-version`).")
         if query.branch in branches:
-            kept = (branches[query.branch].version,)
+            kept = tuple(branches[query.branch]._list_states(kept))
         elif query.branch != MASTER:
             near = near_matches(query.branch, [MASTER, *branches]) or (MASTER,)
             problems.append(QueryProblem(UNKNOWN_BRANCH, "branch", f"there is no branch {query.branch!r}.", near))

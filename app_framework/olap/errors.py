@@ -211,3 +211,9 @@ class WriteRefusedError(UserError):
 
     def __str__(self) -> str:
         return self.sentence
+
+
+def refuse_fresh(branch: str) -> QueryError:
+    """Return the error for `fresh` in a branch that stays at its version."""
+    text = f"branch {branch!r} does not follow master, so it follows no source. Leave out `fresh` or `branch`."
+    return QueryError.of([QueryProblem(INVALID_QUERY, "fresh", text)])

@@ -13,13 +13,14 @@ from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Protocol, TypeAlias, cast
 
 from app_framework._internal.recent import RecentValues
 from app_framework.database.versions.branches import MASTER
 from app_framework.errors import UserError, near_matches
 from app_framework.olap.errors import QueryError, QueryProblem, TooLargeError, TooManyQuestionsError, UnknownCubeError
 from app_framework.olap.long_queries import is_long
+from app_framework.olap.scenarios.level import BRANCH_LEVEL, is_in_branch, uses_branch_level
 
 if TYPE_CHECKING:
     from app_framework.database import Database
@@ -33,7 +34,7 @@ if TYPE_CHECKING:
     from app_framework.olap.model.definition import CubeDefinition
     from app_framework.olap.modeler import ModelChange, Modeler
     from app_framework.olap.query import CubeQuery
-    from app_framework.security.closed_tables import ClosedTables
+    from app_framework.security.closed_tables import ClosedBranches, ClosedTables
     from app_framework.security.cube_rules import CubeRules, ReadablePart
     from app_framework.security.principal import Principal
 
@@ -125,6 +126,8 @@ class Manager:
         self.name = name
         self._rules = rules
         self._find_closed_tables: Callable[[Principal | None], ClosedTables | None] = lambda principal: None
+        self._find_closed_branches: Callable[[Principal | None], ClosedBranches | None] = lambda principal: None
+        self._closed_branches: ClosedBranches | None = None
         self._seen = RecentValues[object, Manager](SEEN_MAX)
         self.batch_max = batch_max
         self.batch_rows_max = batch_rows_max
@@ -150,14 +153,17 @@ class Manager:
         Components of the application have the whole cubes. Handlers of requests receive this manager.
         """
         rules, closed = self._rules, self._find_closed_tables(principal)
-        if not rules and not closed:
+        branches = self._find_closed_branches(principal)
+        if not rules and not closed and not branches:
             return self
-        key = rules.key(principal) if rules else "", closed
+        key = rules.key(principal) if rules else "", closed, branches
         seen = self._seen.get(key)
         if seen is None:
             from app_framework.olap.restricted_manager import ReadableManager, find_part
 
-            seen = self._seen.keep(key, ReadableManager(self, lambda cube: find_part(cube, principal, rules, closed)))
+            seen = ReadableManager(self, lambda cube: find_part(cube, principal, rules, closed))
+            seen._closed_branches = branches
+            seen = self._seen.keep(key, seen)
         return seen
 
     def restricts(self, cube: str) -> bool:
@@ -207,6 +213,24 @@ class Manager:
             raise UnknownCubeError(name, near_matches(name, self.cubes))
         return cube
 
+    def _route_query(self, cube: str, query: CubeQuery) -> Queryable:
+        """Return the cube that answers a query. Only a wrapper of the cube knows the level `@branch`."""
+        return self._add_branch_level(cube) if uses_branch_level(query) else self.cube(cube)
+
+    def _route_cell(self, cube: str, cell: Drillthrough) -> Queryable:
+        return self._add_branch_level(cube) if is_in_branch(cell) else self.cube(cube)
+
+    def _route_members(self, cube: str, level: str) -> Queryable:
+        return self._add_branch_level(cube) if level == BRANCH_LEVEL else self.cube(cube)
+
+    def _add_branch_level(self, cube: str) -> Queryable:
+        from app_framework.olap.scenarios.side_by_side import SideBySide
+        from app_framework.security.closed_tables import NO_BRANCHES
+
+        found = self.cube(cube)
+        rows_max = getattr(found, "rows_max", self.batch_rows_max)
+        return cast("Queryable", SideBySide(found, self._closed_branches or NO_BRANCHES, rows_max))
+
     def read(self, cube: str, document: object) -> CubeQuery:
         """Return the query in a decoded JSON document.
 
@@ -216,20 +240,20 @@ class Manager:
         """
         from app_framework.olap.query import read_query
 
-        queried = self.cube(cube)
+        self.cube(cube)
         query, problems = read_query(document)
         if problems:
-            raise QueryError.of(problems if is_long(query) else queried.check(query, problems))
+            raise QueryError.of(problems if is_long(query) else self._route_query(cube, query).check(query, problems))
         return query
 
     def read_drillthrough(self, cube: str, document: object) -> Drillthrough:
         """Return the drillthrough in a decoded JSON document. See `read`."""
         from app_framework.olap.execution.drillthrough import read_drillthrough
 
-        queried = self.cube(cube)
+        self.cube(cube)
         drillthrough, problems = read_drillthrough(document)
         if problems:
-            raise QueryError.of(queried.check_drillthrough(drillthrough, problems))
+            raise QueryError.of(self._route_cell(cube, drillthrough).check_drillthrough(drillthrough, problems))
         return drillthrough
 
     async def query(self, cube: str, query: CubeQuery) -> CellSet:
@@ -241,7 +265,7 @@ class Manager:
             TooLargeError, QueryTimeoutError, OverloadedError: the answer is too large, takes too long, or the node is
                 busy.
         """
-        return await self.cube(cube).query(query)
+        return await self._route_query(cube, query).query(query)
 
     async def query_all(self, questions: Sequence[Question]) -> list[CellSet | Exception]:
         """Answer several queries concurrently. Each has an answer or an error of its own.
@@ -262,19 +286,19 @@ class Manager:
 
     def query_sync(self, cube: str, query: CubeQuery) -> CellSet:
         """Answer a query and block this thread until then. See `query`."""
-        return self.cube(cube).query_sync(query)
+        return self._route_query(cube, query).query_sync(query)
 
     async def query_arrow(self, cube: str, query: CubeQuery) -> CellSet:
         """Answer a query with rows fetched as Arrow. See `query`."""
-        return await self.cube(cube).query_arrow(query)
+        return await self._route_query(cube, query).query_arrow(query)
 
     async def query_stream(self, cube: str, query: CubeQuery) -> CellStream:
         """Answer a query in batches of Arrow while its rows are read. The caller closes the stream. See `query`."""
-        return await self.cube(cube).query_stream(query)
+        return await self._route_query(cube, query).query_stream(query)
 
     async def explain(self, cube: str, query: CubeQuery) -> dict[str, object]:
         """Return how a query is answered: plan, SQL, nodes, milliseconds."""
-        return await self.cube(cube).explain(query)
+        return await self._route_query(cube, query).explain(query)
 
     async def explain_all(self, questions: Sequence[Question]) -> list[dict[str, object] | Exception]:
         """Return how each query of a batch is answered, which shows the scans that they share. See `query_all`."""
@@ -293,11 +317,11 @@ class Manager:
             TooLargeError, QueryTimeoutError, OverloadedError: the answer is too large, takes too long, or the node is
                 busy.
         """
-        return await self.cube(cube).drillthrough(drillthrough)
+        return await self._route_cell(cube, drillthrough).drillthrough(drillthrough)
 
     def drillthrough_sync(self, cube: str, drillthrough: Drillthrough) -> RowSet:
         """Return the rows of a cell and block this thread until then. See `drillthrough`."""
-        return self.cube(cube).drillthrough_sync(drillthrough)
+        return self._route_cell(cube, drillthrough).drillthrough_sync(drillthrough)
 
     async def members(
         self,
@@ -310,7 +334,8 @@ class Manager:
         version: int | None = None,
     ) -> tuple[object, ...]:
         """Return the members of a level in order, null last. By default, read the newest version of master."""
-        return await self.cube(cube).members(level, prefix=prefix, limit=limit, branch=branch, version=version)
+        found = self._route_members(cube, level)
+        return await found.members(level, prefix=prefix, limit=limit, branch=branch, version=version)
 
     async def replace(self, *cubes: CubeDefinition) -> ModelChange:
         """Add cubes while the node runs, replacing those with the same names.

@@ -25,7 +25,7 @@ from app_framework.client.access.cubes import ARROW, XLSX, CubeAccess
 from app_framework.client.access.modes import in_node
 from app_framework.client.answer import Answer, CellRows
 from app_framework.client.async_cubes import AsyncCubes
-from app_framework.client.cube_writes import CubeCommit, CubeWrite
+from app_framework.client.cube_writes import BranchChange, CubeCommit, CubeWrite
 from app_framework.client.cubes import Cubes
 from app_framework.client.description import Document
 from app_framework.client.errors import MissingLibraryError, ProblemError
@@ -34,6 +34,7 @@ from app_framework.errors import FrameworkError, UserError
 from app_framework.olap.errors import INVALID_REQUEST, QueryError, QueryProblem, WriteRefusedError
 from app_framework.olap.freshness import catch_up, list_marks, write_marks
 from app_framework.olap.local_writes import check_local_write
+from app_framework.olap.scenarios.local_branches import change_local_branch
 
 if TYPE_CHECKING:
     from app_framework.database.model.changes import Change
@@ -170,7 +171,7 @@ class NodeCubeAccess(CubeAccess):
         from app_framework.olap.cellset import shown_in
         from app_framework.olap.query import CubeQuery
 
-        found, options = self._manager.cube(cube), dict(wanted)
+        found, options = self._manager._route_members(cube, wanted["level"]), dict(wanted)
         least = options.pop("min-version", {})
         await catch_up(found, CubeQuery(["-"], branch=options["branch"], min_version=least))
         members = await found.members(**options)
@@ -201,6 +202,19 @@ class NodeCubeAccess(CubeAccess):
         except RowFormatError as error:
             raise WriteRefusedError(f"The body {error.reason}.") from error
         return CubeCommit(write.table, commit.rows[0], {local.node: commit.version})
+
+    @in_node
+    async def change_branch(self, cube: str, change: BranchChange, /) -> None:
+        """Create or delete a branch here, or let a query cube do so on its nodes."""
+        found = self._manager.cube(cube)
+        restricting = filter(self._manager.restricts, self._whole.cubes)
+        if any(each == cube or self._whole._tables_behind(each) for each in restricting):  # a branch has all tables
+            text = "security.cube-rules show you only a part of this data, so you cannot change its branches."
+            raise WriteRefusedError(text, "FORBIDDEN")
+        if forward := getattr(found, "_forward_branch_change", None):
+            await forward(change)
+        else:
+            await change_local_branch(self._whole, cube, change)
 
     def _check_rules(self, cube: str, table: str) -> None:
         """Refuse a user who sees only a part of this cube, or of another one with the same table."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 import json
 import math
 from collections.abc import Callable, Mapping, Sequence, Sized
+from copy import copy
 from dataclasses import dataclass, field, fields
 from datetime import UTC, date, datetime, time
 from decimal import MAX_EMAX, MAX_PREC, MIN_EMIN, ROUND_DOWN, Context, Decimal, InvalidOperation
@@ -181,6 +182,13 @@ class CubeQuery:
         """`timeout` in seconds."""
         return cast("float", self.timeout)
 
+    def _copy_with(self, **values: object) -> CubeQuery:
+        """Return the query with other fields. It is not checked again, because it may have mistakes."""
+        changed = copy(self)
+        for name, value in values.items():
+            object.__setattr__(changed, name, value)
+        return changed
+
     def __hash__(self) -> int:
         # Equal mappings may have another order.
         version = frozenset(self.version.items()) if isinstance(self.version, Mapping) else self.version
@@ -295,10 +303,10 @@ def _read(given: Mapping[str, object], problems: list[QueryProblem]) -> dict[str
         "timeout": read.duration("timeout", given["timeout"]),
         "unavailable": read.choice("unavailable", given["unavailable"], get_args(Unavailable)),
     }
-    if values["fresh"] and (values["version"] is not None or values["branch"] != MASTER):
-        other, values["fresh"] = "branch" if values["version"] is None else "version", False
+    if values["fresh"] and values["version"] is not None:
+        values["fresh"] = False
         problems.append(
-            QueryProblem(INVALID_QUERY, "fresh", f"a {other} follows no source. Leave out `fresh` or `{other}`.")
+            QueryProblem(INVALID_QUERY, "fresh", "a version follows no source. Leave out `fresh` or `version`.")
         )
     if not values["measures"] and not any(problem.concerns("measures") for problem in problems):
         problems.append(QueryProblem(INVALID_QUERY, "measures", "a query names at least one measure."))

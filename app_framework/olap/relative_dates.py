@@ -10,7 +10,6 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from copy import copy
 from dataclasses import dataclass, replace
 from datetime import date, datetime, tzinfo
 from types import MappingProxyType
@@ -130,7 +129,7 @@ class RelativeDates:
         return self._date_levels(CubeQuery([_ROWS]))
 
     def _date_levels(self, query: CubeQuery) -> DateLevels:
-        return DateLevels(self._model_for(_copied(query, define=_defined_levels(query))))
+        return DateLevels(self._model_for(query._copy_with(define=_defined_levels(query))))
 
     def _pinned(self, query: CubeQuery, latest: Mapping[str, date | None]) -> CubeQuery:
         today = self.today(query)
@@ -394,15 +393,7 @@ def _with_filters(query: CubeQuery, change: Callable[[str, Filters], Filters]) -
             body["any"] = [written(f"define.{name}.any[{at}]", each) for at, each in enumerate(body["any"])]
         define[name] = MappingProxyType(body)
     alternatives = tuple(changed.get(f"any[{position}]", each) for position, each in enumerate(query.any))
-    return _copied(query, where=changed.get("where", query.where), any=alternatives, define=MappingProxyType(define))
-
-
-def _copied(query: CubeQuery, **fields: object) -> CubeQuery:
-    """Return a query with other fields. It is not checked again, because it may have mistakes."""
-    result = copy(query)
-    for name, value in fields.items():
-        object.__setattr__(result, name, value)
-    return result
+    return query._copy_with(where=changed.get("where", query.where), any=alternatives, define=MappingProxyType(define))
 
 
 def _defined_levels(query: CubeQuery) -> Mapping[str, Mapping[str, object]]:

@@ -24,3 +24,17 @@ class ClosedTables:
 
 
 NO_TABLES = ClosedTables()
+
+
+@dataclass(frozen=True, slots=True)
+class ClosedBranches:
+    """The branches of these tables that access rules keep a user from."""
+
+    names: ClosedTables = NO_TABLES
+    may_list: bool = True  # whether the user may learn the names of the others
+
+    def __bool__(self) -> bool:
+        return bool(self.names) or not self.may_list
+
+
+NO_BRANCHES = ClosedBranches()

@@ -7,7 +7,6 @@ from collections import defaultdict
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
-from functools import partial
 from typing import TYPE_CHECKING
 
 from app_framework.database.model.quoting import quote
@@ -16,15 +15,14 @@ from app_framework.olap import Cube
 from app_framework.olap.builder.computed_levels import has_row_values
 from app_framework.olap.model.calendar import PARTS, read_part
 from app_framework.olap.relative_dates import dates_of
+from app_framework.olap.scenarios.level import BRANCH_LEVEL
 
 if TYPE_CHECKING:
     from app_framework.olap import Manager
     from app_framework.olap.date_levels import DateLevels, DayLevels
     from app_framework.olap.model.cube_model import CubeModel
     from app_framework.olap.model.dimension import Level
-    from app_framework.web.access import AccessCheck
 
-BRANCHES = "/database/branches"
 UNITS = ("day", "week", "month", "quarter", "year")
 KEEP_SUMS = frozenset({"filter", "date_shift", "closing", "opening"})
 """The calculations that add up if the measure does that they read."""
@@ -139,8 +137,8 @@ def _find_sources(model: CubeModel) -> dict[str, dict[str, object]]:
     return found
 
 
-def list_branches(manager: Manager, cube: str, access: AccessCheck) -> list[str]:
-    """Return the branches beside master that a user may read. Those of a query cube are on other nodes."""
-    found = manager._find_local(cube) or manager.cube(cube)
-    names = sorted(found.database.branches) if isinstance(found, Cube) and found.outside is None else []
-    return [name for name in names if all(map(partial(access.allows, "GET"), (BRANCHES, f"{BRANCHES}/{name}")))]
+def describe_branch_level() -> dict[str, object]:
+    """Return the dimension of `@branch` for the list of fields. It is slicing, because branches are never added up."""
+    shown = {"caption": "Branch", "description": "What-if scenarios beside master.", "visible": True}
+    level = {**shown, "name": BRANCH_LEVEL, "format": None, "type": "string"}
+    return {**shown, "hierarchies": [{**shown, "id": BRANCH_LEVEL, "slicing": True, "levels": [level]}]}

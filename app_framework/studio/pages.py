@@ -28,8 +28,9 @@ from app_framework.olap.http.section import (
 from app_framework.olap.http.workbook import XLSX
 from app_framework.olap.model.aggregation import ADDITIVE
 from app_framework.olap.model.level_names import level_names, named_levels
+from app_framework.olap.scenarios.level import BRANCH_LEVEL, BRANCHES_MAX
 from app_framework.security.access_rules import VIEWS_DATABASE
-from app_framework.studio.field_traits import FieldTraits, find_traits, list_branches
+from app_framework.studio.field_traits import FieldTraits, describe_branch_level, find_traits
 from app_framework.studio.model_routes import INFERRED, add_model_routes
 from app_framework.studio.overview import choose_fields, find_spans
 from app_framework.studio.periods.plan import PeriodRequest, plan_period
@@ -96,8 +97,10 @@ def cubes_router(context: ApplicationContext, properties: StudioProperties) -> A
             **describe_fields(described, find_traits(manager, cube)),
             **_settings(context, properties),
             "first": await first_layout(manager, cube, described),
-            "branches": list_branches(manager, cube, access_of(request)),
+            "branches": (await manager.members(cube, BRANCH_LEVEL, limit=BRANCHES_MAX))[1:],
         }
+        if document["branches"]:
+            document["dimensions"].append(describe_branch_level())
         if form == "json":
             url = cube_url(cube)
             routes = {"cube": cube, "queries": f"{url}/queries", "export": f"{url}/export"}

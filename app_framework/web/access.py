@@ -14,7 +14,7 @@ from urllib.parse import quote, unquote, urlsplit
 from app_framework.security import ANYONE, AccessRules, ForbiddenError, Principal, UnauthenticatedError
 from app_framework.security.access_rules import WEBSOCKET, Needs
 from app_framework.security.audit import AuditedRead
-from app_framework.security.closed_tables import ClosedTables
+from app_framework.security.closed_tables import ClosedBranches, ClosedTables
 from app_framework.security.credentials import NO_CREDENTIALS
 from app_framework.security.errors import MissingGroupError
 from app_framework.web.autowired import REQUEST_CONTEXT
@@ -203,10 +203,17 @@ class AccessCheck:
 def find_closed_tables(rules: AccessRules, principal: Principal | None) -> ClosedTables:
     """Return the analytic tables whose rows a user has no right to GET."""
     access = AccessCheck(rules, principal)
+    return _find_closed(rules, lambda table: not access.may("GET", f"/database/tables/{table}/rows"))
 
-    def is_closed(table: str) -> bool:
-        return not access.may("GET", f"/database/tables/{table}/rows")
 
+def find_closed_branches(rules: AccessRules, principal: Principal | None) -> ClosedBranches:
+    """Return the branches that `AccessCheck.check_branch` refuses to a user."""
+    access = AccessCheck(rules, principal)
+    names = _find_closed(rules, lambda branch: not access.allows("GET", f"/database/branches/{branch}"))
+    return ClosedBranches(names, access.allows("GET", "/database/branches"))
+
+
+def _find_closed(rules: AccessRules, is_closed: Callable[[str], bool]) -> ClosedTables:
     by_default = is_closed("*")  # only a wildcard matches this name
     named = {step for rule in rules._given for step in rule.path.split("/")[3:4]}
     return ClosedTables(by_default, tuple(sorted(table for table in named if is_closed(table) != by_default)))

@@ -30,7 +30,6 @@ from app_framework.client import (
     Tables,
     connect,
 )
-from app_framework.database import Database
 from app_framework.testing import ContextRunner, DistributionTestHelper
 
 pytestmark = pytest.mark.slow
@@ -158,11 +157,32 @@ async def use_cubes(cubes: Any, log: Transcript, owners: str) -> None:
     await call(following.close)
     assert await call(following.next) is None
 
+    await call(sales.create_branch, "plan")
+    await call(sales.create_branch, "live", follow=True)
     await call(sales.insert, "sales", {"id": 9, "region": "east"}, branch="plan", node="a")
     assert (await call(sales.query, "orders", where={"region": "east"}, branch="plan")).value == 1
     assert "east" in await call(sales.members, "region", branch="plan")
     assert "east" not in await call(sales.members, "region")
+    assert await call(sales.members, "@branch") == ["master", "live", "plan"]
+    await call(sales.delete, "sales", {"id": 4})
+    compared = await call(sales.query, "orders", "@branch")
+    assert dict(compared.rows) == {"master": 4, "live": 4, "plan": 6}
+    note((await call(sales.query_arrow, "revenue", ["region", "@branch", "seen"], totals="all")).to_pylist())
+    assert (await call(sales.drillthrough, {"@branch": "plan"}, version=compared.versions)).cell_count == 6
+    assert {each["branch"] for each in (await call(sales.explain, "orders", "@branch"))["nodes"]} > {"live", "plan"}
+    following = await call(sales.follow, "orders", "@branch")
+    assert (await call(following.next)).rows == compared.rows
     assert (await call(sales.delete, "sales", {"id": 9}, branch="plan", node="a")).rows == 1
+    assert dict((await call(following.next)).rows)["plan"] == 5
+    await refuse("ALREADY_EXISTS", sales.create_branch, "plan")
+    await refuse("CONFLICT", sales.create_branch, "a b")
+    await refuse("INVALID_QUERY", sales.query, "orders", where={"@branch": ["master", "plan"]})
+    await call(sales.delete_branch, "live")
+    while "live" in dict((await call(following.next)).rows):
+        pass
+    await call(following.close)
+    await call(sales.delete_branch, "plan")
+    await refuse("UNKNOWN_BRANCH", sales.delete_branch, "plan")
 
     await refuse("UNKNOWN_CUBE", cubes["sale"].query, "revenue")
     await refuse("UNKNOWN_CUBE", cubes["sale"].insert, "sales", [])
@@ -175,7 +195,7 @@ async def use_cubes(cubes: Any, log: Transcript, owners: str) -> None:
     await refuse("INVALID_QUERY", sales.delete, "sales", {"idd": 1})
     await refuse("UNKNOWN_MEASURE", (mistaken := await call(sales.follow, "revenu")).next)
     await call(mistaken.close)
-    assert (await call(sales.delete, "sales", {})).rows == 5
+    assert (await call(sales.delete, "sales", {})).rows == 4
 
 
 async def use_tables(tables: Any, log: Transcript, owners: str) -> None:
@@ -255,7 +275,6 @@ CONTRACTS = [
 def test_every_method_does_the_same_on_one_node_on_three_and_in_the_client(contract: Contract) -> None:
     runner = ContextRunner.of(Application("a")).properties(ONE | {"server": {"port": 0, "enabled": True}})
     with runner.run() as context, connect(context.addresses["http"]) as client:
-        context[Database].create_branch("plan").result()
         remote = getattr(client, contract.attribute)
         expected = contract.run_blocking(remote)
         assert asyncio.run(contract.run(remote.asynchronous)) == expected
@@ -263,9 +282,7 @@ def test_every_method_does_the_same_on_one_node_on_three_and_in_the_client(contr
         assert asyncio.run(contract.run(context[contract.asynchronous])) == expected
         assert contract.run_blocking(context[contract.blocking]) == expected
     with DistributionTestHelper(seed=1) as distribution:
-        a, b, _ = nodes = distribution.cluster(Application("a"), properties=THREE)
-        for node in nodes:
-            node.client.post("/database/branches", json={"name": "plan"}).raise_for_status()
+        a, b, _ = distribution.cluster(Application("a"), properties=THREE)
         distribution.advance("5s")
         assert a.run(contract.run(a[contract.asynchronous], "abc")) == expected
         assert b.run(lambda: contract.run_blocking(b[contract.blocking], "abc")) == expected

@@ -15,6 +15,7 @@ import httpx
 import pytest
 from playwright.sync_api import Browser, Locator, Page, expect
 
+from app_framework.client import connect
 from tests.chromium import SIZE, needs_chromium, window
 from tests.examples import sample
 from tests.studio.orders import MEASURES, ORDERS, Order, between, run_shop
@@ -383,6 +384,33 @@ def test_a_branch_is_chosen_and_kept_in_the_link(pivot: Pivot, url: str) -> None
     page.keyboard.press("Escape")
     page.get_by_label("Branch").select_option("Branch: master")
     pivot.shows(("Total", str(len(ORDERS))))
+
+
+def test_branches_stand_side_by_side_with_their_difference_from_master(pivot: Pivot, url: str) -> None:
+    counts, page = Counter(each.channel for each in ORDERS), pivot.page
+
+    def list_rows(*closed: str) -> list[tuple[str, ...]]:
+        lines = [("Total", len(ORDERS), sum(counts[each] for each in closed))]
+        lines += [(name, count, count * (name in closed)) for name, count in sorted(counts.items())]
+        return [(name, str(count), str(count - lost or ""), str(-lost)) for name, count, lost in lines]
+
+    with connect(url) as client:
+        cube = client.cubes["orders"]
+        cube.create_branch("closing", follow=True)
+        cube.delete("orders", {"channel": "fair"}, branch="closing")
+        page.goto("about:blank")
+        pivot.open(rows=["channel"], columns=["@branch"], values=["orders"], where={"@branch": {"not": ["no-fairs"]}})
+        pivot.choose_for_value("orders")
+        pivot.choose("Add difference from master")
+        pivot.shows(*list_rows("fair"))
+        cube.delete("orders", {"channel": "web"}, branch="closing")
+        pivot.shows(*list_rows("fair", "web"))
+        pivot.table.locator("td").nth(1).click()
+        pivot.choose("Show rows")
+        expect(page.get_by_test_id("rows").get_by_role("status")).to_contain_text(f"{counts['shop']} rows")
+        page.keyboard.press("Escape")
+        cube.delete_branch("closing")
+        pivot.shows(*(row[:2] for row in list_rows()))
 
 
 def test_every_cell_is_printed_within_the_width_of_the_paper(pivot: Pivot) -> None:

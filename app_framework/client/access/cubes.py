@@ -10,7 +10,7 @@ from app_framework.client.access.modes import Access
 
 if TYPE_CHECKING:
     from app_framework.client.answer import Answer, CellRows
-    from app_framework.client.cube_writes import CubeCommit, CubeWrite
+    from app_framework.client.cube_writes import BranchChange, CubeCommit, CubeWrite
     from app_framework.client.description import Document
     from app_framework.client.distribution import CubeDistribution
     from app_framework.client.errors import ProblemError
@@ -49,6 +49,10 @@ class CubeAccess(Access):
     @abstractmethod
     async def write(self, cube: str, write: CubeWrite, /) -> CubeCommit:
         """Insert or delete rows. Later queries through this access see the change."""
+
+    @abstractmethod
+    async def change_branch(self, cube: str, change: BranchChange, /) -> None:
+        """Create or delete a branch on all nodes of a cube."""
 
     @abstractmethod
     def follow(self, cube: str, query: Document, /) -> AsyncGenerator[Answer | Exception | None, None]:

@@ -13,7 +13,7 @@ from app_framework.client.access.cubes import ARROW, CubeAccess
 from app_framework.client.access.http_stream import AnswerStream
 from app_framework.client.access.modes import over_http
 from app_framework.client.answer import Answer, CellRows
-from app_framework.client.cube_writes import CubeCommit, CubeWrite, WrittenVersions
+from app_framework.client.cube_writes import BranchChange, CubeCommit, CubeWrite, WrittenVersions
 from app_framework.client.description import Document
 from app_framework.client.distribution import CubeDistribution
 from app_framework.client.errors import ProblemError, problem_error
@@ -92,6 +92,16 @@ class HttpCubeAccess(CubeAccess):
         if "version" not in done:  # a cube on one node always sees its own commits
             self._written.note(cube, write.branch, done["versions"])
         return CubeCommit(write.table, done["rows"], done["versions"])
+
+    @over_http
+    def change_branch(self, cube: str, change: BranchChange, /) -> None:
+        """Send the creation or deletion of a branch."""
+        path = f"{_path_of(cube)}/branches"
+        if change.action == "create":
+            self._client.post_json(path, {"name": change.name, "follow": change.follow})
+        else:
+            self._client.send("DELETE", f"{path}/{quote(change.name, safe='')}")
+            self._written.forget(cube, change.name)
 
     def follow(self, cube: str, query: Document, /) -> AsyncGenerator[Answer | Exception | None, None]:
         """Follow a query over a WebSocket."""

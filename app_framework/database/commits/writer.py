@@ -6,7 +6,7 @@ import threading
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
 
@@ -224,8 +224,8 @@ class Writer:
                     file.unlink()
             raise
 
-    def create_branch(self, cursor: Cursor, name: str, base: int | None) -> Branch:
-        """Create a branch based on a version of master.
+    def create_branch(self, cursor: Cursor, name: str, base: int | None, *, follow: bool = False) -> Branch:
+        """Create a branch that is based on a version of master, or follows it.
 
         Raises:
             BranchConflictError: the name is not allowed, or there are too many branches.
@@ -233,21 +233,28 @@ class Writer:
         """
 
         def create(ledger: Ledger, _: set[str]) -> tuple[Branch, TransactionResult]:
-            branches, kept = ledger.branches(), ledger.kept()
-            if not is_branch_name(name):
-                raise BranchConflictError(name, "a name has up to 64 letters, digits and characters from _.-")
-            if name.casefold() in {MASTER, *(known.casefold() for known in branches)}:
-                raise BranchExistsError(name)
-            if len(branches) >= self._branches_max:
-                reason = f"there are {len(branches)} already (`database.max-branches`); delete one first"
-                raise BranchConflictError(name, reason)
+            kept = ledger.kept()
+            self.check_new_branch(name, ledger.branches())
+            if follow and base is not None:
+                raise BranchConflictError(name, f"it cannot both follow master and stay at version {base}; choose one")
             if base is not None and base not in kept:
                 raise VersionGoneError(base, kept[-1])
-            branch = Branch(name, base or kept[-1], base or kept[-1])
+            start, changed = base or kept[-1], ledger.advance_branch() if follow else 0
+            branch = Branch(name, start, changed or start, changed)
             ledger.set_branch(branch)
             return branch, TransactionResult((CommitNews(name, branch.version, None),))
 
         return self._transact(cursor, create)
+
+    def check_new_branch(self, name: str, branches: Mapping[str, Branch]) -> None:
+        """Refuse a branch that cannot be added to the present ones."""
+        if not is_branch_name(name):
+            raise BranchConflictError(name, "a name has up to 64 letters, digits and characters from _.-")
+        if name.casefold() in {MASTER, *(known.casefold() for known in branches)}:
+            raise BranchExistsError(name)
+        if len(branches) >= self._branches_max:
+            reason = f"there are {len(branches)} already (`database.max-branches`); delete one first"
+            raise BranchConflictError(name, reason)
 
     def delete_branch(self, cursor: Cursor, name: str) -> Branch:
         """Remove a branch and its tables.
@@ -275,6 +282,8 @@ class Writer:
 
         def forward(ledger: Ledger, _: set[str]) -> tuple[Branch, TransactionResult]:
             branch, newest = ledger.branch(name), ledger.version()
+            if branch.follows:
+                raise BranchConflictError(name, "it follows master and cannot be applied; write its rows to master")
             if branch.base != newest:
                 reason = (
                     f"master was changed since: it is at version {newest}, and the branch is based on {branch.base}"
@@ -320,7 +329,7 @@ class Writer:
         kept = ledger.kept()
         starts = [place for place, version in enumerate(kept) if version not in self._sharing]
         dropped = [*starts, len(kept)][-self._keep :][0]
-        return ledger.advance(len(kept) - dropped + count, count)[-1]
+        return ledger.advance(max(len(kept) - dropped, self._snapshots.count_wanted()) + count, count)[-1]
 
     def _is_quick(self, change: Change | CheckedRows) -> bool:
         if self._state is None or change.table not in self._state.tables_with_history:
@@ -338,8 +347,8 @@ class Writer:
         """Return the rows of master or a branch that a commit changes."""
         if branch == MASTER:
             return Trunk(cursor, version, tables_with_history)
-        known = ledger.branch(branch)
-        ledger.set_branch(Branch(branch, known.base, ledger.advance_branch()))
+        known, changed = ledger.branch(branch), ledger.advance_branch()
+        ledger.set_branch(Branch(branch, known.base, changed, changed if known.follows else 0))
         return Overlay(cursor, known, self._tables, tables_with_history)
 
     def _apply(
@@ -347,6 +356,8 @@ class Writer:
     ) -> tuple[tuple[int, ...], frozenset[str]]:
         """Apply the changes of a commit. Return the number of rows of each, and the tables that have changed."""
         changes = request.changes
+        if isinstance(target, Overlay) and target.branch.follows:
+            self._check_followable(request.branch, {each.table for each in changes if not isinstance(each, Delete)})
         rejected_max = self._rejects.rows_max if self._rejects and request.on_error == "reject" else None
         rows = tuple(transaction.apply(change, target, rejected_max) for change in changes)
         changed = frozenset(
@@ -358,6 +369,17 @@ class Writer:
         if request.receipt is not None and changed:
             Receipts(cursor).record(request.receipt, {change.table for change in changes}, version)
         return rows, changed
+
+    def _check_followable(self, branch: str, tables: set[str]) -> None:
+        """Refuse rows beside which master could add a second target of a reference, so that facts would count twice."""
+        for reference in (each for each in self.references if each.target in tables):
+            key, columns = self._tables[reference.target].key, reference.target_columns
+            if not key or not {*key} <= {*columns}:
+                raise BranchConflictError(
+                    branch,
+                    f"it follows master, which could add a second row for `{reference}`. Make ({', '.join(columns)})"
+                    f" the `key` of table {reference.target!r}, or use a branch that does not follow",
+                )
 
     def _transact(self, cursor: Cursor, work: Callable[[Ledger, set[str]], tuple[T, TransactionResult]]) -> T:
         """Run `work` in a transaction, then commit and publish it unless it changed nothing.
@@ -397,7 +419,9 @@ class Writer:
         self._checkpoints.count_transaction(outcome.effects)
         assert ledger.entries is not None
         self._state = WriterState(ledger.entries, frozenset(written_to), leaving)
-        self.feed.tell(outcome.news)
+        following = [name for name, branch in branches.items() if branch.follows]
+        passed_on = [replace(each, branch=name) for each in outcome.news if each.branch == MASTER for name in following]
+        self.feed.tell((*outcome.news, *passed_on))
         self.on_commit(time.perf_counter() - began_s)
         return result
 

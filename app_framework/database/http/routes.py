@@ -83,6 +83,7 @@ class NewBranch(RequestBody):
 
     name: str = Field(max_length=TEXT_CHARS_MAX, examples=["what-if"])
     version: int | None = Field(None, description="The version of master on which it is based; by default the newest.")
+    follow: bool = Field(False, description="Whether it gets later commits of master, except for keys that it changed.")
 
 
 class FastForward(RequestBody):
@@ -113,6 +114,7 @@ class DataBranch(TypedDict):
     name: str
     version: Annotated[int, about("Its newest data version.")]
     base: Annotated[int | None, about("The version of master on which it is based.")]
+    follow: NotRequired[Annotated[bool, about("True for a branch that follows master.")]]
     versions: NotRequired[Annotated[dict[str, int], about("After a fast-forward: for `min-version` of a query.")]]
 
 
@@ -196,7 +198,7 @@ async def list_branches(database: Autowired[Database]) -> Response:
 async def create_branch(body: JsonBody[NewBranch], request: Request, database: Autowired[Database]) -> Response:
     """Create a branch of the newest version of master, or of an older one that still exists. It copies no rows."""
     note_write(request, branch=body.name)
-    return _json(_described(await database.create_branch(body.name, body.version).wait()))
+    return _json(_described(await database.create_branch(body.name, body.version, follow=body.follow).wait()))
 
 
 @router.delete("/database/branches/{name}")
@@ -246,7 +248,8 @@ def _json(answer: object) -> Response:
 
 
 def _described(branch: Branch) -> dict[str, object]:
-    return {"name": branch.name, "version": branch.version, "base": branch.base}
+    follow = {"follow": True} if branch.follows else {}
+    return {"name": branch.name, "version": branch.version, "base": branch.base, **follow}
 
 
 def _schema(database: Database, table: str) -> TableSchema:

@@ -16,7 +16,7 @@ from app_framework.database.errors import ModelProblem
 from app_framework.database.model.datatype import VARCHAR, DataType
 from app_framework.database.model.quoting import names, quote
 from app_framework.database.model.schema import Table, TableSchema
-from app_framework.database.versions.branches import list_added_rows
+from app_framework.database.versions.branches import list_branch_rows
 from app_framework.database.versions.history import create_history, present_rows, removed_rows
 
 if TYPE_CHECKING:
@@ -111,7 +111,7 @@ class ColumnMigration:
         """Return the tables with the rows of all versions and branches, as SQL."""
         if not self._has_history:
             return [quote(self._table.name)]
-        return [present_rows(self._stored), removed_rows(self._stored), *list_added_rows(self._cursor, self._stored)]
+        return [present_rows(self._stored), removed_rows(self._stored), *list_branch_rows(self._cursor, self._stored)]
 
     def _has_values(self, column: str) -> bool:
         """Return whether any row has a value. Until then, a mistake in the name or type of a column can be undone."""

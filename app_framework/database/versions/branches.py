@@ -32,12 +32,15 @@ MASTER = "master"
 """The branch that is read and written by default."""
 
 _ADDED, _LEFT_OUT = "+", "~"
+_FOLLOWS = ">"
+"""Precedes the name of a following branch in the names of its tables, which have other columns."""
 
 
 class Overlay:
     """The rows of one branch: those of its base version, without the removed ones, and the added ones.
 
-    Tables to which the branch never wrote have no tables of the branch.
+    Tables to which the branch never wrote have no tables of the branch. A branch that follows master hides rows by
+    their key, which outlasts their replacement in master. It stores them whole, because a restart may change the key.
 
     Args:
         cursor: the cursor of a transaction.
@@ -54,15 +57,16 @@ class Overlay:
         tables_with_history: set[str] | None = None,
     ) -> None:
         self.branch = branch
+        self._label = _FOLLOWS + branch.name if branch.follows else branch.name
         self._cursor = cursor
         self._tables = tables
         self._with_history = tables_with_history
         rows = cursor.rows(
             "SELECT table_name FROM duckdb_tables() "
             "WHERE database_name = current_database() AND schema_name = ? AND starts_with(table_name, ?)",
-            [META, f"{_ADDED}{branch.name}{_ADDED}"],
+            [META, f"{_ADDED}{self._label}{_ADDED}"],
         )
-        self._written = {str(row[0]).removeprefix(f"{_ADDED}{branch.name}{_ADDED}") for row in rows}
+        self._written = {str(row[0]).removeprefix(f"{_ADDED}{self._label}{_ADDED}") for row in rows}
 
     def view(self) -> DataView:
         """Return the tables as seen by a reader of the branch."""
@@ -90,15 +94,18 @@ class Overlay:
             self._cursor.execute(
                 f"CREATE TABLE {self._added(table)} AS SELECT {columns} FROM {present_rows(table)} LIMIT 0"
             )
-            self._cursor.execute(f"CREATE TABLE {self._left_out(table)} ({quote(ID)} BIGINT)")
+            hidden = f"SELECT {self._list_left_out_columns(table)} FROM {present_rows(table)} LIMIT 0"
+            self._cursor.execute(f"CREATE TABLE {self._left_out(table)} AS {hidden}")
             self._written.add(table.name)
 
     def delete_rows(self, table: TableSchema, condition: Condition) -> int:
         """Remove rows from the branch and return their number."""
         bound, where = tuple(condition.parameters), f"AS {quote(table.name)} WHERE {condition.sql}"
-        left_out = self._cursor.count(
-            f"INSERT INTO {self._left_out(table)} SELECT {quote(ID)} FROM {self._kept(table)} {where}", bound
-        )
+        hide, columns = f"INSERT INTO {self._left_out(table)} BY NAME", self._list_left_out_columns(table)
+        left_out = self._cursor.count(f"{hide} SELECT {columns} FROM {self._kept(table)} {where}", bound)
+        if self.branch.follows and table.key:  # master may have these keys by now, or get them later
+            own = _subtract(self._added(table), self._left_out(table), table.key)
+            self._cursor.execute(f"{hide} SELECT * FROM {own} {where}", bound)
         return left_out + self._cursor.count(f"DELETE FROM {self._added(table)} {where}", bound)
 
     def insert_rows(self, table: TableSchema, batch: str) -> int:
@@ -135,22 +142,26 @@ class Overlay:
         """Remove the branch's own tables."""
         for name in self._written:
             for sign in (_ADDED, _LEFT_OUT):
-                self._cursor.execute(f"DROP TABLE {META}.{quote(f'{sign}{self.branch.name}{sign}{name}')}")
+                self._cursor.execute(f"DROP TABLE {META}.{quote(f'{sign}{self._label}{sign}{name}')}")
         self._written = set()
 
     def _kept(self, table: TableSchema) -> str:
         """Return the rows of the base version that the branch has not removed, with their ids, as SQL."""
         base = rows_at(table, self.branch.base, ID)
-        same = f"left_out.{quote(ID)} = base.{quote(ID)}"
-        return (
-            f"(FROM {base} AS base WHERE NOT EXISTS (SELECT 1 FROM {self._left_out(table)} AS left_out WHERE {same}))"
-        )
+        if not (self.branch.follows and table.key):
+            return _subtract(base, self._left_out(table), [ID])
+        key = names(table.key)
+        hidden = f"(SELECT {key} FROM {self._left_out(table)} UNION ALL SELECT {key} FROM {self._added(table)})"
+        return _subtract(base, hidden, table.key)
+
+    def _list_left_out_columns(self, table: TableSchema) -> str:
+        return names([ID, *table.columns] if self.branch.follows else [ID])
 
     def _added(self, table: TableSchema) -> str:
-        return f"{META}.{quote(f'{_ADDED}{self.branch.name}{_ADDED}{table.name}')}"
+        return f"{META}.{quote(f'{_ADDED}{self._label}{_ADDED}{table.name}')}"
 
     def _left_out(self, table: TableSchema) -> str:
-        return f"{META}.{quote(f'{_LEFT_OUT}{self.branch.name}{_LEFT_OUT}{table.name}')}"
+        return f"{META}.{quote(f'{_LEFT_OUT}{self._label}{_LEFT_OUT}{table.name}')}"
 
 
 class Trunk:
@@ -199,17 +210,25 @@ class Trunk:
         self._cursor.append(present_rows(table), [*table.columns, FROM], [row + version for row in rows])
 
 
+def _subtract(rows: str, hidden: str, columns: Sequence[str]) -> str:
+    """Return the rows that no hidden row equals in some columns, as SQL."""
+    same = " AND ".join(f"left_out.{quote(each)} = base.{quote(each)}" for each in columns)
+    return f"(FROM {rows} AS base WHERE NOT EXISTS (SELECT 1 FROM {hidden} AS left_out WHERE {same}))"
+
+
 def _select_stored(table: TableSchema, batch: str) -> str:
     """Return the rows of a batch that this node stores, as SQL."""
     return table.parts.select_own(batch, table.columns) if table.parts else batch
 
 
-def list_added_rows(cursor: Cursor, table: TableSchema) -> list[str]:
-    """Return the tables with the rows that branches have added to a table, as SQL."""
+def list_branch_rows(cursor: Cursor, table: TableSchema) -> list[str]:
+    """Return the tables in which branches store whole rows of a table, as SQL."""
     rows = cursor.rows(
         "SELECT table_name FROM duckdb_tables() WHERE database_name = current_database() AND schema_name = ?"
-        f" AND table_name IN (SELECT '{_ADDED}' || name || '{_ADDED}' || ? FROM {META}.branches)",
-        [META, table.name],
+        f" AND table_name IN (SELECT '{_ADDED}' || name || '{_ADDED}' || ? FROM {META}.branches"
+        f" UNION ALL SELECT sign || '{_FOLLOWS}' || name || sign || ?"
+        f" FROM {META}.following, (VALUES ('{_ADDED}'), ('{_LEFT_OUT}')) AS signs(sign))",
+        [META, table.name, table.name],
     )
     return [f"{META}.{quote(str(row[0]))}" for row in rows]
 

@@ -61,6 +61,9 @@ def _content(cursor: Cursor, name: str) -> DatabaseCopy:
     meta = f"{quote(name)}.{META}"
     version = cursor.count(f"SELECT coalesce(max(version), 0) FROM {meta}.versions")  # noqa: S608 (names are quoted)
     branches = cursor.rows(f"SELECT name, version FROM {meta}.branches ORDER BY name")  # noqa: S608
+    if (META, "following") in _tables(cursor, name):  # copies of release 0.4 lack it
+        following = f"SELECT name, greatest(version, {version}) FROM {meta}.following"  # noqa: S608
+        branches = sorted([*branches, *cursor.rows(following)])
     return DatabaseCopy(
         version,
         {str(branch): int(str(number)) for branch, number in branches},

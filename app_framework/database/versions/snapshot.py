@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
 
 T = TypeVar("T")
+WANTED_MAX = 10_000
 QUIET_S = 1.0
 """The time after a commit in which another one is likely. Reads then use a transaction, to avoid running twice."""
 
@@ -68,6 +69,7 @@ class Snapshots:
         self._published_s = -QUIET_S
         self._begun = 0
         self._ended = 0
+        self._wanted: list[int] = []  # the first version of each block of `keeping`
 
     @property
     def newest(self) -> int:
@@ -86,7 +88,7 @@ class Snapshots:
             cursor: the cursor for the job.
             job: reads from a view. It may run twice.
             version: the version to read; by default the newest one.
-            branch: the branch to read. Branches have only their newest version.
+            branch: the branch to read. Versions from before its last own change are gone.
 
         Raises:
             VersionGoneError: the version is not kept.
@@ -119,6 +121,20 @@ class Snapshots:
             if since not in kept:
                 raise VersionGoneError(since, kept[-1])
             return job(changes_since(cursor, self._tables, since, kept[-1]))
+
+    @contextmanager
+    def keeping(self) -> Iterator[None]:
+        """Ask the writer to keep the newest version and later ones during a block, for several reads of one moment."""
+        self._wanted.append(version := self.newest)
+        try:
+            yield
+        finally:
+            self._wanted.remove(version)
+
+    def count_wanted(self) -> int:
+        """Return how many of the newest versions readers are `keeping`."""
+        oldest = min(self._wanted.copy(), default=None)
+        return 0 if oldest is None else min(sum(version >= oldest for version in self.kept), WANTED_MAX)
 
     @contextmanager
     def pinned(self, cursor: Cursor) -> Iterator[tuple[int, ...]]:
@@ -166,7 +182,10 @@ class Snapshots:
         if branch != MASTER:
             known = ledger.branch(branch)
             if version not in (None, known.version):
-                raise VersionGoneError(version or 0, known.version)
+                earlier = known._list_states(ledger.kept()).get(version or 0)
+                if earlier is None:
+                    raise VersionGoneError(version or 0, known.version)
+                known = earlier
             return Overlay(cursor, known, self._tables).view()
         kept = ledger.kept()
         if version is None or version == kept[-1]:

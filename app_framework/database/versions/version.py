@@ -5,7 +5,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
 from app_framework._internal.clock import Clock
@@ -28,13 +28,27 @@ class Branch:
 
     Args:
         name: the name of the branch.
-        base: the version of master on which it is based.
-        version: its own newest version.
+        base: the version of master on which it is based. That is the newest one if it follows master.
+        version: its newest version.
     """
 
     name: str
     base: int
     version: int
+    _changed: int = field(default=0, repr=False)  # if it follows master, the version of its own last change
+
+    @property
+    def follows(self) -> bool:
+        """Whether it has the newest rows of master, except those that it has replaced or deleted."""
+        return self._changed > 0
+
+    def _rebase(self, master: int) -> Branch:
+        """Return the branch as it is while master has a version."""
+        return replace(self, base=master, version=max(self._changed, master)) if self.follows else self
+
+    def _list_states(self, kept: tuple[int, ...]) -> dict[int, Branch]:
+        """Return the states that can be read while master keeps some versions, by version, newest last."""
+        return {each.version: each for each in map(self._rebase, kept)}
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,6 +103,8 @@ class Ledger:
         self._write(f"CREATE TABLE IF NOT EXISTS {META}.versions (version BIGINT, committed_at TIMESTAMPTZ)")
         self._write(f"CREATE TABLE IF NOT EXISTS {META}.branches (name VARCHAR, base BIGINT, version BIGINT)")
         self._write(f"CREATE TABLE IF NOT EXISTS {META}.numbers (version BIGINT)")
+        # Branches that follow master are listed apart, so that release 0.4 does not read them as ordinary ones.
+        self._write(f"CREATE TABLE IF NOT EXISTS {META}.following (name VARCHAR, version BIGINT)")
         self._write(f"CREATE SEQUENCE IF NOT EXISTS {META}.rows")
         self._write(f"CREATE TABLE IF NOT EXISTS {META}.sources (table_name VARCHAR, fingerprint VARCHAR)")
 
@@ -104,11 +120,16 @@ class Ledger:
         return tuple(sorted(row[0] for row in rows if isinstance(row[0], int)))
 
     def branches(self) -> dict[str, Branch]:
-        """Return the branches by name, oldest first."""
+        """Return the branches by name."""
         if self.entries is not None:
-            return dict(self.entries.branches)
+            return {name: each._rebase(self.version()) for name, each in self.entries.branches.items()}
         rows = self._cursor.rows(f"SELECT name, base, version FROM {META}.branches ORDER BY rowid")
-        return {str(name): Branch(str(name), whole(base), whole(version)) for name, base, version in rows}
+        found = {str(name): Branch(str(name), whole(base), whole(version)) for name, base, version in rows}
+        if rows := self._cursor.rows(f"SELECT name, version FROM {META}.following ORDER BY rowid"):
+            master = self.version()
+            for name, changed in rows:
+                found.setdefault(str(name), Branch(str(name), 0, 0, whole(changed))._rebase(master))
+        return found
 
     def branch(self, name: str) -> Branch:
         """Return a branch.
@@ -124,14 +145,18 @@ class Ledger:
     def set_branch(self, branch: Branch) -> None:
         """Store a branch, or its new version."""
         self.remove_branch(branch.name)
-        values = [branch.name, branch.base, branch.version]
-        self._write(f"INSERT INTO {META}.branches (name, base, version) VALUES (?, ?, ?)", values)
+        if branch.follows:
+            self._write(f"INSERT INTO {META}.following (name, version) VALUES (?, ?)", [branch.name, branch._changed])
+        else:
+            values = [branch.name, branch.base, branch.version]
+            self._write(f"INSERT INTO {META}.branches (name, base, version) VALUES (?, ?, ?)", values)
         if self.entries is not None:
             self.entries = replace(self.entries, branches={**self.entries.branches, branch.name: branch})
 
     def remove_branch(self, name: str) -> None:
         """Remove a branch."""
-        self._write(f"DELETE FROM {META}.branches WHERE name = ?", [name])
+        for table in ("branches", "following"):
+            self._write(f"DELETE FROM {META}.{table} WHERE name = ?", [name])
         if self.entries is not None:
             left = {other: branch for other, branch in self.entries.branches.items() if other != name}
             self.entries = replace(self.entries, branches=left)

@@ -63,7 +63,8 @@ class AnswerCheck:
         copies = [own, *self._list_copies(cubes, LOOKED_UP + name, frozenset())]
         columns = set(own.described.readers[""]).intersection(*(each.described.readers[""] for each in copies))
         await self._compare(LOOKED_UP + name, columns, copies)
-        self._add(_mark_behind(own.node, behind, {name}) if own.state[0] == MASTER else ())
+        follows_source = own.state[0] == MASTER or any(own.state[0] in each.following for each in self._cubes)
+        self._add(_mark_behind(own.node, behind, {name}) if follows_source else ())
 
     @cached_property
     def _refused(self) -> Mapping[str, Contribution]:
@@ -119,7 +120,7 @@ class AnswerCheck:
                         cube
                     )
                     routing |= {path} if {*readers} & {*levels} else set()
-            is_behind = cube.behind and self.reader.find_state(cube)[0] == MASTER
+            is_behind = cube.behind and self.reader.find_state(cube)[0] in (MASTER, *cube.following)
             if is_behind and self._may_count(str(cube.id), application, cuboids):
                 self._add(_mark_behind(cube.id.node, cube.behind, cube.behind.keys() - (unread - read)))
         lists_members = any(each.members for each in cuboids) and not registry.is_restricted

@@ -74,6 +74,7 @@ from app_framework.errors import FrameworkError, UserError
 from app_framework.messaging.beacon import Beacon
 from app_framework.messaging.errors import MessengerError
 from app_framework.olap.query import member_json
+from app_framework.olap.scenarios.level import BRANCH_LEVEL
 
 if TYPE_CHECKING:
     from app_framework.distribution.checks.joined_tables import Contradiction
@@ -288,9 +289,11 @@ class DataCubeRegistry:
     def has_reached(self, data_cube: str, branch: str, version: int) -> bool:
         """Return the same as `knows_version` for one data cube."""
         known = self.view.refused.get(data_cube) or _find_contribution(self.view, data_cube)
-        return data_cube in self.view.unread or (
-            known is not None and known.branches.get(branch, known.version) >= version
-        )
+        if known is None or data_cube in self.view.unread:
+            return data_cube in self.view.unread
+        # Master and branches share one sequence of versions, and a contribution has all commits up to that of master.
+        own = known.branches.values() if branch == BRANCH_LEVEL else [known.branches.get(branch, 0)]
+        return max([known.version, *own]) >= version
 
     def report_change(self) -> None:
         """Let the continuous queries of all branches run again."""
@@ -592,6 +595,7 @@ class DataCubeRegistry:
         after = published.contribution
         before = known.contribution if known is not None else None
         names = {name for name, version in after.branches.items() if not before or before.branches.get(name) != version}
+        names |= before.branches.keys() - after.branches.keys() if before else set()
         if before is None or (before.version, before.masks, before.behind) != (
             after.version,
             after.masks,

@@ -63,12 +63,12 @@ class DistributionHttpAutoConfiguration:
     def forwarded_write_rights(self, context: ApplicationContext) -> TableRoutes:
         """The rights of the routes of tables, which also apply to writes that other nodes forward."""
 
-        def check(principal: Principal | None, path: str, branch: str) -> None:
+        def check(principal: Principal | None, path: str, branch: str, method: str) -> None:
             from app_framework.web.access import AccessCheck
 
             access = AccessCheck(context[WebApp].settings.access_rules, principal)
-            access.check_route("POST", path)
-            access.check_branch(branch, "POST")
+            access.check_route(method, path)
+            access.check_branch(branch, method)
 
         return TableRoutes(check)
 

@@ -100,6 +100,7 @@ class Contribution:
     unchanged_since: int = field(default=0, compare=False)
     edition: Edition | None = None  # of a placed table. Its rows are not divided by members, so none are published.
     followed: tuple[str, ...] | None = None  # the tables that follow a source; None from releases before 0.5
+    following: tuple[str, ...] = ()  # the branches that follow master
 
     @property
     def facts(self) -> str:
@@ -154,6 +155,7 @@ class Contribution:
             **({"unchanged_since": self.unchanged_since} if self.unchanged_since else {}),
             **({"edition": asdict(self.edition)} if self.edition else {}),
             **({} if self.followed is None else {"followed": list(self.followed)}),
+            **({"following": list(self.following)} if self.following else {}),
             **({"behind": dict(self.behind)} if self.behind else {}),
             **({} if self.unused_columns is None else {"unused_columns": list(self.unused_columns)}),
         }
@@ -215,6 +217,7 @@ class ContributionDocument:
     unchanged_since: Whole = 0
     edition: Edition | None = None
     followed: tuple[str, ...] | None = None
+    following: tuple[str, ...] = ()
 
     def contribution(self, aggregations: Aggregations) -> Contribution:
         """Return the contribution. Its measures may use only these aggregations.
@@ -238,6 +241,7 @@ class ContributionDocument:
             behind=self.behind,
             edition=self.edition,
             followed=self.followed,
+            following=self.following,
             unchanged_since=self.unchanged_since,
             unused_columns=self.unused_columns,
         )

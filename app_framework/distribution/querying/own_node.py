@@ -16,6 +16,7 @@ from app_framework.distribution.checks.digests import LOOKED_UP, NodeDigests, we
 from app_framework.distribution.checks.joined_tables import TableCopy
 from app_framework.distribution.errors import PartTooLargeError
 from app_framework.distribution.querying.scatter_gather import requested_versions
+from app_framework.distribution.writing.branch_service import BRANCH, BranchService
 from app_framework.distribution.writing.table_service import TableService
 from app_framework.distribution.writing.table_write import WRITE
 from app_framework.olap.errors import UNKNOWN_VERSION, QueryError, QueryProblem
@@ -75,8 +76,10 @@ class OwnNode:
             if tables:
                 context, tasks = registry.context, BackgroundTasks(f"lookups of {registry.context.name!r}")
                 service = TableService(self.database, tables, context.messenger, guard, context.limits)
-                subject = context.subjects.of_data(self.name, context.name, WRITE)
-                stack.push_async_callback((await context.messenger.serve(subject, service.answer)).unsubscribe)
+                branches = BranchService(self.database, context.messenger, guard)
+                for endpoint, answer in ((WRITE, service.answer), (BRANCH, branches.answer)):
+                    subject = context.subjects.of_data(self.name, context.name, endpoint)
+                    stack.push_async_callback((await context.messenger.serve(subject, answer)).unsubscribe)
                 stack.push_async_callback(tasks.stop)
                 tasks.start(follow(stack.enter_context(self.database.listen())), "commits")
             yield

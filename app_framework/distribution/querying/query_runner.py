@@ -32,7 +32,7 @@ from app_framework.distribution.querying.scatter_gather import (
 )
 from app_framework.distribution.querying.source_refresh import SourceRefresh
 from app_framework.distribution.querying.view_choice import ViewChoice
-from app_framework.olap.errors import IncompleteAnswerError, QueryProblem
+from app_framework.olap.errors import IncompleteAnswerError, QueryProblem, refuse_fresh
 from app_framework.olap.freshness import mark_members
 from app_framework.olap.long_queries import is_long, run_aside
 from app_framework.olap.partial.cell_merger import CellMerger
@@ -137,6 +137,9 @@ class QueryRunner:
 
     async def _refresh(self, query: CubeQuery) -> CubeQuery:
         """Let all nodes read their sources, this one also those of the tables that it looks up after the merge."""
+        cubes = self.registry.view.newest.topology.contributions.values()
+        if any(query.branch in each.branches and query.branch not in each.following for each in cubes):
+            raise refuse_fresh(query.branch)
         if self.own and (tables := list_looked_up(self.registry.view.federated.model.measures.values())):
             deadline_s = loop_time_s() + query.timeout_s
             await refresh_tables(self.own.database, tables, query.timeout_s)

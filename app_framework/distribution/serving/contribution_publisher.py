@@ -14,6 +14,7 @@ from dataclasses import dataclass, replace
 from hashlib import blake2b
 from typing import TYPE_CHECKING
 
+from app_framework.database.versions.version import Branch
 from app_framework.distribution.checks.digests import NodeDigests
 from app_framework.distribution.discovery.liveness import ContributionVersion
 from app_framework.distribution.errors import InvalidContributionError, StaleDeltaError, TooManyMembersError
@@ -122,6 +123,7 @@ class Publisher:
         before = self.current.contribution if self.current else None
         # First, because a table that catches up meanwhile has its rows only in a later version.
         behind = {name: since for name, since in self._database.behind.items() if name in self.contribution.tables}
+        earlier = self._database.branches
         version, members = await self._members()
         joined = await self.digests.describe(version)
         if before is None:
@@ -133,17 +135,27 @@ class Publisher:
                 if paths is not before.members[name]
             }
             self._note(_Change(version, {name: delta for name, delta in deltas.items() if len(delta)}))
-        branches = {name: b.version for name, b in self._database.branches.items() if name not in self._hidden}
-        contribution = replace(self.contribution.having(members, version), branches=branches, masks=dict(masks))
+        found = [*self._list_branches(version, earlier)]
+        branches, following = {each.name: each.version for each in found}, sorted(e.name for e in found if e.follows)
+        contribution = replace(
+            self.contribution.having(members, version), branches=branches, following=(*following,), masks=dict(masks)
+        )
         parts = [turn, masks_version, self._members_version, sorted(branches.items()), contribution.priority]
         since = self._find_last_change(before, version)
         followed = tuple(sorted(self._tables & self._database._refresh_queues.keys()))
         contribution = replace(contribution, joined=joined, behind=behind, unchanged_since=since, followed=followed)
-        parts += [behind, followed, [each.changed for each in joined.values()]]
+        parts += [behind, following, followed, [each.changed for each in joined.values()]]
         text = json.dumps([*parts, contribution.outline.digest, contribution.application])
         state = blake2b(text.encode(), digest_size=12).hexdigest()
         self.current = Published(contribution, turn, state, masks_version)
         return self.current
+
+    def _list_branches(self, version: int, earlier: Mapping[str, Branch]) -> Iterator[Branch]:
+        """Yield the branches as they were when a version of master was read. Later changes cause another reading."""
+        for name, now in self._database.branches.items():
+            branch = now if now._rebase(version).version <= version else earlier.get(name)
+            if branch is not None and name not in self._hidden:
+                yield branch._rebase(version)
 
     def pieces(self, since: ContributionVersion | None) -> Iterator[bytes]:
         """Yield the encoded contribution: all of it, or the changes since a known one."""

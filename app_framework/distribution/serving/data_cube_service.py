@@ -22,6 +22,7 @@ from app_framework.distribution.protocol.data_cube_requests import (
 )
 from app_framework.distribution.protocol.json_documents import read_json
 from app_framework.distribution.protocol.query_spans import ROWS, VERSION, answer_attributes, answer_span
+from app_framework.distribution.writing.branch_service import BRANCH, BranchService
 from app_framework.distribution.writing.table_service import TableService
 from app_framework.distribution.writing.table_write import WRITE
 from app_framework.errors import ServiceUnavailableError
@@ -100,6 +101,7 @@ class DataCubeService:
         self._services: list[Service] = []
         tables, visible = publisher.contribution.tables, concealed.visible(model)
         self._writes = TableService(database, tables, messenger, guard, limits, visible, concealed.branches)
+        self._branches = BranchService(database, messenger, guard, concealed.branches)
 
     async def open(self, subjects: SubjectNames) -> None:
         """Begin to answer requests."""
@@ -110,8 +112,9 @@ class DataCubeService:
             self._receive_report,
             self._writes.answer,
             self._refresh,
+            self._branches.answer,
         )
-        for endpoint, handler in zip((*ENDPOINTS, WRITE, REFRESH), handlers, strict=True):
+        for endpoint, handler in zip((*ENDPOINTS, WRITE, REFRESH, BRANCH), handlers, strict=True):
             subject = subjects.of_data(self._id.node, self._id.cube, endpoint)
             self._services.append(await self._messenger.serve(subject, handler))
 

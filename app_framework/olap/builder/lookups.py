@@ -50,7 +50,7 @@ class LookupBuilder:
             text = f"a measure cannot be of type {found.type.name}."
             self._reader.add(definition.path, "TYPE_MISMATCH", text)
             found = None
-        by = cast("Mapping[object, object]", definition.options["by"])
+        by = cast("Mapping[object, object]", definition.options.get("by", {}))
         fixed = cast("Mapping[object, object]", definition.options.get("where", {}))
         keys = [self._key(definition, table, str(name), str(column), level) for name, column in by.items()]
         conditions = [self._fixed(table, str(c), member, (*path, "where", str(c))) for c, member in fixed.items()]
@@ -126,6 +126,12 @@ def _one_row(lookup: Lookup, table: TableSchema, columns: list[str], fixed: set[
     """Return the constraint that rows differ in the columns of a lookup, None if the table's key guarantees it."""
     if table.key and {*table.key} <= {*columns, *fixed}:
         return None
+    if not columns:
+        return ModelConstraint(
+            frozenset({table.name}),
+            f"SELECT concat(count(*), ' rows') FROM {quote(table.name)} WHERE {found_by(lookup)} HAVING count(*) > 1",
+            f"a lookup of {table.name}.{lookup.column} without `by` needs at most one row.",
+        )
     texts, start = ", ', ', ".join(map(quote, columns)), literal(f"({', '.join(columns)}) = (")
     by = names(columns)
     return ModelConstraint(

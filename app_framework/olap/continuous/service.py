@@ -51,6 +51,7 @@ from app_framework.olap.manager import Manager
 from app_framework.olap.modeler import ModelChange
 from app_framework.olap.query import CubeQuery
 from app_framework.olap.relative_dates import RelativeDates, dates_of, has_periods, pin_periods
+from app_framework.olap.scenarios.level import uses_branch_level
 
 _logger = logging.getLogger("app_framework.olap.following")
 
@@ -211,7 +212,8 @@ class ContinuousQueries:
         self, cube: str, query: CubeQuery, known: Iterable[QueryProblem] = (), manager: Manager | None = None
     ) -> tuple[QueryProblem, ...]:
         """Return every mistake in a continuous query, including those in `known`. See `follow`."""
-        problems = (manager or self._manager).cube(cube).check(replace(query, version=None), tuple(known))
+        target = (manager or self._manager)._route_query(cube, query)
+        problems = target.check(replace(query, version=None), tuple(known))
         if query.fresh:
             text = "a continuous query gets each change when its table does; leave `fresh` out."
             return (*problems, QueryProblem(INVALID_QUERY, "fresh", text))
@@ -290,7 +292,9 @@ class ContinuousQueries:
                 by_branch = {each.branch: each for each in news}
                 source = self._sources.get(cube)
                 for followed in tuple(source.queries.values()) if source else ():
-                    if (commits := by_branch.get(followed.query.branch)) is not None:
+                    if uses_branch_level(followed.query):
+                        self._repeat(followed)
+                    elif (commits := by_branch.get(followed.query.branch)) is not None:
                         self._happened(followed, Committed(commits))
             source = self._sources.get(cube)
             if source is None or source.listener is not listener:
@@ -373,7 +377,7 @@ class ContinuousQueries:
         self._happened(followed, event)
 
     async def _answer(self, followed: _FollowedQuery, effect: RunQuery) -> Answered | Untouched:
-        cube = followed.manager.cube(followed.cube)
+        cube = followed.manager._route_query(followed.cube, followed.query)
         query = await pin_periods(cube, followed.query)
         if effect.since is not None and effect.tables is not None and query == followed.answered:
             version = await cube.untouched(query, effect.since, effect.tables)

@@ -14,7 +14,7 @@ from app_framework.olap.http.section import CubePages, CubesSection
 from app_framework.olap.http.streams import CubeStreams, StreamSettings
 from app_framework.security import AccessRule, DataUse, Principal, Role
 from app_framework.security.access_rules import WEBSOCKET
-from app_framework.security.closed_tables import ClosedTables
+from app_framework.security.closed_tables import ClosedBranches, ClosedTables
 from app_framework.security.cube_rules import USERS_MAX
 from app_framework.security.lineage import Lineage
 from app_framework.web.app import Direct, Routes, WebApp, import_later
@@ -58,6 +58,7 @@ DATA_USE = {
         "GET,POST /cubes/{cube}/query",
         "WEBSOCKET /cubes/{cube}/stream",
     ],
+    DataUse.CHANGES_BRANCHES: ["POST /cubes/{cube}/branches", "DELETE /cubes/{cube}/branches/{name}"],
     DataUse.READS_EVERYTHING: ["GET /cubes/{cube}/rules"],
 }
 
@@ -74,6 +75,13 @@ class ColumnAccess:
 
         rules = self.app.settings.access_rules
         return ClosedTables() if rules is None else find_closed_tables(rules, principal)
+
+    def find_closed_branches(self, principal: Principal | None) -> ClosedBranches:
+        """Return the branches that are not members of `@branch` for a user."""
+        from app_framework.web.access import find_closed_branches
+
+        rules = self.app.settings.access_rules
+        return ClosedBranches() if rules is None else find_closed_branches(rules, principal)
 
 
 @auto_configuration(
@@ -106,6 +114,7 @@ class OlapHttpAutoConfiguration:
         access = ColumnAccess(app)
         for manager in managers if app.settings.access_rules else ():
             manager._find_closed_tables = lru_cache(USERS_MAX)(access.find_closed_tables)
+            manager._find_closed_branches = lru_cache(USERS_MAX)(access.find_closed_branches)
         return access
 
     @bean

@@ -10,6 +10,7 @@ import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
+from app_framework.olap.scenarios.level import BRANCH_LEVEL
 from app_framework.web.encoding import loads_exact
 from app_framework.web.errors import InvalidBodyError
 
@@ -74,6 +75,8 @@ def _add_filter(filters: dict[str, object], name: str, column: str, value: str, 
 
 def type_in(description: Mapping[str, Any], name: str) -> str:
     """Return the type of a level, tree or measure in the description of a cube; an empty text if there is none."""
+    if name == BRANCH_LEVEL:
+        return "string"
     for level in _levels(description):
         if f".{level['full_name']}".endswith(f".{name}"):
             return str(level["type"])

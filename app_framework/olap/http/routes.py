@@ -25,11 +25,13 @@ from app_framework.olap.execution import arrow
 from app_framework.olap.freshness import catch_up, has_same_rows, list_marks, read_state, write_marks
 from app_framework.olap.http import query_address
 from app_framework.olap.http.answer_cache import AnswerCache, EncodedAnswer, ParsedQuery, QueryCache
+from app_framework.olap.http.branch_routes import add_branches
 from app_framework.olap.http.restamping import restamp_answer
 from app_framework.olap.http.streams import CubeStreams
 from app_framework.olap.http.workbook import XLSX, workbook_of, workbook_of_rows
 from app_framework.olap.long_queries import LONG_BYTES, read_ahead, run_aside
 from app_framework.olap.relative_dates import pin_periods
+from app_framework.olap.scenarios.level import uses_branch_level
 from app_framework.security import Principal, Role
 from app_framework.security.audit import AuditedRead
 from app_framework.web.access import AccessCheck, access_of
@@ -150,7 +152,7 @@ async def list_members(
     min_version: Annotated[str, Query(alias="min-version", description="As in a query, in JSON.")] = "{}",
 ) -> Response:
     """List the members of a level in their order."""
-    target = manager.cube(cube)
+    target = manager._route_members(cube, level)
     read = access_of(request).check_members(cube, level, CubeQuery(measures=("-",), branch=branch))
     wanted = {"measures": ["-"], "branch": branch, "min-version": read_json(min_version.encode())}
     await catch_up(target, CubeQuery.parse(wanted))
@@ -331,11 +333,17 @@ async def drill_through(cube: CubeName, request: Request, manager: Autowired[Man
     return await rows_response(rows, media_type, f"{cube} rows")
 
 
+add_branches(router)
+
+
 async def _answer_query(cube: str, request: Request, manager: Manager, cache: AnswerCache) -> Response:
     parsed = await _parse_cached(cube, request, manager, cache.queries)
     target, query = parsed.cube, parsed.query
     read = access_of(request).check_query(cube, query)
-    if query.fresh:
+    if is_comparison := uses_branch_level(query):  # users who share a parsed query may see different branches
+        target = manager._route_query(cube, query)
+        parsed = ParsedQuery(target, query, parsed.media_type)
+    if query.fresh or (is_comparison and parsed.has_periods):  # each branch finds the days of its periods
         return await _answer_uncached(parsed, request, read)
     await catch_up(target, query)
     if parsed.has_periods:

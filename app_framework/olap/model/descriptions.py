@@ -88,7 +88,7 @@ MEASURE = {
     "date_shift": "A measure at another date, such as a year earlier with `by: P1Y`.",
     "filter": "A measure over the rows that also pass `where` or `any`.",
     "formula": "Expression over other measures: `revenue - cost`.",
-    "lookup": "Column of another table, such as `rates.rate`, in the row that `by` finds.",
+    "lookup": "Column of another table, such as `rates.rate`, in the row that `by` finds, or in its only row.",
     "max_member": "Member of `level` for which a measure is largest.",
     "min_member": "Member of `level` for which a measure is smallest.",
     "opening": "A measure on the last day with a value before the period begins.",

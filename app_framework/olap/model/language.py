@@ -229,7 +229,7 @@ def _forms() -> dict[str, Form]:
     forms = {key: Form(key, known, MEASURE, key) for key, known in options.items()}
     python = (Option("of", MEASURES, True), Option("type", TYPE, True))
     forms[PYTHON] = Form(PYTHON, python, FUNCTION, PYTHON)
-    forms[LOOKUP] = Form(LOOKUP, (Option("by", COLUMNS, True), Option("where", VALUES)), COLUMN, LOOKUP)
+    forms[LOOKUP] = Form(LOOKUP, (Option("by", COLUMNS), Option("where", VALUES)), COLUMN, LOOKUP)
     return forms | {"per": Form("per", (aggregate, Option("of", MEASURE, True)), LEVELS, "of")}
 
 

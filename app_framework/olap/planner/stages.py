@@ -644,7 +644,8 @@ class StageWriter:
             return measure.sql
         calculation, cuboid, groupings = measure.calculation, view.cuboid, self._groupings(view)
         if isinstance(calculation, Lookup):
-            return None if keys_of(calculation, cuboid) else f"CAST(NULL AS {measure.type.sql})"
+            has_keys = not calculation.by or keys_of(calculation, cuboid)
+            return None if has_keys else f"CAST(NULL AS {measure.type.sql})"
         if isinstance(calculation, FunctionCall | Unfiltered | AtEnd | Earlier):
             return None
         assert not isinstance(calculation, Closing), "it is read at the last member of each cell"

@@ -433,7 +433,7 @@ def lookup_table(lookup: Lookup, source: str) -> str:
     keys = [quote(column.name) for _, column in lookup.by]
     columns = [f"{key} AS {quote(_key(i))}" for i, key in enumerate(keys)]
     columns += [f"first({quote(lookup.column)}) AS {quote('#value')}", f"count(*) AS {quote('#rows')}"]
-    return f"SELECT {', '.join(columns)}\nFROM {source}\nWHERE {found_by(lookup)}\nGROUP BY {', '.join(keys)}"
+    return f"SELECT {', '.join(columns)}\nFROM {source}\nWHERE {found_by(lookup)}\nGROUP BY {', '.join(keys) or '()'}"
 
 
 def lookup_join(lookup: Lookup, kind: DataType, table: str, alias: str, cuboid: Cuboid) -> tuple[str, str]:
@@ -448,11 +448,13 @@ def lookup_join(lookup: Lookup, kind: DataType, table: str, alias: str, cuboid: 
     ]
     members = ", ', ', ".join(f"c.{quote(key.name)}" for key in keys)
     start = literal(f"table {lookup.table} has several rows with ({', '.join(c.name for c in columns)}) = (")
+    only_one = literal(f"table {lookup.table} has several rows, and a lookup without `by` needs one.")
+    reason = f"concat({start}, {members}, ').')" if keys else only_one
     value = (
-        f"CASE WHEN {alias}.{quote('#rows')} > 1 THEN error(concat({start}, {members}, ').'))"
+        f"CASE WHEN {alias}.{quote('#rows')} > 1 THEN error({reason})"
         f" ELSE CAST({alias}.{quote('#value')} AS {kind.sql}) END"
     )
-    return f"{'ASOF ' if lookup.latest else ''}{left_join(table, alias, same)}", value
+    return f"{'ASOF ' if lookup.latest else ''}{left_join(table, alias, same or ['true'])}", value
 
 
 def keys_of(lookup: Lookup, cuboid: Cuboid) -> tuple[Key, ...]:
@@ -464,7 +466,7 @@ def keys_of(lookup: Lookup, cuboid: Cuboid) -> tuple[Key, ...]:
 
 def found_by(lookup: Lookup) -> str:
     """Return the condition on the rows that a lookup may find."""
-    return " AND ".join([*(f"{quote(column.name)} IS NOT NULL" for _, column in lookup.by), *lookup.fixed])
+    return " AND ".join([*(f"{quote(column.name)} IS NOT NULL" for _, column in lookup.by), *lookup.fixed]) or "true"
 
 
 def _key(position: int) -> str:

@@ -38,6 +38,11 @@ def test_every_way_to_query_reads_its_own_write(alone, sql):
     for amount, way in enumerate(ways, 1):
         sql.execute("UPDATE orders SET amount = ?", [amount])
         assert rows(alone)[0][0] != 40 * amount == way()
+    for name in ("trial", "live"):
+        client.post("/cubes/sales/branches", json={"name": name, "follow": name == "live"}).raise_for_status()
+    for amount, asked in enumerate(({"branch": "live"}, {"where": {"@branch": "live"}}), 100):
+        sql.execute("UPDATE orders SET amount = ?", [amount])
+        assert rows(alone, fresh=True, **asked)[0][0] == 40 * amount
     for wrong in ({"fresh": "yes"}, {"fresh": True, "version": 1}, {"fresh": True, "branch": "trial"}):
         assert "`fresh`" in str(ask(alone, **wrong))
 

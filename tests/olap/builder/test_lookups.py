@@ -141,7 +141,7 @@ def test_a_plan_says_that_the_answer_depends_on_the_rates_too(still: Database) -
 
 
 WRONG = """
-    {lookup: rates.rate}; OPTION_REQUIRED x measure 'x' needs `by`: a mapping of levels to the columns
+    {lookup: rates.rate}; NOT_UNIQUE x.lookup a lookup of rates.rate without `by` needs at most one row
     {lookup: rates.rate, by: from}; INVALID_SHAPE x.by `by` is a mapping of levels to the columns
     {lookup: rate.rate, by: {currency: from}}; UNKNOWN_TABLE x.lookup there is no table 'rate'. Did you mean: rates?
     {lookup: rates.rat, by: {currency: from}}; UNKNOWN_COLUMN x.lookup table 'rates' has no column 'rat'. Did you

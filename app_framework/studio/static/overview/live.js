@@ -1,4 +1,5 @@
 // Keeps a part of a page up to date: it runs one load at a time, and another one when the data has changed.
+import { showsBranches } from "../pivot/model/branches.js";
 import { Follower } from "../pivot/query/follow.js";
 
 const PACE_MS = 250; // the least time between two reads of new data
@@ -47,7 +48,7 @@ export class LiveLoader {
 
   #follow(layout) {
     const { cube } = this;
-    const key = JSON.stringify([layout.where, layout.period, layout.define, layout.zone, layout.branch, layout.partial]);
+    const key = JSON.stringify([layout.where, layout.period, layout.define, layout.zone, layout.branch, showsBranches(layout), layout.partial]);
     if (this.stream?.key === key) return;
     let stream = [...streams].find((each) => each.cube === cube && each.key === key);
     if (stream || this.stream?.loaders.size !== 1) {

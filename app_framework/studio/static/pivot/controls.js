@@ -1,4 +1,5 @@
 // Everything around the pivot table that changes or exports it: the fields, the period, the tools and the menus of cells.
+import { listBranchLevels } from "./model/branches.js";
 import { request } from "../request.js";
 import { copyText, one, openMenu, rove, select } from "./dom.js";
 import { Questions } from "./drill/questions.js";
@@ -54,7 +55,7 @@ export class Controls {
     for (const option of one("top").options) if (option.value) option.text = `${nameOfTop(layout.top && layout.sort)} ${option.value}`;
     one("charts").value = layout.chart ?? "";
     select(one("branch"), layout.branch ?? "", `Branch: ${layout.branch}`);
-    one("branch").hidden = one("branch").length < 2;
+    one("branch").hidden = one("branch").length < 2 || listBranchLevels(layout).length > 0;
     one("branch").classList.toggle("chosen", layout.branch !== null);
   }
 

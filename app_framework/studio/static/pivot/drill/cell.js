@@ -1,4 +1,5 @@
 // The description of a cell, from which every follow-up starts. A cell is some members within the scope of its table.
+import { moveIntoBranch } from "../model/branches.js";
 import { baseOf, versusOf } from "../model/derived.js";
 import { both, intersect, listsMembers } from "../model/filter.js";
 import { nameOfMembers, writerOf } from "../model/format.js";
@@ -40,7 +41,7 @@ export class Cell {
 
   // Returns the part of a request that names this cell and its data. `define` has the measures that the request needs.
   request({ values = [], define } = {}) {
-    return { ...scopeOf({ ...this.layout, values, having: {} }, this.cube, { define }), coordinates: this.members, version: this.versions };
+    return moveIntoBranch({ ...scopeOf({ ...this.layout, values, having: {} }, this.cube, { define }), coordinates: this.members, version: this.versions });
   }
 }
 

@@ -1,5 +1,6 @@
 // Values that show a measure as something else: `flights~total` is its share of the total. The cube computes them;
 // a query defines them in the measure language of models.
+import { BRANCH } from "./branches.js";
 import { COMPARISONS } from "../period/period.js";
 import { nameOfLast } from "./format.js";
 import { quoted } from "./formula.js";
@@ -119,6 +120,9 @@ export const isPossible = (name, { rows, columns }) => {
 // The members with which a value compares, null if it does not.
 export const comparisonOf = (name, fields) => read(name, fields)?.members ?? null;
 
+// Returns {base, kind, members} for a value that compares with a branch, null for others.
+export const versusBranchOf = (name, fields) => (BRANCH in (comparisonOf(name, fields) ?? {}) ? read(name, fields) : null);
+
 export const hierarchiesOf = (levels, fields) => [...new Set(levels.filter((level) => !fields.get(level)?.slicing).map((level) => fields.get(level)?.id))].filter(Boolean);
 
 // Returns the measures to query, their definitions, and for each value the position of its measure by the depth of a row:
@@ -148,7 +152,7 @@ export const measuresOf = ({ rows, columns, values, where = {}, only = [] }, { f
   const everywhere = (name) => depths.map(() => place(name));
   const placesOf = (value) => {
     const found = read(value, fields);
-    if (!found || found.compare) return everywhere(found?.base ?? value);
+    if (!found || found.compare || versusBranchOf(value, fields)) return everywhere(found?.base ?? value);
     const { base, kind, level } = found;
     const name = `${base} (${fields.get(value).derived})`;
     const rolledUp = { total: [...rows, ...columns], row: columns, column: rows }[kind];

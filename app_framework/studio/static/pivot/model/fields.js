@@ -1,4 +1,5 @@
 // The fields of a cube by name: those of its model, the grains of its dates, and those that a layout defines.
+import { BRANCH } from "./branches.js";
 import { grainsOf, nameOfGrain, truncate } from "../period/period.js";
 import { treesOf } from "../tree/field.js";
 import { Fields } from "./derived.js";
@@ -47,11 +48,13 @@ const findSums = (fields) => {
 };
 
 // Returns the fields of a cube. `define` has the measures and levels of a layout; they never replace one of the model.
-export const fieldsOf = ({ dimensions, measures, dates = [] }, define = {}) => {
+export const fieldsOf = ({ dimensions, measures, dates = [], branches }, define = {}) => {
   const all = [...levelsOf(dimensions), ...measures.map((measure) => ({ ...measure, short: measure.caption, role: "measure" }))];
   const fields = new Fields(all.map((field) => [field.name, field]));
   const add = (field) => fields.hasPlain(field.name) || fields.set(field.name, field);
   [...treesOf(dimensions), ...grainFields(dates, fields)].forEach(add);
+  // A link may show branches before the first one is created.
+  if (branches) add({ name: BRANCH, id: BRANCH, role: "level", type: "string", slicing: true, visible: false, caption: "Branch", short: "Branch", dimension: "Branch" });
   for (const [name, body] of Object.entries(define)) add(definedField(name, body, fields));
   findSums(fields);
   return fields;

@@ -1,4 +1,5 @@
 // The values that the menu of a measure offers to add, such as its share or its running total.
+import { BRANCH, MASTER, showsBranches } from "../model/branches.js";
 import { ALONG, OF_ARRAYS, SHARES, baseOf, hierarchiesOf, isTime } from "../model/derived.js";
 import { isNumeric } from "../model/format.js";
 
@@ -33,5 +34,7 @@ export const derivationsOf = (name, layout, fields) => {
   if (!isNumeric(type)) return last.filter(asked);
   const levels = [...layout.rows, ...layout.columns].filter((level) => isTime(fields.get(level)));
   const previous = levels.map((level) => [`Add change since previous ${fields.get(level).caption}`, `${base}~previous:${level}`]);
-  return [...sharesOf(base, layout, fields), ["Add rank", `${base}~rank`], ...previous, ...along].filter(asked);
+  const master = JSON.stringify({ [BRANCH]: MASTER });
+  const scenarios = showsBranches(layout) ? [["Add difference from master", `${base}~from:${master}`], ["Add % change from master", `${base}~change:${master}`]] : [];
+  return [...scenarios, ...sharesOf(base, layout, fields), ["Add rank", `${base}~rank`], ...previous, ...along].filter(asked);
 };

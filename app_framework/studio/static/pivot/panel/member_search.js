@@ -1,4 +1,5 @@
 // Finds the members of a level for a filter: those that contain some text, and those of a pasted list.
+import { listBranchLevels } from "../model/branches.js";
 import { isNumeric, writerOf } from "../model/format.js";
 import { quoted } from "../model/formula.js";
 import { post } from "../query/queries.js";
@@ -20,7 +21,7 @@ export class MemberSearch {
   // Members come from the rows that the other filters of the layout leave.
   constructor(cube, layout, name) {
     const { [name]: _, ...where } = layout.where;
-    Object.assign(this, { cube, field: cube.fields.get(name), layout: { ...layout, rows: [name], columns: [], values: [], having: {}, where } });
+    Object.assign(this, { cube, field: cube.fields.get(name), layout: { ...layout, rows: [...new Set([name, ...listBranchLevels(layout)])], columns: [], values: [], having: {}, where } });
     this.write = writerOf(this.field);
     this.first = this.#ask(); // most levels have no others
   }
@@ -34,8 +35,8 @@ export class MemberSearch {
     const text = `lower(CAST(${field.definition?.expression ?? quoted(field.name)} AS VARCHAR))`;
     const layout = condition ? { ...this.layout, where: { ...this.layout.where, "is searched": true } } : this.layout;
     const scope = scopeOf(layout, cube, { define: { ...constant, ...(condition && { "is searched": { expression: condition(text) } }) } });
-    const { rows } = await (await post(cube, "query", { measures: [measure.name], levels: [field.name], ...scope, limit })).json();
-    return rows.map(([member]) => member);
+    const { rows } = await (await post(cube, "query", { measures: [measure.name], levels: layout.rows, ...scope, limit })).json();
+    return [...new Set(rows.map(([member]) => member))];
   }
 
   #textsOf(member) {

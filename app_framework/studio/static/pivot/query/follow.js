@@ -3,6 +3,7 @@
 // The page follows one small query with the filters of its layout. Each message about a newer version is a reason to
 // ask for the whole table again.
 
+import { listBranchLevels } from "../model/branches.js";
 import { addressOfPath } from "../../request.js";
 import { cubeFor } from "../model/fields.js";
 import { toJson } from "./queries.js";
@@ -32,8 +33,9 @@ export class Follower {
     const cube = cubeFor(this.cube, layout);
     // Any measure tells about a commit, and a count does so with the least work. A comparison reads rows outside of the filters.
     const { name } = cube.measures.find(({ kind }) => kind === "count") ?? cube.measures[0];
-    const scope = scopeOf({ ...layout, rows: [], columns: [], values: [], having: {}, only: [] }, cube);
-    const query = { measures: [name], ...scope, ...(layout.partial ? { unavailable: "partial" } : {}) };
+    const levels = listBranchLevels(layout);
+    const scope = scopeOf({ ...layout, rows: levels, columns: [], values: [], having: {}, only: [] }, cube);
+    const query = { measures: [name], ...(levels.length ? { levels } : {}), ...scope, ...(layout.partial ? { unavailable: "partial" } : {}) };
     if (layout.period?.compare && scope.where) {
       const { where, ...others } = query;
       return this.#follow(toJson({ ...others, measures: [name, "of the period"], define: { ...scope.define, "of the period": { filter: name, where } } }, cube));
@@ -82,9 +84,12 @@ export class Follower {
     if (message.id !== String(this.id) || message.type === "stopped") return;
     const isBack = this.tries > 0;
     this.tries = 0;
+    const before = this.read;
+    this.read = { id: this.id, count: Object.keys(message.versions ?? {}).length };
+    const hasLostBranch = before?.id === this.id && this.read.count < before.count; // which leaves no newer version
     if (message.type === "problem") this.told({ problem: message.problem, isBack });
     else if (message.type === "view" && this.#hasMoved([message.periods, message.missing])) this.told({ isBack: true });
-    else this.told({ versions: message.versions, isBack });
+    else this.told({ versions: message.versions, isBack: isBack || hasLostBranch });
   }
 
   // Relative periods move on at midnight, and marks come and go, without a newer version.

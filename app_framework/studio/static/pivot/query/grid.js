@@ -1,6 +1,7 @@
 // Arranges the answers of the node as rows and columns. It adds nothing up: every cell and total is a row of an answer,
 // or the difference of two.
-import { versusOf } from "../model/derived.js";
+import { BRANCH, MASTER } from "../model/branches.js";
+import { versusBranchOf, versusOf } from "../model/derived.js";
 import { compare, isNumeric, subtract } from "../model/format.js";
 import { markOutline, membersBelow } from "../tree/outline.js";
 import { RefusedError } from "./queries.js";
@@ -34,6 +35,7 @@ export class Grid {
     this.layout = layout;
     this.fields = fields;
     this.versus = layout.values.map(versusOf);
+    this.versusBranch = layout.values.map((name) => versusBranchOf(name, fields));
     this.earlier = null; // the grid of the period that this one is compared with
     this.marks = null; // its `PeriodMarks`, if it has periods
     this.measures = layout.values.length;
@@ -44,6 +46,9 @@ export class Grid {
     this.slots = 0;
     this.#slot(this.columns);
     queries.forEach((each, at) => this.#take(each, answers[at], at));
+    const read = Object.keys(answers[0].versions ?? {}).map((key) => key.split("@")[1] ?? MASTER);
+    const lacking = this.versusBranch.find((each) => each && read.length && !read.includes(each.members[BRANCH]));
+    if (lacking) throw new RefusedError({ detail: `The table compares with branch ${lacking.members[BRANCH]}, but does not show it. Add it to the filter, or remove the comparison.` }, 0);
   }
 
   #slot(column) {
@@ -122,6 +127,7 @@ export class Grid {
   }
 
   value(row, column) {
+    if (this.versusBranch[column.measure]) return this.#compareWithBranch(row, column);
     const versus = this.versus[column.measure];
     if (!versus) return this.#own(row, column);
     const earlier = this.earlierCell(row, column);
@@ -129,10 +135,26 @@ export class Grid {
     const [now, before] = [this.#own(row, column) ?? null, (earlier && this.earlier.value(...earlier)) ?? null];
     if (versus.kind === "before") return before;
     if (!this.marks.isComparable(row, column.member)) return null;
+    return this.#change(versus.base, now, before, versus.kind !== "delta");
+  }
+
+  #compareWithBranch(row, column) {
+    const { base, kind, members } = this.versusBranch[column.measure];
+    const { rows, columns, having } = this.layout;
+    if (![...rows.slice(0, row.depth), ...columns.slice(0, column.member.depth)].includes(BRANCH)) return undefined;
+    const find = (root, levels, { path }) => path.reduce((parent, member, at) => parent?.children.get(Object.hasOwn(members, levels[at]) ? members[levels[at]] : member), root);
+    const [line, member] = [find(this.rows, rows, row), find(this.columns, columns, column.member)];
+    if (!line && Object.keys(having).length) return null; // it may have rows that the filter left out
+    const values = [this.#own(row, column), line && member && this.#own(line, { ...column, member })];
+    if (values.includes(null)) return null; // the cell has rows, and its value is unknown
+    return this.#change(base, values[0] ?? null, values[1] ?? null, kind === "change");
+  }
+
+  #change(base, now, before, isRelative) {
     // A sum without rows is 0, a mean without rows is none.
-    if (this.fields.get(versus.base).additive ? now === null && before === null : now === null || before === null) return null;
+    if (this.fields.get(base).additive ? now === null && before === null : now === null || before === null) return null;
     const change = subtract(now ?? 0, before ?? 0);
-    return versus.kind === "delta" ? change : Number(before) ? Number(change) / Math.abs(Number(before)) : null;
+    return !isRelative ? change : Number(before) ? Number(change) / Math.abs(Number(before)) : null;
   }
 
   // Returns the row and the column of the earlier period for a cell that compares; null if there are none.

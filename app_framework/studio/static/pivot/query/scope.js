@@ -1,5 +1,6 @@
 // The scope of a layout: everything that decides which rows count. Every request about a table or one of its cells begins
 // with it, so that all of them see the same rows.
+import { listBranchLevels } from "../model/branches.js";
 import { baseOf } from "../model/derived.js";
 import { intersect } from "../model/filter.js";
 import { namesIn } from "../model/formula.js";
@@ -36,7 +37,7 @@ export const scopeOf = (layout, cube, { define = {}, alternatives = [] } = {}) =
   const where = { ...layout.where, ...filterOf(cube, period, layout.where) };
   const defined = { ...definitionsOf([...levelsIn(layout), ...values.map(baseOf), ...Object.keys(having)], cube.fields), ...define };
   const given = Object.entries({ where, define: defined }).filter(([, part]) => Object.keys(part).length);
-  return { ...Object.fromEntries(given), ...selectionOf(layout, cube, alternatives), ...(zone ? { "time-zone": zone } : {}), ...(branch ? { branch } : {}) };
+  return { ...Object.fromEntries(given), ...selectionOf(layout, cube, alternatives), ...(zone ? { "time-zone": zone } : {}), ...(branch && !listBranchLevels(layout).length ? { branch } : {}) };
 };
 
 // Returns the scope with the limits of the page, for queries that fill it.

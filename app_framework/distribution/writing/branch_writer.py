@@ -1,0 +1,112 @@
+"""Creates or deletes a branch on all nodes of a query cube. Each tries it first, so that a refusal changes nothing."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from app_framework.database.errors import BranchConflictError, NoSuchBranchError
+from app_framework.distribution.discovery.view import check_discovered
+from app_framework.distribution.errors import PartlyWrittenError, WriteRefusedError, WriteUnavailableError
+from app_framework.distribution.protocol.contribution import DataCubeId
+from app_framework.distribution.protocol.data_cube_client import DataCubeFailedError
+from app_framework.distribution.protocol.json_documents import fields_of, read_json, write_json
+from app_framework.distribution.querying.scatter_gather import all_of
+from app_framework.distribution.writing.branch_service import BRANCH, BranchReply, BranchRequest
+from app_framework.distribution.writing.cube_writer import STEP_S
+from app_framework.errors import UserError, near_matches
+from app_framework.messaging.errors import MessengerError, NoRespondersError, RemoteError
+
+if TYPE_CHECKING:
+    from app_framework.client.cube_writes import BranchChange
+    from app_framework.distribution.discovery.data_cube_registry import DataCubeRegistry
+    from app_framework.distribution.writing.table_write import Caller
+
+
+@dataclass(frozen=True, slots=True)
+class BranchWriter:
+    """Forwards one change."""
+
+    registry: DataCubeRegistry
+    change: BranchChange
+    caller: Caller | None
+
+    async def run(self) -> dict[str, int]:
+        """Make the change, wait until the queries of this node see it, and return the branch's version by node."""
+        if self.registry.is_restricted:
+            text = "Cube rules show you only a part of this cube, so you cannot change its branches."
+            raise WriteRefusedError(text, "FORBIDDEN")
+        name, is_new, cubes = self.change.name, self.change.action == "create", self._list_data_cubes()
+        peers = [each for each in self.registry.list_peers() if each.state == "started" and each.tables]
+        nodes = {each.node for each in cubes}
+        cubes += [DataCubeId(each.node, each.name) for each in peers if each.node not in nodes]
+        tried = await all_of(self._send(each, is_trial=True) for each in cubes)
+        cubes = [each for each, reply in zip(cubes, tried, strict=True) if reply.applies]
+        if is_new and not any(each.node in nodes for each in cubes):
+            raise BranchConflictError(name, "no data cube offers a branch with this name (`concealed-branches`)")
+        if not cubes:
+            raise NoSuchBranchError(name, near_matches(name, self.registry.view.newest.topology.branches))
+        versions = await self._commit(cubes)
+
+        def is_known() -> bool:
+            known = self.registry.view.newest.topology.contributions.values()
+            return all((name in each.branches) == is_new for each in known if each.id in cubes)
+
+        await self.registry.wait_until(is_known, self.registry.context.limits.announcement_s)
+        return versions
+
+    def _list_data_cubes(self) -> list[DataCubeId]:
+        """Return the data cubes, if all of them can take part."""
+        view, found = self.registry.view.newest, []
+        check_discovered(view.undiscovered)
+        if placement := view.topology.gate.placement:
+            for node in placement.edition.layout.nodes:
+                if placement.name_copy(node) not in view.published:
+                    raise WriteUnavailableError(node, "it has not offered its parts yet")
+        for id_, cube in sorted({**{k: e.contribution for k, e in view.published.items()}, **view.refused}.items()):
+            if not self.registry.is_heard(id_):
+                raise WriteUnavailableError(cube.id.node, "it sends no heartbeat")
+            if cube.tables:
+                found.append(cube.id)
+            elif self.change.action == "create" or self.change.name in cube.branches:
+                cure = "upgrade it first" if self.change.follow else "use /database/branches on each node"
+                raise BranchConflictError(self.change.name, f"node {cube.id.node!r} runs a release before 0.5; {cure}")
+        return found
+
+    async def _commit(self, cubes: Sequence[DataCubeId]) -> dict[str, int]:
+        by_node = {each.node: each for each in cubes}  # the cubes of a node share its branches
+        # A caller that leaves must not stop some of the commits.
+        sent = asyncio.gather(*(self._send(each, is_trial=False) for each in by_node.values()), return_exceptions=True)
+        results = dict(zip(by_node, await asyncio.shield(sent), strict=True))
+        versions = {node: each.version for node, each in results.items() if isinstance(each, BranchReply)}
+        errors = {node: each for node, each in results.items() if isinstance(each, BaseException)}
+        if not errors:
+            return versions
+        unknown = [
+            n for n, each in errors.items() if getattr(each, "may_have_arrived", not isinstance(each, UserError))
+        ]
+        if not versions and not unknown:
+            raise next(iter(errors.values()))
+        cure = f"Delete branch {self.change.name!r} when all nodes answer."
+        raise PartlyWrittenError(versions, sorted(errors.keys() - unknown), sorted(unknown), cure)
+
+    async def _send(self, cube: DataCubeId, *, is_trial: bool) -> BranchReply:
+        message = write_json(fields_of(BranchRequest(self.change, self.caller, is_trial)))
+        try:
+            pieces = await self.registry.client.send(cube, BRANCH, message, STEP_S)
+        except RemoteError as error:
+            if error.code in ("INTERNAL", "TIMEOUT"):
+                raise WriteUnavailableError(cube.node, error.detail, may_have_arrived=True) from error
+            raise _BranchRefusedError(error.detail, error.code) from error
+        except (MessengerError, DataCubeFailedError) as error:
+            may_have_arrived = not isinstance(error, NoRespondersError)
+            raise WriteUnavailableError(cube.node, "it does not answer", may_have_arrived) from error
+        return read_json(BranchReply, b"".join(pieces), "the reply to a change of a branch")
+
+
+class _BranchRefusedError(WriteRefusedError):
+    """Raised with the refusal of another node, which names the same field as a refusal of this one."""
+
+    field = "branch"
