@@ -117,11 +117,13 @@ class PairLaws:
         shift = {"date_shift": INNER, "level": along, "by": f"P{gap.days}D"}
         define = {INNER: self._chance.choice([running, {"formula": f'2 * "{of}"'}]), CALCULATION: shift}
         moved, own = (
-            {"measures": [name], "levels": [time.full_name], "where": _select(level, day, day), "define": define}
+            {"measures": [name], "levels": [level, time.full_name], "where": _select(level, day, day), "define": define}
             for name, day in ((CALCULATION, days[place]), (INNER, days[place - 1]))
         )
         expected: Values = {
-            (moment + gap,): value for (moment,), value in self._ask(own).items() if isinstance(moment, datetime)
+            (days[place], moment + gap): value
+            for (_, moment), value in self._ask(own).items()
+            if isinstance(moment, datetime)
         }
         return _compare(SHIFTED, moved, self._ask(moved), own, expected)
 
