@@ -19,7 +19,6 @@ from app_framework.database import DatabaseError
 from app_framework.database.model.quoting import quote
 from app_framework.database.model.rows import ArrowStream
 from app_framework.olap.errors import MeasureFunctionError, TooManyCellsError
-from app_framework.olap.execution.arrow import FunctionResultError, apply_function
 from app_framework.olap.model.calculation import FunctionCall
 from app_framework.olap.model.cube_model import CalculatedMeasure
 from app_framework.olap.planner.cells import ROW
@@ -100,6 +99,8 @@ class FunctionRun:
             return self._created(name, f"SELECT row, {value} FROM {quote(RESULTS)}")
 
     def _results(self, cells: str, measure: CalculatedMeasure) -> ArrowStream:
+        from app_framework.olap.execution.arrow import FunctionResultError, apply_function
+
         call = measure.calculation
         assert isinstance(call, FunctionCall)
         columns = ", ".join([quote(ROW), quote(GROUPING), *map(self._argument, call.uses)])

@@ -8,21 +8,20 @@ read follows the rule, and a cube answers as if its database never had the other
 
 from __future__ import annotations
 
-import json
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence, Set
 from contextlib import suppress
 from copy import copy
 from dataclasses import replace
-from datetime import date, datetime, time
 from decimal import Decimal
 from typing import TYPE_CHECKING
 
 from app_framework.database.errors import ModelError, ModelProblem
 from app_framework.database.expressions.parser import UnresolvedNameError
-from app_framework.database.model.quoting import literal, quote
+from app_framework.database.model.quoting import quote
 from app_framework.errors import near_matches
 from app_framework.olap.access.hidden_fields import Concealed, drillable, revealing, without_columns
+from app_framework.olap.access.rule_sql import write_rule
 from app_framework.olap.model.cube_model import AggregateMeasure, CubeModel, FormulaMeasure, NameReader, unknown_level
 from app_framework.olap.model.dimension import (
     AnyOf,
@@ -37,9 +36,9 @@ from app_framework.olap.model.dimension import (
 )
 from app_framework.olap.model.hidden_columns import ColumnKey, list_unused_columns
 from app_framework.olap.model.tree import name_parts
-from app_framework.olap.planner.cells import BaseRows, ConditionWriter, RowSource
+from app_framework.olap.planner.cells import BaseRows
 from app_framework.olap.protected_tables import Origins, unruled_cubes
-from app_framework.olap.query import FilterShapeError, In, MemberError, member_text, parse_member, read_filter
+from app_framework.olap.query import FilterShapeError, In, MemberError, parse_member, read_filter
 from app_framework.security.closed_tables import NO_TABLES, ClosedTables
 from app_framework.security.cube_rules import CubeRules, ReadablePart, UserValues
 
@@ -365,31 +364,3 @@ class ReadableRows(JoinTree):
                 f"the cube does not use column {column.name!r}, and the access rules do not let you read its table"
             )
         return self.joins[join.path], column
-
-
-def write_rule(rule: Condition, facts: RowSource) -> str:
-    """Return the condition of a rule as SQL without parameters, which the source of a table cannot have."""
-    return _LiteralWriter(facts).write(rule)
-
-
-class _LiteralWriter(ConditionWriter):
-    """Writes conditions with their values as SQL literals."""
-
-    def bind(self, value: object) -> str:
-        """Return a value as SQL."""
-        if isinstance(value, bool | int | Decimal):
-            return str(value)
-        if isinstance(value, float):
-            return f"CAST({literal(repr(value))} AS DOUBLE)"
-        if isinstance(value, datetime):
-            kind = "TIMESTAMPTZ" if value.tzinfo else "TIMESTAMP"
-            return f"CAST({literal(value.isoformat())} AS {kind})"
-        if isinstance(value, date | time):
-            return f"CAST({literal(value.isoformat())} AS {'DATE' if isinstance(value, date) else 'TIME'})"
-        return literal(str(value))
-
-    def _array(self, kind: DataType, members: Sequence[object]) -> str:
-        # The engine reads one literal several times as fast as a list of them.
-        texts = json.dumps([None if member is None else member_text(member) for member in members], ensure_ascii=False)
-        element = "VARCHAR" if kind.family == "text" else kind.sql
-        return f"unnest(CAST(from_json({literal(texts)}, '[\"VARCHAR\"]') AS {element}[]))"

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 from types import MappingProxyType
 
 from app_framework.database.model.quoting import quote
-from app_framework.olap.access.restricted_model import write_rule
+from app_framework.olap.access.rule_sql import write_rule
 from app_framework.olap.aggregates.array_sums import ArraySum, join_entries
 from app_framework.olap.model.aggregation import ROWS, Argument, FloatSumPart, StatePart
 from app_framework.olap.model.cube_model import AggregateMeasure
