@@ -18,6 +18,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from hashlib import blake2b
 from typing import TYPE_CHECKING
 
 from app_framework._internal.recent import RecentValues
@@ -56,6 +57,12 @@ SAMPLE_ROWS = 10_000
 KEPT_BYTES = 16 << 20
 ENTRY_BYTES = 2_000
 """A generous size of an entry of a cache without its rows."""
+_CORRECTED_FACTS = """
+    SELECT member, sum(sign * c.n)::BIGINT AS n, sum(sign * digest::HUGEINT)::VARCHAR AS digest
+    FROM (SELECT *, 1 AS sign FROM "#known" UNION ALL SELECT *, 1 FROM "#added"
+        UNION ALL SELECT *, -1 FROM "#removed") c
+    GROUP BY member HAVING sum(sign * c.n) > 0
+"""
 
 
 def request_digest(
@@ -104,6 +111,7 @@ class NodeDigests:
         self._rows_max = rows_max
         self._tables: dict[str, _ComparedTable] = {}
         self._joined: JoinedChanges | None = None
+        self._facts = RecentValues[bytes, tuple[int, Table]](KEPT_BYTES, lambda kept: weigh(kept[1]))
         self._used = RecentValues[PartialCuboid, tuple[int, Table]](KEPT_BYTES, lambda kept: weigh(kept[1]))
         for path, readers in _list_readers(model).items() if model else ():
             join = self._cube.joins.joins[path]
@@ -157,13 +165,15 @@ class NodeDigests:
         cuboid = replace(query.cuboids[0], where=tuple(where))
 
         def read(cursor: Cursor, view: DataView) -> PartialAnswer:
-            if kind in (FACTS, SAMPLE, KEYS):
-                sql, parameters = self._write_facts(view, cuboid, kind, arguments)
+            if kind in (SAMPLE, KEYS):
+                sql, parameters = self._write_facts(view.sources, cuboid, kind, arguments)
                 return PartialAnswer(view.version, (cursor.arrow(sql, parameters, query.rows_max),))
             table, columns = self._find_table(kind, arguments)
             return PartialAnswer(view.version, (self._read_table(cursor, view, table, kind, columns),))
 
         def job(cursor: Cursor) -> PartialAnswer:
+            if kind == FACTS:
+                return self._read_facts(cursor, query, cuboid, arguments)
             if kind in (USED, UNMATCHED):
                 return self._read_used(cursor, query, self._find_table(kind, arguments)[0], cuboid, kind)
             return self._database.read(cursor, lambda view: read(cursor, view), query.version, query.branch)
@@ -186,10 +196,47 @@ class NodeDigests:
             raise PartialQueryError("there is no such digest, table or column")
         return table, columns
 
+    def _read_facts(
+        self, cursor: Cursor, query: PartialQuery, cuboid: PartialCuboid, columns: Sequence[object]
+    ) -> PartialAnswer:
+        """Return the digests of facts. They are sums, so earlier ones are corrected by the rows that have changed."""
+        tree, base = self._cube.joins, self._cube.joins.base.name
+        joined = [join.table.name for join in tree.needed(bind(self._cube, cuboid).joins) if join.path]
+
+        def read_all(view: DataView) -> tuple[int, Table]:
+            return view.version, cursor.arrow(*self._write_facts(view.sources, cuboid, FACTS, columns), query.rows_max)
+
+        def correct(view: DataView, since: int, known: Table) -> tuple[int, Table]:
+            changed = ChangedRows(self._database, since, view)
+            if since > view.version or not changed.are_known(base) or any(map(changed.may_differ, joined)):
+                return read_all(view)
+            if not changed.may_differ(base):
+                return view.version, known
+            added, removed = (
+                cursor.arrow(*self._write_facts({**view.sources, base: rows}, cuboid, FACTS, columns))
+                for rows in (changed.write_added(base), changed.write_removed(base))
+            )
+            with (
+                cursor.registered("#known", known),
+                cursor.registered("#added", added),
+                cursor.registered("#removed", removed),
+            ):
+                return view.version, cursor.arrow(_CORRECTED_FACTS, (), query.rows_max)
+
+        # Requests may list many members, which the cache should not keep alive.
+        key = blake2b(repr(query.cuboids[0]).encode(), digest_size=16).digest()
+        kept = self._facts.get(key) if query.branch == MASTER else None
+        found = self._database.read(
+            cursor, lambda view: correct(view, *kept) if kept else read_all(view), query.version, query.branch
+        )
+        if query.branch == MASTER:
+            self._facts.keep(key, found)
+        return PartialAnswer(found[0], (found[1],))
+
     def _write_facts(
-        self, view: DataView, cuboid: PartialCuboid, kind: object, arguments: Sequence[object]
+        self, sources: Mapping[str, str], cuboid: PartialCuboid, kind: object, arguments: Sequence[object]
     ) -> tuple[str, list[object]]:
-        tree, bound = self._cube.joins.at(view.sources), bind(self._cube, cuboid)
+        tree, bound = self._cube.joins.at(sources), bind(self._cube, cuboid)
         writer = ConditionWriter(facts := BaseRows(tree))
         source, conditions = facts.select_rows(bound.joins, bound.where, writer)
         rows, base = f"FROM {source} WHERE {' AND '.join(conditions) or 'true'}", tree.joins[()]

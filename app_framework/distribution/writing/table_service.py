@@ -136,7 +136,7 @@ class TableService:
         source = tree.from_clause(joins, f"{BATCH} AS {alias}")
         members = cursor.arrow(f"SELECT {', '.join(columns)} FROM {source} ORDER BY {alias}.{ROW}")
         rows = cursor.arrow(f"SELECT {names(tree.base.columns)} FROM {BATCH} ORDER BY {ROW}")
-        is_fixed = all(not path and name in tree.base.key for each in levels for path, name in each.expression.names)
+        is_fixed = all(each.expression.names <= {((), name) for name in tree.base.key} for each in levels)
         return () if is_fixed else tree.base.key, b"".join(PartialAnswer(view.version, (rows, members)).chunks())
 
     @contextmanager

@@ -45,6 +45,16 @@ def test_only_the_members_that_differ_are_marked_until_they_agree(distribution, 
         world.add("sales", [sale(1, "north")])
 
 
+def test_digests_that_follow_the_commits_equal_those_of_all_rows(distribution, replicas):
+    _, b, world = replicas
+    for id_ in (1, 3, 4):
+        assert len(total(world)) == 1
+        world.add("sales", [sale(id_, "north", 100)])
+    world.delete("sales", {"id": 3})
+    distribution.restart(b)
+    assert total(world) == (210,)
+
+
 def test_a_write_on_its_way_is_no_difference(distribution, replicas):
     a, b, world = replicas
     a.add("sales", [sale(3, "north", 100)])
