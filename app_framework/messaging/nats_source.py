@@ -15,7 +15,7 @@ from app_framework.messaging.connection import NatsConnection, ServerInfo, serve
 from app_framework.messaging.credentials import NatsCredentials
 from app_framework.messaging.errors import NatsServerError
 from app_framework.messaging.server import NatsServer, free_port, keep_running
-from app_framework.messaging.server_binary import check_version
+from app_framework.messaging.server_binary import MESSAGING_VERSION, check_version
 from app_framework.messaging.server_config import NatsServerSettings
 
 _logger = logging.getLogger(__name__)
@@ -107,9 +107,13 @@ class ExternalNats:
     Args:
         connection: the addresses and credentials.
         timeout_s: the time limit for an answer, after which the node does not start.
+        minimum: the oldest version that is accepted.
     """
 
-    def __init__(self, connection: NatsConnection, *, timeout_s: float = 10.0) -> None:
+    def __init__(
+        self, connection: NatsConnection, *, timeout_s: float = 10.0, minimum: tuple[int, int, int] = MESSAGING_VERSION
+    ) -> None:
+        self._minimum = minimum
         self._connection = connection
         self._timeout_s = timeout_s
 
@@ -117,7 +121,7 @@ class ExternalNats:
         """Return addresses and credentials, after checking them: one server accepts the user, and none is too old.
 
         Raises:
-            NatsServerTooOldError: when a server is too old to store decisions safely.
+            NatsServerTooOldError: when a server is too old.
             NatsServerError: when no server answers.
             DisconnectedError: when the answering servers refuse the user.
         """
@@ -127,7 +131,7 @@ class ExternalNats:
         )
         for url, answer in zip(self._connection.servers, answers, strict=True):
             if isinstance(answer, ServerInfo):
-                check_version(answer.version, name=url)
+                check_version(answer.version, self._minimum, name=url)
         failures = [answer for answer in answers if isinstance(answer, BaseException)]
         if len(failures) == len(answers):
             raise failures[0]

@@ -180,7 +180,8 @@ class NatsProperties(ConfigProperties, prefix="nats"):
         default=None, description="Authorities and client certificate for these servers, as in `server.ssl`."
     )
     binary: ConfigPath | None = Field(
-        default=None, description="The nats-server program, version 2.15 or newer. Default: the one installed by pip."
+        default=None,
+        description="The nats-server program. A cluster needs 2.15 or newer. Default: the one installed by pip.",
     )
     port: int = Field(
         default=0,

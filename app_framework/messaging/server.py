@@ -24,7 +24,7 @@ from app_framework._internal.system.processes import CAN_RELOAD, ChildProcess
 from app_framework._internal.system.sockets import is_port_free
 from app_framework.messaging.connection import NatsConnection
 from app_framework.messaging.errors import NatsServerError
-from app_framework.messaging.server_binary import check_version, server_version
+from app_framework.messaging.server_binary import MESSAGING_VERSION, MINIMUM_VERSION, check_version, server_version
 from app_framework.messaging.server_config import NatsServerSettings, configuration
 
 _logger = logging.getLogger(__name__)
@@ -72,19 +72,22 @@ class NatsServer:
         """Start the server, and return when clients can connect. JetStream groups may still be electing their leaders.
 
         Raises:
-            NatsServerTooOldError: when its version does not store decisions safely.
+            NatsServerTooOldError: when its version is too old for its settings.
             NatsServerError: when it ends, is not ready in time, or its folder is in use.
         """
         if self.running:
             raise RuntimeError(f"{self!r} runs already")
         name, self._dialled = self.settings.name, None
         self._version = await asyncio.to_thread(server_version, self.binary)
-        check_version(self._version, name=name)
+        is_plain = self.settings.cluster_name is None and not self.settings.jetstream
+        check_version(self._version, MESSAGING_VERSION if is_plain else MINIMUM_VERSION, name=name)
         try:
             async with self._folder.locked() as lock:
                 # The port is kept for later starts, because clients know only this one.
                 self._client_port = self._client_port or free_port(host=self.settings.host)
-                self._folder.prepare(configuration(replace(self.settings, client_port=self._client_port)))
+                self._folder.prepare(
+                    configuration(replace(self.settings, client_port=self._client_port), self._version)
+                )
                 self._process = self._spawned(lock)
         except FolderInUseError as error:
             raise NatsServerError(name, str(error)) from error

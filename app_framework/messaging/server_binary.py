@@ -13,8 +13,10 @@ from app_framework.messaging.errors import NatsServerError, NatsServerTooOldErro
 
 PROGRAM = "nats-server"
 MINIMUM_VERSION = (2, 15, 0)
-"""The oldest safe version. Before it, several concurrent compare-and-set writers could succeed on replicated
-streams (2.9.10: in 105 of 200 races)."""
+"""The oldest version that is safe for a cluster. Before it, several concurrent compare-and-set writers could succeed on
+replicated streams (2.9.10: in 105 of 200 races)."""
+MESSAGING_VERSION = (2, 2, 0)
+"""The oldest version for plain messaging, which needs headers and the status "no responders"."""
 
 _ANSWER_WITHIN_S = 5.0
 _VERSION = re.compile(r"(\d+)\.(\d+)\.(\d+)")
@@ -99,6 +101,11 @@ def check_version(version: str, minimum: tuple[int, int, int] = MINIMUM_VERSION,
     Raises:
         NatsServerTooOldError: when it is too old.
     """
-    found = _VERSION.search(version)
-    if found is None or tuple(int(part) for part in found.groups()) < minimum:
+    if is_older(version, minimum):
         raise NatsServerTooOldError(name, version, ".".join(map(str, minimum)))
+
+
+def is_older(version: str, other: tuple[int, int, int]) -> bool:
+    """Return whether a version is older than another one, or cannot be read."""
+    found = _VERSION.search(version)
+    return found is None or tuple(int(part) for part in found.groups()) < other

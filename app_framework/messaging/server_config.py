@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from app_framework.messaging.credentials import NatsCredentials
+from app_framework.messaging.server_binary import is_older
 from app_framework.security.tls import TlsFiles
 
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,127}\Z")
@@ -98,7 +99,7 @@ def is_address(text: str) -> bool:
     return match is not None and 0 < int(match[2]) < 65536
 
 
-def configuration(settings: NatsServerSettings) -> str:
+def configuration(settings: NatsServerSettings, version: str = "") -> str:
     """Return the text of a server's configuration file.
 
     Every write to a stream is synced. With the default interval of two minutes, a power failure would lose all writes
@@ -131,6 +132,8 @@ def configuration(settings: NatsServerSettings) -> str:
             },
         },
     }
+    if version and is_older(version, (2, 11, 0)):
+        del document["logfile_max_num"]  # it would refuse to start
     if settings.jetstream:
         document["jetstream"] = _jetstream(settings)
     if settings.cluster_name is not None:

@@ -65,6 +65,13 @@ class Wire:
         asyncio.run(asyncio.wait_for(converse(), PATIENCE_S))
 
 
+def find_old_binary() -> Path:
+    """Return Debian's nats-server, which is too old for a cluster."""
+    if not (program := Path("/usr/sbin/nats-server")).exists():
+        pytest.skip("needs Debian's NATS server: apt-get install nats-server")
+    return program
+
+
 def start_server(folder: Path, name: str, credentials: NatsCredentials | None = None) -> NatsServer:
     """Start a server of its own for one test; whoever starts it ends it."""
     server = NatsServer(NatsServerSettings(name, folder, credentials or NatsCredentials.generate()), find_binary())
@@ -93,7 +100,12 @@ def served(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[[str],
         yield started
 
 
-@pytest.fixture(params=["in_memory", *SERVED])
+@pytest.fixture(
+    params=[
+        "in_memory",
+        *(pytest.param(each, marks=pytest.mark.slow) if each == "old_nats" else each for each in SERVED),
+    ]
+)
 def wire(request: pytest.FixtureRequest, served: Callable[[str], Wire]) -> Wire:
     """Each kind of bus in turn."""
     if request.param != "in_memory":

@@ -372,7 +372,9 @@ def test_a_served_subject_with_wildcards_tells_what_was_meant(wire: Wire) -> Non
     wire.run(talk)
 
 
-def test_ask_puts_nothing_on_the_message_and_returns_the_answer_as_it_is(wire: Wire) -> None:
+def test_ask_puts_nothing_on_the_message_and_returns_the_answer_as_it_is(
+    wire: Wire, request: pytest.FixtureRequest
+) -> None:
     """For servers that do not speak our protocol, such as JetStream's API."""
 
     async def talk(a: Messenger, b: Messenger) -> None:
@@ -385,7 +387,8 @@ def test_ask_puts_nothing_on_the_message_and_returns_the_answer_as_it_is(wire: W
         answered = await a.ask("$JS.API.INFO", b"?", timeout_s=30, headers={"Nats-Msg-Id": "7"})
         assert (answered.data, answered.headers["Nats-Stream"]) == (b'{"seq":1}', "s")
         with pytest.raises(NoRespondersError):
-            await a.ask("$JS.API.NONE", timeout_s=30)
+            # Version 2.9 swallows requests to $JS.API if the account has JetStream and the server has none.
+            await a.ask("$NONE" if "old_nats" in request.node.name else "$JS.API.NONE", timeout_s=30)
 
     wire.run(talk)
 

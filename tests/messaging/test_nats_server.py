@@ -305,7 +305,7 @@ def test_what_holds_passwords_is_for_its_owner_only(tmp_path: Path) -> None:
 def test_a_server_that_is_too_old_is_refused_before_it_touches_a_store(tmp_path: Path) -> None:
     """Debian's 2.9.10 lets several writers win one compare-and-set."""
     binary = program_in(tmp_path, 'echo "nats-server: v2.9.10"')
-    server = NatsServer(NatsServerSettings("a", tmp_path / "a", CREDENTIALS), binary)
+    server = NatsServer(NatsServerSettings("a", tmp_path / "a", CREDENTIALS, jetstream=True), binary)
     with pytest.raises(NatsServerTooOldError, match=r"it is version 2\.9\.10, at least 2\.15\.0 is needed"):
         asyncio.run(server.start())
     assert not (tmp_path / "a").exists()

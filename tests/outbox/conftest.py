@@ -10,6 +10,7 @@ import pytest
 from app_framework.outbox import heartbeat
 from app_framework.testing import fresh_database
 from tests.docs.conftest import announce
+from tests.messaging.conftest import find_old_binary
 from tests.outbox.shop import JetStream, create_tables
 from tests.sql.conftest import _stoppable_server, own_server, server  # noqa: F401
 
@@ -35,9 +36,9 @@ def address(request: pytest.FixtureRequest) -> Iterator[str]:
             yield create_tables(fresh)
 
 
-@pytest.fixture
-def jetstream(tmp_path: Path) -> Iterator[JetStream]:
-    started = JetStream(tmp_path / "nats")
+@pytest.fixture(params=["installed", pytest.param("old", marks=pytest.mark.slow)])
+def jetstream(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[JetStream]:
+    started = JetStream(tmp_path / "nats", find_old_binary() if request.param == "old" else None)
     started.start()
     yield started
     started.kill()

@@ -107,11 +107,11 @@ def wait_until(condition: Callable[[], object], timeout_s: float = 120) -> None:
 class JetStream:
     """A nats-server with the stream ORDERS for the subject `log.orders`."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, binary: Path | None = None) -> None:
         port = free_port()
         self.url = f"nats://127.0.0.1:{port}"
         self.settings = {"messaging.type": "nats", "nats.servers": [self.url]}
-        self._command = [find_binary(), "-a", "127.0.0.1", "-p", str(port), "-js", "-sd", folder]
+        self._command = [binary or find_binary(), "-a", "127.0.0.1", "-p", str(port), "-js", "-sd", folder]
 
     def start(self) -> None:
         self._process = subprocess.Popen(self._command, stderr=subprocess.PIPE)

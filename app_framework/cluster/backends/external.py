@@ -17,6 +17,7 @@ from app_framework.messaging.connection import NatsConnection, server_info
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.nats_bus import NatsBus
 from app_framework.messaging.nats_source import ExternalNats
+from app_framework.messaging.server_binary import MINIMUM_VERSION
 
 _logger = logging.getLogger("app_framework.cluster.external_backend")
 
@@ -52,7 +53,7 @@ class ExternalBackend(ClusterBackend):
     async def enter(self, identity: NodeIdentity, routes: Sequence[str]) -> NodeIdentity:
         """Connect to the servers."""
         if self._messenger is None:
-            await ExternalNats(self._connection).connection()  # raises an error if they refuse or are too old
+            await ExternalNats(self._connection, minimum=MINIMUM_VERSION).connection()  # checks login and versions
             self._messenger = Messenger(await NatsBus.connect(self._connection, name=f"{identity.name}-cluster"))
             await self._check_sync(self._messenger)
         self._cluster_uid = identity.cluster_uid
