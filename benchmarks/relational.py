@@ -17,7 +17,7 @@ from app_framework.database import Database, Table
 from app_framework.sql import DatabaseSettings, SqlDatabase
 from app_framework.sql.database import read_address
 from app_framework.sql.table_feed import SqlTableFeed
-from app_framework.sql.table_query import TableQuery
+from app_framework.sql.tables import create_query
 from app_framework.testing import postgres
 from benchmarks.comparison import Case, Target
 
@@ -53,7 +53,7 @@ def relational_copy() -> Iterator[Sequence[Case]]:
 def _ours_ms(source: SqlDatabase) -> float:
     async def copied() -> float:
         with Database.open(tables=[Table("orders", key="id", columns=COLUMNS)]) as database:
-            feed = SqlTableFeed("orders", TableQuery.of(source, QUERY), 3_600, database)
+            feed = SqlTableFeed("orders", create_query(source, QUERY), 3_600, database)
             started = time.perf_counter()
             await feed.start()
             await feed.wait(600)

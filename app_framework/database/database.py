@@ -29,6 +29,7 @@ from app_framework.database.engine.stream import RowStream
 from app_framework.database.errors import (
     DatabaseError,
     EngineLostError,
+    FailedCopyError,
     IncompleteTableError,
     ModelError,
     TooManyStreamsError,
@@ -372,6 +373,8 @@ class Database:
         if self._incomplete:
             for table in tables:
                 if (reason := self._incomplete.get(table)) is not None:
+                    if (queue := self._refresh_queues.get(table)) and queue.obstacle:
+                        raise FailedCopyError(table, queue.obstacle)
                     raise IncompleteTableError(table, reason)
 
     @property

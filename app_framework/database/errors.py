@@ -412,12 +412,22 @@ class IncompleteTableError(ServiceUnavailableError):
         return f"table {self.table!r} is not complete yet: {self.reason}"
 
 
+class FailedCopyError(IncompleteTableError):
+    """Raised when a query needs a table whose first copy fails until somebody corrects its source or its settings."""
+
+    retryable = False
+
+    def __str__(self) -> str:
+        return f"table {self.table!r} cannot be copied: {self.reason}. The node's log has the details"
+
+
 @dataclass(eq=False)
 class StaleTableError(ServiceUnavailableError):
     """Raised when a query with `fresh` needs a table that may lack changes of its source."""
 
     table: str  # the name of the table
     reason: str  # the cause
+    retryable: bool = True
 
     def __str__(self) -> str:
         return f"Table {self.table!r} cannot be refreshed for a query with `fresh`: {self.reason}."

@@ -8,12 +8,16 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection
 
+from sqlalchemy import Connection
 from sqlalchemy.orm import Session
 
 from app_framework.boot.deferred_calls import PendingCall
-from app_framework.sql.errors import AbortedTransactionError, TransactionError
+from app_framework.sql.errors import AbortedTransactionError, EndedTransactionError, TransactionError
 from app_framework.sql.postgresql import refuse_aborted
 from app_framework.sql.savepoints import DATABASE, FollowedSession, Savepoint
+
+ROLLED_BACK_BY = "app_framework.rolled_back_by"
+"""The key in `Connection.info` with the error after which the database has rolled back the current transaction."""
 
 
 class Checkpoints:
@@ -103,5 +107,18 @@ def flush(session: Session) -> None:
     Raises:
         AbortedTransactionError: when a failed statement has aborted its transaction.
     """
+    refuse_rolled_back(session.connection(), session.info[DATABASE])
     refuse_aborted(session.connection(), session.info[DATABASE])
     session.flush()
+
+
+def refuse_rolled_back(connection: Connection, section: str) -> None:
+    """Check that the transaction of a connection still exists in the database.
+
+    Raises:
+        EndedTransactionError: when the database has rolled it back, or has ended the connection.
+    """
+    if connection.invalidated:
+        raise EndedTransactionError(section)
+    if cause := connection.info.get(ROLLED_BACK_BY):
+        raise EndedTransactionError(section) from cause

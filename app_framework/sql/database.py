@@ -21,10 +21,11 @@ from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine, AsyncSession, a
 from sqlalchemy.orm import Session, sessionmaker
 from sqlalchemy.pool import AsyncAdaptedQueuePool, PoolProxiedConnection
 
+from app_framework.sql import mysql
 from app_framework.sql.connection_guard import GUARD
 from app_framework.sql.errors import NoFreeConnectionError, TransactionError, UnreachableDatabaseError
 from app_framework.sql.postgresql import refuse_aborted_commits
-from app_framework.sql.postgresql_address import split_parameters
+from app_framework.sql.postgresql_address import convert_for_libpq, split_parameters
 from app_framework.sql.savepoints import DATABASE, FollowedSession, count_write
 from app_framework.sql.session import SharedSession
 from app_framework.sql.session_classes import AsyncModelSession
@@ -100,6 +101,11 @@ def has_blocking_driver(url: URL) -> bool:
     return url.get_backend_name() == "sqlite" or not url.get_dialect().is_async
 
 
+def convert_to_blocking(url: URL) -> URL:
+    """Return an address of the same database for work in threads, if a driver for that is known."""
+    return mysql.convert_for_pymysql(convert_for_libpq(url)) if url.get_dialect().is_async else url
+
+
 class SqlDatabase:
     """A relational database with two engines, for functions with and without `async`. Both connect when they are used.
 
@@ -127,14 +133,18 @@ class SqlDatabase:
     @cached_property
     def async_engine(self) -> AsyncEngine:
         """The engine for functions with `async`."""
-        engine = create_async_engine(poolclass=_AsyncPool, **self._engine_options("sqlite+aiosqlite"))
+        engine = create_async_engine(
+            poolclass=_AsyncPool, **self._engine_options(self.settings.url, "sqlite+aiosqlite")
+        )
         self._add_listeners(engine.sync_engine)
         return engine
 
     @cached_property
     def engine(self) -> Engine:
         """The engine for functions without `async`."""
-        engine = create_engine(poolclass=_Pool, **self._engine_options("sqlite"))
+        engine = create_engine(
+            poolclass=_Pool, **self._engine_options(convert_to_blocking(self.settings.url), "sqlite")
+        )
         self._add_listeners(engine)
         return engine
 
@@ -250,13 +260,13 @@ class SqlDatabase:
     def _execution_options(self, transaction: Transaction) -> dict[str, Any]:
         if not transaction.read_only:
             return {}
-        if not self._is_sqlite and self.settings.url.get_backend_name() != "postgresql":
-            raise TransactionError("`read_only` is for PostgreSQL and SQLite. Remove it for other databases")
+        if self.settings.url.get_backend_name() not in ("sqlite", "postgresql", *mysql.SYSTEMS):
+            raise TransactionError("`read_only` is for PostgreSQL, SQLite, MySQL and MariaDB. Remove it for others")
         return {READ_ONLY: True}
 
-    def _engine_options(self, sqlite_driver: str) -> dict[str, Any]:
+    def _engine_options(self, url: URL, sqlite_driver: str) -> dict[str, Any]:
         wait_s = max(math.ceil(self.settings.pool_timeout_s), 1)  # for the network, and for locks of SQLite
-        url, arguments = split_parameters(self.settings.url, wait_s)
+        url, arguments = split_parameters(url, wait_s)
         if self._is_sqlite:
             url, arguments = url.set(drivername=sqlite_driver), {} if "timeout" in url.query else {"timeout": wait_s}
         return {
@@ -279,6 +289,8 @@ class SqlDatabase:
             _note_commits(engine)
         if engine.dialect.name == "postgresql":
             refuse_aborted_commits(engine, self.settings.section)
+        elif engine.dialect.name in mysql.SYSTEMS:
+            mysql.guard_transactions(engine, self.settings.section)
         event.listen(engine, "after_cursor_execute", count_write)
         _recognize_lost_servers(engine, self.settings.section)
         if self.settings.slow_s:

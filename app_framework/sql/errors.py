@@ -3,6 +3,7 @@
 FrameworkError
 ├── TransactionError               code uses a session or a transaction in a way that would lose or mix work
 │   └── AbortedTransactionError    a failed statement whose error was caught has undone the transaction
+│       ├── EndedTransactionError  the database has rolled back all of it, with its savepoints
 │       └── DiscardedChangesError  `close()` has discarded changes that were neither committed nor rolled back
 ├── MigrationError                 migrations cannot be written, compared or taken over
 ├── MissingMigrationsError         the start is refused, because a database lacks migrations
@@ -41,6 +42,16 @@ class AbortedTransactionError(TransactionError, RolledBackError):
         return (
             f"the transaction in `{self.section}` cannot be committed, because a failed statement or a rollback has "
             f"aborted it. {SAVEPOINT_ADVICE}"
+        )
+
+
+class EndedTransactionError(AbortedTransactionError):
+    """Raised when code goes on after the database has ended its transaction. No savepoint survives that."""
+
+    def __str__(self) -> str:
+        return (
+            f"the transaction in `{self.section}` cannot be committed, because the database has aborted it with all "
+            "its savepoints, as after a deadlock. Repeat the whole transaction: @transactional(retries=3)"
         )
 
 

@@ -25,8 +25,9 @@ from sqlalchemy.engine import ExceptionContext
 from sqlalchemy.pool import ConnectionPoolEntry, PoolProxiedConnection, PoolResetState
 from sqlalchemy.util import await_only
 
+from app_framework.sql.checkpoints import ROLLED_BACK_BY, refuse_rolled_back
 from app_framework.sql.connection_guard import GUARD
-from app_framework.sql.errors import AbortedTransactionError, BusyDatabaseError
+from app_framework.sql.errors import BusyDatabaseError, EndedTransactionError
 from app_framework.sql.savepoints import COMMENTS
 from app_framework.sql.transactions import current_owners, may_write, note_commit, note_conflict
 from app_framework.sql.waiting import spare_thread
@@ -56,7 +57,6 @@ class _Use:
     has_yielded: bool = False  # whether it has given the lock to a related transaction, and has to begin again
     savepoints: list[str] = field(default_factory=list)  # the statements to repeat then
     was_open: bool = False  # whether the current statement began in a transaction; scripts may end it themselves
-    aborted_by: BaseException | None = None  # the error after which SQLite has rolled back
 
 
 class SqliteFile:
@@ -151,6 +151,7 @@ class SqliteFile:
 
     def _begin(self, connection: Connection) -> None:
         options = connection.get_execution_options()
+        connection.info.pop(ROLLED_BACK_BY, None)
         use = connection.info.setdefault(_USE, _Use(current_owners()))
         _execute(connection, f"PRAGMA query_only = {bool(options.get(READ_ONLY)):d}")
         if options.get("isolation_level") == "AUTOCOMMIT":
@@ -185,8 +186,7 @@ class SqliteFile:
         use: _Use | None = connection.info.get(_USE)
         if use is None or use.driver is None or (context is not None and context.execution_options.get(_USE)):
             return
-        if use.aborted_by is not None:  # the statement would be committed by itself
-            raise AbortedTransactionError(self._section) from use.aborted_by
+        refuse_rolled_back(connection, self._section)  # the statement would be committed by itself
         is_savepoint = _SAVEPOINT.match(statement) is not None
         is_first_write = not use.has_written and not is_savepoint and not READS.match(statement)
         while True:
@@ -213,7 +213,7 @@ class SqliteFile:
             and not use.has_yielded
             and not use.driver.in_transaction
         ):
-            use.aborted_by = error  # such as a full disk, or `ON CONFLICT ROLLBACK`
+            connection.info[ROLLED_BACK_BY] = error  # such as a full disk, or `ON CONFLICT ROLLBACK`
         if getattr(error, "sqlite_errorcode", 0) & 0xFF != sqlite3.SQLITE_BUSY:
             return None
         busy = BusyDatabaseError(self._section, error)
@@ -222,18 +222,18 @@ class SqliteFile:
 
     def _before_commit(self, connection: Connection) -> None:
         use: _Use | None = connection.info.get(_USE)
-        aborted_by = use.aborted_by if use is not None else None
+        aborted_by = connection.info.get(ROLLED_BACK_BY)
         if use is not None and use.has_written:
             note_commit()
         self._forget(connection)
         if aborted_by is not None:
-            raise AbortedTransactionError(self._section) from aborted_by
+            raise EndedTransactionError(self._section) from aborted_by
 
     def _forget(self, connection: Connection) -> None:
         use: _Use | None = None if connection.invalidated else connection.info.get(_USE)
         if use is not None:
             with self._mutex:
-                use.driver, use.aborted_by, use.savepoints = None, None, []
+                use.driver, use.savepoints = None, []
                 use.is_locked = use.has_written = use.has_yielded = False
 
     def _after_return(self, _connection: object, entry: ConnectionPoolEntry) -> None:

@@ -23,6 +23,7 @@ from app_framework.database.feeding.table_feed import FAILURES_LOGGED, RETRY_S, 
 from app_framework.database.model.changes import Change, Condition, Delete
 from app_framework.database.model.quoting import quote
 from app_framework.errors import ServiceUnavailableError
+from app_framework.sql.copy_failures import describe_obstacle
 from app_framework.sql.table_query import OutdatedSnapshotError, TableQuery
 
 _logger = logging.getLogger(__name__)
@@ -104,13 +105,14 @@ class SqlTableFeed(TableFeed):
                     if trouble and trouble != self.state.trouble:
                         _logger.warning("table %r may lack changes: %s", self.table, trouble)
                     self._report_trouble(trouble)
-                failures = 0
+                failures, self._refreshes.obstacle = 0, ""
                 self._complete()
                 self._report_caught_up()
             except Exception as error:
                 if self._is_stopping:
                     return
                 failures += 1
+                self._refreshes.obstacle = describe_obstacle(error, self._database.tables[self.table])
                 self._handle(error, failures + FAILURES_LOGGED)
             await self._refreshes.pause(
                 min(RETRY_S * 2 ** min(failures, 16), RETRY_MAX_S) if failures else self._pause_s()

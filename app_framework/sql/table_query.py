@@ -13,7 +13,6 @@ from typing import Any
 
 from sqlalchemy import Connection, inspect, text, types
 from sqlalchemy.exc import DBAPIError
-from sqlalchemy.sql import column
 from typing_extensions import override
 
 from app_framework._internal.system.files import pipe_into
@@ -40,6 +39,21 @@ class OutdatedSnapshotError(SourceUnavailableError):
     """Raised when a table was rewritten or replaced after the snapshot was taken, in which it then looks empty."""
 
 
+class MissingColumnError(SourceUnavailableError):
+    """Raised when a query has lost a column since the start of the node."""
+
+    def __init__(self, name: str) -> None:
+        super().__init__(f"the query no longer has column {name!r}")
+
+
+@dataclass(frozen=True, slots=True)
+class Selection:
+    """The way to read a column of a query."""
+
+    sql: str
+    convert: Callable[[Any], object] | None = None  # is called for each value but null
+
+
 @dataclass(frozen=True, slots=True)
 class QueryColumn:
     """A column of a query."""
@@ -53,18 +67,13 @@ class QueryColumn:
 class TableQuery(ABC):
     """A query whose rows are copied. Each database has its own way to tell types, and to send many rows."""
 
+    converts_values = False
+    """Whether any type can be declared for a column, because only its values tell whether they fit."""
+
     def __init__(self, database: SqlDatabase, sql: str) -> None:
         self.database = database
         self.sql = sql.strip().rstrip(";")
         self._driver: Any = None  # its connection, while the query is asked
-
-    @staticmethod
-    def of(database: SqlDatabase, sql: str) -> TableQuery:
-        """Return a query of a database."""
-        system = database.settings.url.get_backend_name()
-        if system == "postgresql":
-            return PostgresQuery(database, sql)
-        return DescribedQuery(database, sql) if system in _DESCRIBED else PlainQuery(database, sql)
 
     @contextmanager
     def snapshot(self) -> Iterator[Connection]:
@@ -86,7 +95,7 @@ class TableQuery(ABC):
                 self._driver = None
 
     def cancel(self) -> None:
-        """End the running statement, from any thread. Only the drivers of PostgreSQL and SQLite can do this."""
+        """End the running statement, from any thread. Not every driver can do this."""
         driver = self._driver
         if end := getattr(driver, "cancel", None) or getattr(driver, "interrupt", None):
             end()
@@ -124,23 +133,31 @@ class PlainQuery(TableQuery):
     def columns(self, connection: Connection) -> Mapping[str, QueryColumn]:
         # Drivers do not agree on types, so all of them have to be declared.
         found = connection.execute(plain_text(f"SELECT * FROM ({self.sql}\n) source WHERE 1 = 0"))
-        return _by_name((name, QueryColumn(None, NO_TYPE)) for name in found.keys())  # noqa: SIM118 - not a dict
+        return index_columns((name, QueryColumn(None, NO_TYPE)) for name in found.keys())  # noqa: SIM118 - not a dict
 
     @override
     def copy(
         self, connection: Connection, table: TableSchema, rows: RowCopy, check: Callable[[], None], where: str = ""
     ) -> None:
-        listed = ", ".join(map(connection.dialect.identifier_preparer.quote_identifier, table.columns))
-        # Some databases keep truth values as numbers. All others are read as they are, because SQLAlchemy rounds some.
-        read = [
-            column(each.name, _TruthValue() if each.type.family == "boolean" else types.NullType())
-            for each in table.columns.values()
+        selected = self._select(connection, table)
+        statement = plain_text(f"SELECT {', '.join(each.sql for each in selected)} FROM ({self.sql}\n) source")
+        with connection.execute(statement, execution_options={"yield_per": PIECE}) as result:
+            for piece in result.partitions(PIECE):
+                check()
+                columns = [
+                    [None if value is None else each.convert(value) for value in values] if each.convert else values
+                    for each, values in zip(selected, zip(*piece, strict=True), strict=True)
+                ]
+                rows.append(list(zip(*columns, strict=True)))
+
+    def _select(self, connection: Connection, table: TableSchema) -> list[Selection]:
+        """Return the way to read each column. The types of SQLAlchemy are not used, because some of them round."""
+        quoted = connection.dialect.identifier_preparer.quote_identifier
+        # Without `source`, SQLite would take the name of a column that is gone for a text.
+        return [
+            Selection(f"source.{quoted(name)}", read_truth_value if each.type.family == "boolean" else None)
+            for name, each in table.columns.items()
         ]
-        statement = plain_text(f"SELECT {listed} FROM ({self.sql}\n) source").columns(*read)
-        result = connection.execution_options(yield_per=PIECE).execute(statement)
-        for piece in result.partitions():
-            check()
-            rows.append(piece)
 
 
 class DescribedQuery(PlainQuery):
@@ -148,7 +165,6 @@ class DescribedQuery(PlainQuery):
 
     @override
     def columns(self, connection: Connection) -> Mapping[str, QueryColumn]:
-        # An account that can only read has to declare all types in MySQL.
         name = "app_framework_columns"
         kind, definition = _DESCRIBED[connection.dialect.name]
         try:
@@ -160,7 +176,7 @@ class DescribedQuery(PlainQuery):
         finally:
             connection.execute(text(f"DROP {kind} {name}"))
             connection.rollback()
-        return _by_name((each["name"], _column_of(each["type"])) for each in found)
+        return index_columns((each["name"], _column_of(each["type"])) for each in found)
 
 
 _EMPTY_TABLE = ("TABLE", "SELECT * FROM ({}\n) source WHERE 1 = 0")
@@ -216,7 +232,7 @@ class PostgresQuery(TableQuery):
     def columns(self, connection: Connection) -> Mapping[str, QueryColumn]:
         with _driver_cursor(connection) as cursor:
             cursor.execute(f"SELECT * FROM ({self.sql}\n) AS source LIMIT 0")
-            return _by_name((each.name, _postgres_column(each.type_display)) for each in cursor.description)
+            return index_columns((each.name, _postgres_column(each.type_display)) for each in cursor.description)
 
     @override
     def copy(
@@ -224,11 +240,8 @@ class PostgresQuery(TableQuery):
     ) -> None:
         sent = self.columns(connection)
         if gone := [name for name in table.columns if name not in sent]:
-            raise SourceUnavailableError(f"the query no longer has column {gone[0]!r}")
-        listed = ", ".join(
-            f"to_json({quote(name)})" if (kind := sent[name].type) and kind.family == "array" else quote(name)
-            for name in table.columns
-        )
+            raise MissingColumnError(gone[0])
+        listed = ", ".join(_select_for_csv(quote(name), sent[name].type) for name in table.columns)
         query = f"SELECT {listed} FROM ({self.sql}\n) AS source{where and f' WHERE {where}'}"
         copy = f"COPY ({query}) TO STDOUT (FORMAT csv, ENCODING 'UTF8')"
         kinds = {name: sent[name].type for name in table.columns}
@@ -243,13 +256,21 @@ class PostgresQuery(TableQuery):
         self.relations_read(connection)
 
 
-class _TruthValue(types.UserDefinedType[object]):
-    """Reads 0 and 1 as false and true. The table refuses what is neither."""
+def _select_for_csv(name: str, kind: DataType | None) -> str:
+    """Return the expression with which PostgreSQL writes a column as DuckDB reads it."""
+    if kind and kind.family == "array":
+        return f"to_json({name})"
+    if kind and kind.family in ("date", "timestamp", "zoned"):  # DuckDB ignores an era that is not after the day
+        before_christ = f"overlay(left(CAST({name} AS text), -3) placing ' (BC)' from 11 for 0)"
+        return (
+            f"CASE WHEN {name} < '0001-01-01' AND isfinite({name}) THEN {before_christ} ELSE CAST({name} AS text) END"
+        )
+    return name
 
-    cache_ok = True
 
-    def result_processor(self, dialect: object, coltype: object) -> Callable[[Any], object]:
-        return lambda value: {0: False, 1: True}.get(value, value)
+def read_truth_value(value: Any) -> object:
+    """Read 0 and 1 as false and true. The table refuses what is neither."""
+    return {0: False, 1: True}.get(value, value)
 
 
 def _driver_cursor(connection: Connection) -> Any:
@@ -258,7 +279,8 @@ def _driver_cursor(connection: Connection) -> Any:
     return driver.cursor()
 
 
-def _by_name(columns: Any) -> dict[str, QueryColumn]:
+def index_columns(columns: Any) -> dict[str, QueryColumn]:
+    """Return pairs of a name and a column by their names, which must differ."""
     found: dict[str, QueryColumn] = {}
     for name, each in columns:
         if name.casefold() in map(str.casefold, found):
@@ -272,7 +294,7 @@ def _postgres_column(kind: str) -> QueryColumn:
     name = re.sub(r"\(.*\)", "", kind)  # an array of numeric(12,2) is an array
     if name == "numeric":
         digits = re.fullmatch(r"numeric\((\d+)(?:,\s*(-?\d+))?\)", kind)
-        return _decimal(int(digits[1]), int(digits[2] or 0)) if digits else QueryColumn(None, NO_DIGITS)
+        return describe_decimal(int(digits[1]), int(digits[2] or 0)) if digits else QueryColumn(None, NO_DIGITS)
     if name == "bytea":
         return QueryColumn(None, BYTES, is_refused=True)
     # A cast to text removes the spaces of a bpchar, and adds the mask of an inet.
@@ -285,15 +307,16 @@ def _column_of(kind: types.TypeEngine[Any]) -> QueryColumn:
     """Return the column for a type of SQLAlchemy."""
     if isinstance(kind, types.NullType):
         return QueryColumn(None, NO_TYPE)
-    if isinstance(kind, types.LargeBinary):
+    if isinstance(kind, types.LargeBinary) or type(kind).__name__.endswith(("BINARY", "BLOB")):
         return QueryColumn(None, BYTES, is_refused=True)
     if isinstance(kind, types.Numeric) and not isinstance(kind, types.Float):
-        return _decimal(kind.precision, kind.scale or 0) if kind.precision else QueryColumn(None, NO_DIGITS)
+        return describe_decimal(kind.precision, kind.scale or 0) if kind.precision else QueryColumn(None, NO_DIGITS)
     found = (name for general, name in _GENERAL_TYPES.items() if isinstance(kind, general))
-    return QueryColumn(DataType.parse(_MYSQL_TYPES.get(repr(kind)) or next(found, "varchar")))
+    special = _MYSQL_TYPES.get(repr(kind)) or _MYSQL_TYPES.get(type(kind).__name__)
+    return QueryColumn(DataType.parse(special or next(found, "varchar")))
 
 
-def _decimal(precision: int, scale: int) -> QueryColumn:
+def describe_decimal(precision: int, scale: int) -> QueryColumn:
     """Return the column for all values with so many digits. Those of ``numeric(3,-2)`` end at 99900."""
     width, scale = max(precision, scale, precision - scale), max(scale, 0)
     if width > DECIMAL_DIGITS_MAX:
@@ -309,7 +332,7 @@ _POSTGRES_TYPES = {
     "int2[]": "smallint[]", "int4[]": "integer[]", "int8[]": "bigint[]", "float4[]": "float[]", "float8[]": "double[]",
 }  # fmt: skip
 """The types of columns. Those that are not listed, such as enumerations and JSON, become text."""
-_MYSQL_TYPES = {"TINYINT(display_width=1)": "boolean", "YEAR()": "smallint"}
+_MYSQL_TYPES = {"TINYINT(display_width=1)": "boolean", "BIT(length=1)": "boolean", "BIT": "bigint", "YEAR": "smallint"}
 """Types that are not among the general ones. MySQL has no other type for truth values."""
 _GENERAL_TYPES: dict[type[types.TypeEngine[Any]], str] = {
     types.Boolean: "boolean", types.Integer: "bigint", types.Float: "double", types.Date: "date", types.Time: "time",

@@ -19,15 +19,31 @@ from app_framework.database.model.schema import Table
 from app_framework.database.model.table_queries import TableQueries
 from app_framework.database.properties import SourceProperties
 from app_framework.errors import near_matches
-from app_framework.sql.database import SqlDatabase, has_blocking_driver
+from app_framework.sql import mysql
+from app_framework.sql.database import SqlDatabase, convert_to_blocking, has_blocking_driver
 from app_framework.sql.following.catalogue import Recording, quote_table, read_recording
 from app_framework.sql.following.feed import FollowingFeed, FollowSettings
 from app_framework.sql.following.triggers import upgrade_triggers
+from app_framework.sql.mysql_query import MysqlQuery
 from app_framework.sql.properties import MAIN
 from app_framework.sql.table_feed import SqlTableFeed
-from app_framework.sql.table_query import NO_TYPE, PostgresQuery, QueryColumn, SourceUnavailableError, TableQuery
+from app_framework.sql.table_query import (
+    NO_TYPE,
+    DescribedQuery,
+    PlainQuery,
+    PostgresQuery,
+    QueryColumn,
+    SourceUnavailableError,
+    TableQuery,
+)
 
 _logger = logging.getLogger(__name__)
+
+_QUERIES: dict[str, type[TableQuery]] = {
+    "postgresql": PostgresQuery,
+    "sqlite": DescribedQuery,
+    **dict.fromkeys(mysql.SYSTEMS, MysqlQuery),
+}
 
 
 class SqlTables(TableFeeds):
@@ -78,7 +94,7 @@ class SqlTableQueries(TableQueries):
 
     def _query(self, table: str) -> TableQuery:
         source = self._sources[table]
-        return TableQuery.of(self._databases[source.database or MAIN], source.sql)
+        return create_query(self._databases[source.database or MAIN], source.sql)
 
     def _read_columns(self, tables: Sequence[Table]) -> dict[str, Mapping[str, str]]:
         found: dict[str, Mapping[str, str]] = {}
@@ -102,7 +118,7 @@ class SqlTableQueries(TableQueries):
             except SourceUnavailableError as error:
                 problems.append(_problem(table, "sql", f"the query cannot be used: {error}"))
             else:
-                problems += _column_problems(table, columns)
+                problems += _column_problems(table, query, columns)
                 if source.follows:
                     problems += _follow_problems(table, source.follows, recording, columns)
                 found[table.name] = {
@@ -124,11 +140,16 @@ class SqlTableQueries(TableQueries):
             yield ModelProblem((*table.path, "source", path), "UNKNOWN_DATABASE", text, near, word=name)
             return
         url = self._databases[name].settings.url
-        if not has_blocking_driver(url):
+        if not has_blocking_driver(convert_to_blocking(url)):
             yield _problem(table, "sql", f"the driver {url.drivername} cannot send many rows. Use the default one")
         if source.follows and url.get_backend_name() != "postgresql":
             text = "only PostgreSQL records changes. Set `every` without `follows`: all rows are read again"
             yield _problem(table, "follows", text)
+
+
+def create_query(database: SqlDatabase, sql: str) -> TableQuery:
+    """Return a query of a database."""
+    return _QUERIES.get(database.settings.url.get_backend_name(), PlainQuery)(database, sql)
 
 
 def _follow_problems(
@@ -150,7 +171,7 @@ def _follow_problems(
         yield _problem(table, "sql", text)
 
 
-def _column_problems(table: Table, columns: Mapping[str, QueryColumn]) -> Iterator[ModelProblem]:
+def _column_problems(table: Table, query: TableQuery, columns: Mapping[str, QueryColumn]) -> Iterator[ModelProblem]:
     """Yield the columns whose type must be declared, and the declared types that do not suit the query."""
     for name, column in columns.items():
         declared = table.columns.get(name)
@@ -167,7 +188,8 @@ def _column_problems(table: Table, columns: Mapping[str, QueryColumn]) -> Iterat
         except UnknownTypeError:
             continue  # the database reports it
         sent = columns[name].type
-        if not columns[name].is_refused and columns[name].problem != NO_TYPE and not can_keep(kept, sent):
+        is_decided_by_values = query.converts_values or columns[name].problem == NO_TYPE
+        if not columns[name].is_refused and not is_decided_by_values and not can_keep(kept, sent):
             kind = sent.name if sent else "numbers"
             yield ModelProblem(path, "TYPE_DIFFERS", f"the query has {kind}, which cannot become {kept.name}")
 

@@ -29,7 +29,13 @@ from app_framework._internal.uninterrupted import CancelledAfterSuccessError, in
 from app_framework.boot.deferred_calls import CURRENT_WORK, make_deferred
 from app_framework.errors import RepeatRequestError
 from app_framework.sql.checkpoints import Checkpoints, flush
-from app_framework.sql.errors import AbortedTransactionError, BusyDatabaseError, DiscardedChangesError, TransactionError
+from app_framework.sql.errors import (
+    AbortedTransactionError,
+    BusyDatabaseError,
+    DiscardedChangesError,
+    EndedTransactionError,
+    TransactionError,
+)
 from app_framework.sql.savepoints import DATABASE, FollowedSession
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -452,7 +458,7 @@ def transactional(method: Any = None, /, *, new: bool = False, read_only: bool =
                 try:
                     async with transaction(new=own, read_only=read_only):
                         return await function(*args, **kwargs)
-                except DBAPIError as error:
+                except (DBAPIError, EndedTransactionError) as error:
                     if pause_s is None or not _is_repeatable(error):
                         raise
                 await asyncio.sleep(pause_s)
@@ -464,7 +470,7 @@ def transactional(method: Any = None, /, *, new: bool = False, read_only: bool =
                 try:
                     with transaction(new=own, read_only=read_only):
                         return function(*args, **kwargs)
-                except DBAPIError as error:
+                except (DBAPIError, EndedTransactionError) as error:
                     if pause_s is None or not _is_repeatable(error):
                         raise
                 time.sleep(pause_s)
@@ -483,8 +489,9 @@ def _pauses(retries: int) -> Iterator[float | None]:
     yield None
 
 
-def _is_repeatable(error: DBAPIError) -> bool:
-    return isinstance(error, BusyDatabaseError) or getattr(error.orig, "sqlstate", None) in REPEATABLE
+def _is_repeatable(error: DBAPIError | EndedTransactionError) -> bool:
+    cause = error.orig if isinstance(error, DBAPIError) else error.__cause__
+    return isinstance(error, BusyDatabaseError) or getattr(cause, "sqlstate", None) in REPEATABLE
 
 
 def blocking_session(session: AnySession) -> FollowedSession:

@@ -103,3 +103,9 @@ def test_the_recipe_for_faststream(sqlite: str, jetstream: JetStream, monkeypatc
         MessageTester(shop).wait_until_delivered()
     assert list_billed(sqlite) == [7, 8]
     assert jetstream.call(lambda client: client.jetstream().get_msg("INVOICES", 2)).headers["id"] == "8"
+
+
+@pytest.mark.slow
+def test_durable_events_are_refused_on_mariadb(tmp_path: Path) -> None:
+    failure = make_runner(f"mysql+asyncmy://shop@/shop?unix_socket={tmp_path}/unused", Invoices).fails()
+    assert "is durable, which needs SQLite or PostgreSQL" in failure.description

@@ -8,9 +8,14 @@ from pathlib import Path
 
 import psycopg
 import pytest
+from sqlalchemy import make_url
 
+from app_framework.sql import database
 from app_framework.testing import fresh_database, postgres
 from app_framework.testing.sql import PostgresServer
+from tests.sql.mariadb import create_database, run_mariadb
+
+MARIADB = pytest.param("mariadb", marks=pytest.mark.slow)
 
 
 @pytest.fixture(scope="session")
@@ -45,13 +50,33 @@ def postgres_address(server: str) -> Iterator[str]:
         yield address
 
 
-@pytest.fixture(params=["postgresql", "sqlite"], scope="module")
+@pytest.fixture(scope="session")
+def mariadb_server() -> Iterator[str]:
+    """The address of a MariaDB server."""
+    with run_mariadb() as address:
+        yield address
+
+
+@pytest.fixture(params=["postgresql", "sqlite", MARIADB], scope="module")
 def address(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> str:
     """The address of an empty database, once on each system."""
     if request.param == "sqlite":
         return f"sqlite:///{tmp_path_factory.mktemp('sqlite') / 'test.db'}"
+    if request.param == "mariadb":
+        return create_database(request.getfixturevalue("mariadb_server"))
     found: str = request.getfixturevalue("postgres_address")
     return found
+
+
+@pytest.fixture(scope="module")
+def session_address(address: str) -> Iterator[str]:
+    """The same for an application with both kinds of session. On MariaDB, users choose one kind with their driver."""
+    with pytest.MonkeyPatch.context() as patch:
+        if address.startswith("mysql"):
+            real = database.has_blocking_driver
+            name = make_url(address).database
+            patch.setattr(database, "has_blocking_driver", lambda url: url.database == name or real(url))
+        yield address.replace("+pymysql", "+asyncmy")
 
 
 @pytest.fixture

@@ -18,6 +18,8 @@ from app_framework.sql.autoconfigure import SqlAutoConfiguration
 from app_framework.sql.database import read_address
 from app_framework.sql.migrations.locks import LOCKS
 from app_framework.testing import ContextRunner, fresh_database
+from tests.sql.conftest import MARIADB
+from tests.sql.mariadb import create_database
 
 
 def models(*columns: str, **info: str) -> MetaData:
@@ -29,16 +31,19 @@ def models(*columns: str, **info: str) -> MetaData:
         found,
         Column("id", Integer, primary_key=True),
         Column("shop", ForeignKey("shops.id"), index=True),
-        *(Column(name, String, nullable=True) for name in columns),
+        *(Column(name, String(50), nullable=True) for name in columns),
     )
     return found
 
 
-@pytest.fixture(params=["postgresql", "sqlite"])
+@pytest.fixture(params=["postgresql", "sqlite", MARIADB])
 def empty(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[str]:
     """The address of an empty database."""
     if request.param == "sqlite":
         yield f"sqlite:///{tmp_path / 'test.db'}"
+        return
+    if request.param == "mariadb":
+        yield create_database(request.getfixturevalue("mariadb_server"))
         return
     with fresh_database(request.getfixturevalue("server")) as address:
         yield address
@@ -189,14 +194,18 @@ def test_a_start_does_not_wait_for_ever_for_the_lock(server: str, tmp_path: Path
     assert "sql_database" in failure.description
 
 
-def test_a_migration_that_fails_leaves_nothing(empty: str, tmp_path: Path) -> None:
+def test_a_migration_that_fails_leaves_nothing(empty: str, tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     folder = tmp_path / "migrations"
     folder.mkdir()
     (folder / "fails.py").write_text(ONCE.partition("    if op.get_bind()")[0] + "    op.execute('SELECT nothing')\n")
     failure = runner(empty, folder).fails()
     assert "nothing" in failure.description
     with runner(empty, tmp_path / "none").run() as context:
-        assert tables(context) <= {"alembic_version"}
+        if empty.startswith("mysql"):  # it cannot, and says so
+            assert "cannot roll back changes of tables" in caplog.text
+            assert tables(context) == {"alembic_version", "runs"}
+        else:
+            assert tables(context) <= {"alembic_version"}
 
 
 def test_an_earlier_version_starts_on_a_later_database(

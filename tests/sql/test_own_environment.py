@@ -20,6 +20,7 @@ from alembic.config import Config
 from app_framework.sql import DatabaseSettings, MigrationError, Migrations, SqlDatabase
 from app_framework.sql.database import read_address
 from app_framework.testing import fresh_database
+from tests.sql.mariadb import create_database
 
 MIGRATION = """
 from alembic import op
@@ -158,3 +159,12 @@ def test_versions_are_found_without_the_script(project: Project) -> None:
     project.write()
     (project.folder / "env.py").unlink()
     assert project.call("upgrade") == ["first"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("template", ["generic", "async"])
+def test_the_templates_work_on_mariadb_with_an_async_driver(mariadb_server: str, tmp_path: Path, template: str) -> None:
+    project = Project(tmp_path / "migrations", create_database(mariadb_server), create_database(mariadb_server))
+    project.write(template=template)
+    assert project.call("upgrade", address=project.own.replace("+pymysql", "+asyncmy")) == ["first"]
+    assert has_notes(project.own)

@@ -301,15 +301,17 @@ QUICK = {("nested", "plain"), ("nested", "stream"), ("buffer", "stream")}
 
 
 @pytest.fixture(scope="module")
-def shop(address: str) -> Iterator[ApplicationContext]:
+def shop(session_address: str) -> Iterator[ApplicationContext]:
     runner = ContextRunner(
         auto=(SqlAutoConfiguration, WebAutoConfiguration, SecurityAutoConfiguration),
         sources=[Shop, router, mounted(), conflict, Middleware(Fronts)],
     )
-    with runner.properties({"server.port": 0, "sql.url": address}).run() as context:
+    with runner.properties({"server.port": 0, "sql.url": session_address}).run() as context:
         with context[Engine].begin() as connection:
             parent = "parent text REFERENCES orders DEFERRABLE INITIALLY DEFERRED"
-            connection.execute(text(f"CREATE TABLE orders (name text PRIMARY KEY, {parent})"))
+            if connection.dialect.name == "mysql":
+                parent = "parent text"
+            connection.execute(text(f"CREATE TABLE orders (name varchar(99) PRIMARY KEY, {parent})"))
         yield context
 
 
@@ -343,7 +345,8 @@ def test_status_rows_and_mails_agree(
     shop: ApplicationContext, client: httpx.Client, address: str, front: str, way: str
 ) -> None:
     answers = ON_POSTGRESQL.get(way, WAYS[way]) if address.startswith("postgresql") else WAYS[way]
-    for kind, fails in itertools.product(("async", "sync"), (False, True)):
+    failures = (False,) if address.startswith("mysql") else (False, True)  # it has no deferred constraints
+    for kind, fails in itertools.product(("async", "sync"), failures):
         name, expected = uuid.uuid4().hex, answers[fails]
         status: int | str
         try:
@@ -356,7 +359,7 @@ def test_status_rows_and_mails_agree(
         mails = [each for each in shop[Shop].mails if each.startswith(name)]
         if expected == BROKEN and front == "buffer":  # nothing was sent yet
             expected = 500
-        is_committed = expected in (200, 204) or (expected == 422 and address.startswith("sqlite"))
+        is_committed = expected in (200, 204) or (expected == 422 and not address.startswith("postgresql"))
         kept = [name] if is_committed else []
         assert (kind, fails, status, rows, mails) == (kind, fails, expected, kept, kept)
         assert (name in shop[Shop].tasks) == (way == "background-task" and is_committed)

@@ -129,9 +129,9 @@ def take_step(session: Any, step: str, number: int) -> object:
 
 
 @pytest.fixture(scope="module")
-def running(address: str) -> Iterator[ApplicationContext]:
+def running(session_address: str) -> Iterator[ApplicationContext]:
     runner = ContextRunner(auto=[SqlAutoConfiguration, WebAutoConfiguration], sources=[router])
-    with runner.properties({"sql.url": address, "server.enabled": False}).run() as context:
+    with runner.properties({"sql.url": session_address, "server.enabled": False}).run() as context:
         Base.metadata.create_all(context[sa.Engine])
         yield context
 
@@ -242,9 +242,9 @@ def test_libraries_can_inspect_the_session_anywhere(context: ApplicationContext)
     assert session.info.get("tenant") is None
 
 
-def test_an_async_test_is_rolled_back(context: ApplicationContext, address: str) -> None:
+def test_an_async_test_is_rolled_back(context: ApplicationContext, session_address: str) -> None:
     async def test() -> None:
-        runner = ContextRunner(auto=[SqlAutoConfiguration]).properties({"sql.url": address})
+        runner = ContextRunner(auto=[SqlAutoConfiguration]).properties({"sql.url": session_address})
         async with runner.start() as own, rolled_back(own), own.unit():
             own[AsyncSession].add(Entry(number=1))
             await own[AsyncSession].commit()
@@ -272,7 +272,7 @@ def test_calls_wait_for_all_databases_with_changes(tmp_path: Path) -> None:
     assert mails == [1]
 
 
-def test_a_task_that_outlives_its_transaction_cannot_write(context: ApplicationContext, address: str) -> None:
+def test_a_task_that_outlives_its_transaction_cannot_write(context: ApplicationContext, session_address: str) -> None:
     async def test() -> None:
         ended = asyncio.Event()
 
@@ -281,7 +281,7 @@ def test_a_task_that_outlives_its_transaction_cannot_write(context: ApplicationC
             await ended.wait()
             await execute(sa.insert(Entry).values(number=2))
 
-        async with ContextRunner(auto=[SqlAutoConfiguration]).properties({"sql.url": address}).start() as own:
+        async with ContextRunner(auto=[SqlAutoConfiguration]).properties({"sql.url": session_address}).start() as own:
             async with own.unit():
                 late = asyncio.create_task(write_later())
                 await own[AsyncSession].execute(sa.insert(Entry).values(number=1))

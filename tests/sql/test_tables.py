@@ -34,6 +34,7 @@ from app_framework.sql.tables import SqlTables
 from app_framework.testing import ContextRunner, fresh_database
 from app_framework.testing.sql import PostgresServer
 from tests.examples import sample
+from tests.sql.conftest import MARIADB
 
 runner = ContextRunner(auto=[SqlAutoConfiguration, DatabaseAutoConfiguration])
 
@@ -88,7 +89,7 @@ def rows(context: ApplicationContext, sql: str) -> list[tuple[object, ...]]:
     return context[Database].query(sql)
 
 
-on_one_system = pytest.mark.parametrize("address", sample(1, ["postgresql", "sqlite"]), indirect=True)
+on_one_system = pytest.mark.parametrize("address", [*sample(1, ["postgresql", "sqlite"]), MARIADB], indirect=True)
 """For tests of what happens after the rows are read. `make acceptance` runs them on the other system."""
 
 
@@ -144,7 +145,7 @@ def test_values_that_a_column_cannot_keep_are_refused(address: str, engine: Engi
         assert "'price'" in feed.state.trouble
         assert "1.25" in feed.state.trouble
         assert context[SqlTablesHealth].health().status == Status.DOWN
-        with pytest.raises(IncompleteTableError, match=r"the rows of `sql` are being copied"):
+        with pytest.raises(IncompleteTableError, match="cannot be copied: column 'price' has a value"):
             context[Database].require_complete(["orders"])
         run(engine, "UPDATE orders SET price = 1.5")
         until(lambda: feed.state.is_complete)
@@ -166,6 +167,7 @@ def test_only_truth_values_are_read_as_such(sqlite_address: str) -> None:
     engine.dispose()
 
 
+@pytest.mark.parametrize("address", ["postgresql", "sqlite"], indirect=True)  # those of MariaDB always have digits
 def test_numbers_without_fixed_digits_keep_them_all(address: str, engine: Engine) -> None:
     run(engine, "DROP TABLE orders", "CREATE TABLE orders (id integer PRIMARY KEY, price numeric)")
     run(engine, "INSERT INTO orders VALUES (1, 1.255)")

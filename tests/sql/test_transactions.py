@@ -1,4 +1,4 @@
-"""Transactions of requests, methods and blocks, on PostgreSQL and on SQLite."""
+"""Transactions of requests, methods and blocks, on PostgreSQL, SQLite and MariaDB."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Iterator
 
 import pytest
 from fastapi import APIRouter, BackgroundTasks
-from sqlalchemy import ForeignKey, select, text
+from sqlalchemy import ForeignKeyConstraint, String, select, text
 from sqlalchemy.exc import DBAPIError, IntegrityError
 from sqlalchemy.ext.asyncio import AsyncEngine, AsyncSession
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
@@ -31,7 +31,7 @@ class Item(Base):
     """Something with a unique name."""
 
     __tablename__ = "items"
-    name: Mapped[str] = mapped_column(primary_key=True)
+    name: Mapped[str] = mapped_column(String(50), primary_key=True)
     pieces: Mapped[int] = mapped_column(default=0)
 
 
@@ -39,8 +39,14 @@ class Part(Base):
     """A part of an item, which is only looked for at the commit."""
 
     __tablename__ = "parts"
-    name: Mapped[str] = mapped_column(primary_key=True)
-    item: Mapped[str] = mapped_column(ForeignKey("items.name", deferrable=True, initially="DEFERRED"))
+    name: Mapped[str] = mapped_column(String(50), primary_key=True)
+    item: Mapped[str] = mapped_column(String(50))
+    __table_args__ = (
+        ForeignKeyConstraint(["item"], ["items.name"], deferrable=True, initially="DEFERRED").ddl_if(
+            dialect=("postgresql", "sqlite")
+        ),
+        ForeignKeyConstraint(["item"], ["items.name"]).ddl_if(dialect="mysql"),  # it fails with the commit's flush
+    )
 
 
 @component
@@ -81,7 +87,7 @@ class Stock:
 
     @transactional(retries=50)
     async def take_one_more(self, name: str) -> None:
-        if self.session.get_bind().dialect.name == "postgresql":
+        if self.session.get_bind().dialect.name != "sqlite":
             await self.session.execute(text("SET TRANSACTION ISOLATION LEVEL SERIALIZABLE"))
         item = await self.session.get_one(Item, name)
         await asyncio.sleep(0)  # the others read, too
@@ -236,9 +242,9 @@ AUTO = (SqlAutoConfiguration, WebAutoConfiguration, SecurityAutoConfiguration)
 
 
 @pytest.fixture(scope="module")
-def shop(address: str) -> Iterator[ApplicationContext]:
+def shop(session_address: str) -> Iterator[ApplicationContext]:
     runner = ContextRunner(auto=AUTO, sources=[Stock, Shelf, visit, router, exists])
-    with runner.properties({"server.enabled": False, "sql.url": address}).run() as context:
+    with runner.properties({"server.enabled": False, "sql.url": session_address}).run() as context:
 
         async def create() -> None:
             async with context[AsyncEngine].begin() as connection:
@@ -365,7 +371,7 @@ def test_work_after_the_answer_has_a_transaction_of_its_own(context: Application
 
 
 def test_databases_refuse_writes_of_reading_transactions(context: ApplicationContext) -> None:
-    with pytest.raises(DBAPIError, match=r"read-?only"):
+    with pytest.raises(DBAPIError, match=r"(?i)read.?only"):
         context.call(context[Stock].write_in_a_reading_transaction())
     context.call(context[Stock].add_alone("tea"))  # on the same connection
     assert names(context) == ["tea"]

@@ -47,6 +47,7 @@ class RefreshQueue:
 
     def __init__(self, table: str) -> None:
         self.table = table
+        self.obstacle = ""  # why refreshes fail until somebody corrects it, in words for any client
         self.loop = asyncio.get_running_loop()
         self._waiting: set[asyncio.Future[bool]] = set()
         self._requested = asyncio.Event()
@@ -118,14 +119,14 @@ def _list_queues(database: Database, tables: Iterable[str]) -> list[RefreshQueue
 
 
 async def _await_all(queues: Iterable[RefreshQueue], timeout_s: float) -> None:
-    results = {queue.table: queue.request() for queue in queues}
+    results = {queue: queue.request() for queue in queues}
     try:
         async with asyncio.timeout(timeout_s):
-            for table, result in results.items():
+            for queue, result in results.items():
                 if not await result:
-                    raise StaleTableError(table, _UNREADABLE)
+                    raise StaleTableError(queue.table, queue.obstacle or _UNREADABLE, retryable=not queue.obstacle)
     except TimeoutError:
-        raise StaleTableError(table, f"its source was not read within {timeout_s:.3g} s (`timeout`)") from None
+        raise StaleTableError(queue.table, f"its source was not read within {timeout_s:.3g} s (`timeout`)") from None
     finally:
         for result in results.values():
             result.cancel()

@@ -88,7 +88,8 @@ class RowCopy:
             if error.kind == "interrupted":
                 raise
             reason = error.reason.partition("\n\n")[0].rstrip(".")
-            raise self._refused("", f"the rows cannot be read: {reason}") from error
+            column = next((name for name in types if f'converting column "{name}"' in error.reason), "")
+            raise self._refused(column, f"the rows cannot be read: {reason}") from error
 
     def append(self, rows: Sequence[Sequence[object]]) -> None:
         """Add rows with all columns of the table.

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from alembic import context
+from alembic.operations import ops
 
 from app_framework.sql.migrations.postgresql_operations import PostgresqlOperations
 from app_framework.sql.migrations.sqlite_operations import SqliteOperations
@@ -15,6 +16,7 @@ def run() -> None:
         connection=connection,
         target_metadata=context.config.attributes["models"],
         transactional_ddl=connection.dialect.name == "sqlite" or None,  # as PostgreSQL does by itself
+        process_revision_directives=_drop_indexes_with_tables,
     )
     migration = context.get_context()
     # A subclass with `__dialect__` would be registered for the whole process, also for other users of Alembic.
@@ -27,6 +29,16 @@ def run() -> None:
     migration._transaction = connection.get_transaction()
     with context.begin_transaction():
         context.run_migrations()
+
+
+def _drop_indexes_with_tables(_context: object, _revision: object, scripts: list[ops.MigrationScript]) -> None:
+    """Let indexes go with their table, because MySQL refuses to drop one that a foreign key uses."""
+    for script in scripts:
+        for steps in (*script.upgrade_ops_list, *script.downgrade_ops_list):
+            dropped = {(each.schema, each.table_name) for each in steps.ops if isinstance(each, ops.DropTableOp)}
+            for each in steps.ops:
+                if isinstance(each, ops.ModifyTableOps) and (each.schema, each.table_name) in dropped:
+                    each.ops = [step for step in each.ops if not isinstance(step, ops.DropIndexOp)]
 
 
 if __name__ == "env_py":  # the name that Alembic gives to it

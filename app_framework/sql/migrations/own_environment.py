@@ -22,6 +22,7 @@ from sqlalchemy import URL, Connection, Engine, event
 
 from app_framework.sql.errors import MigrationError
 from app_framework.sql.migrations.reflection import OUTBOX_TABLES
+from app_framework.sql.mysql import convert_for_pymysql
 from app_framework.sql.postgresql_address import convert_for_libpq
 from app_framework.sql.sqlite import READS
 
@@ -57,9 +58,11 @@ class OwnEnvironment:
 
     def write_address(self, url: URL) -> str:
         """Return an address with a driver for the kind of engine that the script creates."""
+        is_async = re.search(rb"async_engine\w*\(|AsyncEngine\(", self.path.read_bytes())
         if url.get_backend_name() == "sqlite":
-            is_async = re.search(rb"async_engine\w*\(|AsyncEngine\(", self.path.read_bytes())
             url = url.set(drivername="sqlite+aiosqlite" if is_async else "sqlite")
+        elif not is_async:
+            url = convert_for_pymysql(url)
         return convert_for_libpq(url).render_as_string(hide_password=False)
 
     def find_settings(self) -> Path | None:

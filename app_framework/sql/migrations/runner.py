@@ -25,7 +25,8 @@ from sqlalchemy import Column, Connection, MetaData, create_engine, event, inspe
 from sqlalchemy.exc import SQLAlchemyError
 
 from app_framework.errors import ServiceUnavailableError
-from app_framework.sql.database import WRITES_FIRST, SqlDatabase, has_blocking_driver
+from app_framework.sql import mysql
+from app_framework.sql.database import WRITES_FIRST, SqlDatabase, convert_to_blocking, has_blocking_driver
 from app_framework.sql.errors import MigrationError, MissingMigrationsError
 from app_framework.sql.following.triggers import upgrade_triggers
 from app_framework.sql.migrations.comparison import Comparison, describe_models
@@ -37,7 +38,6 @@ from app_framework.sql.migrations.python_code import write_imports
 from app_framework.sql.migrations.schema import TableStructure
 from app_framework.sql.migrations.sql_text import DIALECTS, SQLITE
 from app_framework.sql.migrations.sqlite_safety import check_before_commits, record_statements, suspend_foreign_keys
-from app_framework.sql.postgresql_address import convert_for_libpq
 
 T = TypeVar("T")
 _logger = getLogger(__name__)
@@ -438,7 +438,7 @@ class Migrations:
         """Call a function with a connection. A project's `env.py` needs a thread, because it may call `asyncio.run`."""
         database, settings = self._database, self._database.settings
         if self._has_environment() and not has_blocking_driver(settings.url):
-            database = SqlDatabase(replace(settings, url=convert_for_libpq(settings.url)))
+            database = SqlDatabase(replace(settings, url=convert_to_blocking(settings.url)))
         try:
             # With an option, the connection has an engine of its own, whose listeners end with it. SQLAlchemy 2.0
             # refuses listeners on the connection itself.
@@ -459,6 +459,8 @@ class Migrations:
         if not own:
             return MigrationError(f"{error}") if isinstance(error, CommandError) else error
         reason = " ".join(f"{getattr(error, 'orig', None) or error}".split()).rstrip(".")
+        if self._database.settings.url.get_backend_name() in mysql.SYSTEMS:
+            _logger.warning("MySQL and MariaDB cannot roll back changes of tables. Undo those of the failed migration")
         place = f"{Path(own[-1].filename).name}:{own[-1].lineno}"
         return MigrationError(f"the migration {place} failed: {reason}. Correct the migration or the rows")
 
