@@ -6,6 +6,7 @@ of a hidden file.
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator
 from importlib.resources import files
 from importlib.resources.abc import Traversable
@@ -14,12 +15,15 @@ from string import Template
 from typing import Literal
 
 from app_framework import __version__
+from app_framework._internal.installation import STARTER
 from app_framework._internal.yaml_text import scalar
 from app_framework.cli.wheels import write_wheels
 
 Kind = Literal["cubes", "sql-cubes", "sql-web", "web", "starter"]
 
 _SUFFIX = ".template"
+_TEST_STARTER = f"{STARTER}test"
+_TEST_LIBRARIES = ("httpx>=0.28", "pytest>=8.3")
 _FOLDERS: dict[Kind, tuple[str, ...]] = {
     "cubes": ("project", "cubes"),
     "sql-cubes": ("project", "sql", "sql_cubes"),
@@ -38,7 +42,7 @@ af query orders --by item --measure pieces
 """
 _ABOUT_REQUIREMENTS = """\
 # app-framework as it was installed when this project was made. No package index has it, so its wheels are here.
-# After an upgrade, copy this file and the wheels from a new project: af new
+# After an upgrade, copy this file, the wheels and their paths in pyproject.toml from a new project: af new
 """
 
 
@@ -62,7 +66,17 @@ def write_project(folder: Path, name: str, kind: Kind = "cubes") -> Iterator[Pat
         "about_cube": _ABOUT_CUBE if kind == "sql-cubes" else "",
     }
     wheels = write_wheels(folder / "wheels", starters=kind != "starter")
-    requirements = "".join(f"./{wheel.relative_to(folder).as_posix()}\n" for wheel in wheels)
+    paths = {wheel.name.partition("-")[0].replace("_", "-"): wheel.relative_to(folder).as_posix() for wheel in wheels}
+    for_nodes = [each for each in paths if each != _TEST_STARTER]
+    for_tests = [each for each in paths if each == _TEST_STARTER]
+    values |= {
+        "framework": json.dumps(for_nodes),
+        "dev": json.dumps([*for_tests, *_TEST_LIBRARIES]),
+        "test_libraries": json.dumps(_TEST_LIBRARIES),
+        "framework_paths": _write_sources(for_nodes, paths),
+        "dev_paths": _write_sources(for_tests, paths),
+    }
+    requirements = "".join(f"./{paths[each]}\n" for each in for_nodes)
     (folder / "requirements.txt").write_text(_ABOUT_REQUIREMENTS + requirements, encoding="utf-8", newline="\n")
     yield from (folder / "requirements.txt", *wheels)
     for templates in _FOLDERS[kind]:
@@ -73,6 +87,11 @@ def write_project(folder: Path, name: str, kind: Kind = "cubes") -> Iterator[Pat
                 Template(template.read_text(encoding="utf-8")).substitute(values), encoding="utf-8", newline="\n"
             )
             yield path
+
+
+def _write_sources(names: list[str], paths: dict[str, str]) -> str:
+    """Return the lines of TOML that tell uv or Poetry where the wheels are."""
+    return "".join(f'{name} = {{ path = "{paths[name]}" }}\n' for name in names)
 
 
 def _templates(folder: Traversable, above: PurePosixPath) -> Iterator[tuple[PurePosixPath, Traversable]]:

@@ -19,19 +19,15 @@ _WHEEL = "Wheel-Version: 1.0\nGenerator: app-framework\nRoot-Is-Purelib: true\nT
 
 
 def write_wheels(folder: Path, *, starters: bool = True) -> list[Path]:
-    """Write the installed framework as a wheel, and each installed starter but that for tests."""
+    """Write the installed framework as a wheel, and each installed starter."""
     found = {
         name: each
         for each in reversed(list(importlib.metadata.distributions()))
         # An interrupted uninstallation leaves a folder without a name.
-        if (name := each.metadata["Name"] or "") == FRAMEWORK or (starters and _is_for_nodes(name))
+        if (name := each.metadata["Name"] or "") == FRAMEWORK or (starters and name.startswith(STARTER))
     }
     folder.mkdir(parents=True, exist_ok=True)
     return [_write_wheel(found[name], folder) for name in sorted(found)]
-
-
-def _is_for_nodes(name: str) -> bool:
-    return name.startswith(STARTER) and name != f"{STARTER}test"
 
 
 def _write_wheel(distribution: importlib.metadata.Distribution, folder: Path) -> Path:

@@ -8,6 +8,7 @@ import shutil
 import signal
 import subprocess
 import sys
+import tomllib
 import urllib.request
 from collections.abc import Callable, Iterator
 from contextlib import nullcontext
@@ -131,7 +132,11 @@ def test_a_project_has_the_wheels_that_it_installs(server: Af, folder: Path) -> 
     lines = [line for line in (folder / "shop" / "requirements.txt").read_text().splitlines() if line[0] != "#"]
     names = ["app_framework", "app_framework_starter_server"]
     assert lines == [f"./wheels/{name}-{__version__}-py3-none-any.whl" for name in names]
-    assert sorted(path.name for path in (folder / "shop" / "wheels").iterdir()) == [Path(line).name for line in lines]
+    declared = tomllib.loads((folder / "shop" / "pyproject.toml").read_text())
+    paths = [each["path"] for each in declared["tool"]["uv"]["sources"].values()]
+    assert sorted((folder / "shop" / "wheels").iterdir()) == [folder / "shop" / path for path in paths]
+    assert [f"./{path}" for path in paths if "starter_test" not in path] == lines
+    assert "app-framework" not in str(declared["project"]), "pip would look for it on an index"
 
 
 @pytest.mark.processes
