@@ -35,10 +35,10 @@ JAVASCRIPT := .make/javascript/.tools-$(shell cksum < tests/javascript/package-l
 NOT_FOR_PEERS := faker markdown-it-py mdurl polyfactory rich rich-click
 
 .DEFAULT_GOAL := help
-.PHONY: help demo run test test-slow test-processes test-durability test-installed coverage check check-javascript acceptance soak peers bench docs lock release clean
+.PHONY: help demo run test test-slow test-processes test-durability test-installed test-windows coverage check check-javascript acceptance soak peers bench docs lock release clean
 
 help: ## show this list
-	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1\t\2/p' Makefile | awk -F '\t' '{ printf "  make %-16s %s\n", $$1, $$2 }'
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' Makefile
 
 demo: $(DEMO) ## start the sample application on real data and print its URLs; press Ctrl+C to stop
 	@exec $(BIN)/python -m sample_app.demo $(ARGS)
@@ -61,6 +61,10 @@ test-durability: $(READY) ## kill real nodes and restore their disks, and look f
 test-installed: $(READY) .make/uv/bin/uv ## test each starter alone, installed from wheels; needs a package index
 	@$(BIN)/python -m pytest -m "installed and not acceptance" tests/starters $(ARGS)
 
+test-windows: release .make/uv/bin/uv ## run a developer's tour with Windows' CPython under Wine
+	@tests/platforms/install-windows .make/windows dist
+	@$(BIN)/python -m tests.platforms.under_wine .make/windows $(ARGS)
+
 coverage: $(READY) ## run the tests of test, test-slow and test-processes, and show the branches that none takes
 	@$(BIN)/coverage erase
 	@$(BIN)/coverage run -m pytest -m "$(USUAL)" -n 2 --dist loadfile $(BRIEF) $(ARGS); failed=$$?; \
@@ -69,7 +73,9 @@ coverage: $(READY) ## run the tests of test, test-slow and test-processes, and s
 check: $(READY) check-javascript ## check style, types, import layers and import budgets
 	@$(BIN)/ruff check .
 	@$(BIN)/ruff format --check .
-	@$(BIN)/mypy
+	@$(BIN)/mypy --platform linux
+	@$(BIN)/mypy --platform darwin --cache-dir .mypy_cache/darwin -p app_framework -p sample_app
+	@$(BIN)/mypy --platform win32 --cache-dir .mypy_cache/win32 -p app_framework -p sample_app
 	@$(BIN)/mypy --strict tests/typing
 	@$(BIN)/python -m pytest tests/architecture $(ARGS)
 
@@ -82,6 +88,7 @@ acceptance: $(READY) .make/spark ## run every scenario on real processes (more t
 	$(BIN)/python -m pytest -m "(acceptance or hypothesis or $(PROCESSES)) and not soak" --hypothesis-profile acceptance \
 		--ignore tests/acceptance -n 2 --dist loadfile $(ARGS) || failed=1; \
 	$(BIN)/python -m pytest -m "$(USUAL)" --rewrites always tests/olap -k "$(ORACLES)" -n 2 --dist loadfile $(ARGS) || failed=1; \
+	$(MAKE) test-windows ARGS= || failed=1; \
 	exit $$failed
 
 soak: $(READY) ## run the property tests and the soak tests on seeds by the thousand

@@ -17,7 +17,7 @@ from pathlib import Path
 
 from app_framework._internal.disk import with_free_space
 from app_framework._internal.json_text import parse
-from app_framework._internal.system.durability import set_synchronous
+from app_framework._internal.system.durability import SQLITE_FULL_SYNC, set_synchronous
 from app_framework.cluster.membership.conflicts import conflicts_folder, keep_conflicts
 from app_framework.documents.errors import DatabaseFileError, DatabaseWriteError
 from app_framework.storage.file_mark import FileMark, new_text
@@ -383,6 +383,7 @@ def _create(path: Path) -> None:
     new = path.with_name(f"{path.name}.new")
     new.unlink(missing_ok=True)
     with closing(sqlite3.connect(new, isolation_level=None)) as connection:
+        connection.execute(SQLITE_FULL_SYNC)
         connection.execute(SHRINKABLE)
         connection.execute("PRAGMA journal_mode=WAL")
         connection.executescript(f"BEGIN;{_SCHEMA}")

@@ -78,6 +78,7 @@ def test_the_limits_of_a_container_count(tmp_path: Path, groups: str, mounts: st
         pytest.param("0::/", "28 1 0:25 / / rw,relatime - ext4 /dev/vda1 rw", {}, id="none"),
     ],
 )
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux has affinities")
 def test_without_a_limit_those_of_the_machine_count(
     tmp_path: Path, groups: str, mounts: str, settings: Mapping[str, str]
 ) -> None:
@@ -96,6 +97,7 @@ def test_the_file_system_of_a_folder_is_that_of_the_nearest_mount(tmp_path: Path
     assert file_system(tmp_path, tmp_path / "without proc") == ""
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux has affinities")
 def test_a_process_that_may_use_one_processor_has_one_thread_for_queries() -> None:
     """DuckDB itself does not look at the affinity."""
     program = """

@@ -237,6 +237,7 @@ def test_a_start_that_failed_says_so_although_a_thread_still_works(tmp_path: Pat
 
 
 @pytest.mark.processes
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux has /dev/full")
 def test_a_ready_file_without_space_does_not_end_the_application(tmp_path: Path) -> None:
     """Whoever waits for it finds the reason in the log."""
     (tmp_path / "ready.json.partial").symlink_to("/dev/full")

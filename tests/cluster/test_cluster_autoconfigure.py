@@ -28,6 +28,7 @@ from app_framework.security.autoconfigure import SecurityAutoConfiguration
 from app_framework.testing import ContextRunner
 from tests.acceptance.trouble import nats_server
 from tests.certificates import Certificates
+from tests.docs.ports import ADDRESSES, has_address
 from tests.messaging.conftest import start_server
 
 ROOMS = (ClusterAutoConfiguration, MessagingAutoConfiguration, NatsAutoConfiguration, SecurityAutoConfiguration)
@@ -135,6 +136,8 @@ def test_a_cluster_uses_servers_of_a_company_that_ask_for_a_certificate(tmp_path
 )
 def test_other_machines_reach_the_downloads_of_a_node(tmp_path: Path, yaml: str, address: str, host: str) -> None:
     """Under the address of its NATS servers. Without a secret, strangers would reach them too."""
+    if "127.0.0.2" in yaml and not all(map(has_address, ADDRESSES)):
+        pytest.skip("needs 127.0.0.2 and 127.0.0.3, each with: sudo ifconfig lo0 alias ADDRESS")
     with runner(tmp_path, yaml).run() as context:
         direct = context[Messenger].direct
         assert direct is not None

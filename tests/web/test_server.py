@@ -100,6 +100,7 @@ def test_the_port_is_free_after_the_stop(listening: ContextRunner) -> None:
     bind("127.0.0.1", port).close()
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux names the owner of a port")
 def test_fa6_a_taken_port_is_explained_with_its_owner(listening: ContextRunner) -> None:
     """Which port, who has it, what to do; nothing of the application is left running."""
     with process_with_a_port() as (port, pid):
@@ -110,6 +111,7 @@ def test_fa6_a_taken_port_is_explained_with_its_owner(listening: ContextRunner) 
     assert "--server.port=0" in failure.action
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux names the owner of a port")
 def test_a_port_of_our_own_process_is_in_use_too() -> None:
     """The owner is then this process."""
     with socket.create_server(("127.0.0.1", 0)) as taken, pytest.raises(PortInUseError) as caught:

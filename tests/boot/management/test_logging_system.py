@@ -326,6 +326,7 @@ def test_a_log_file_is_relative_to_the_file_that_names_it(tmp_path: Path) -> Non
     assert "written" in (tmp_path / "logs" / "app.log").read_text()
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux has /dev/full")
 def test_a_log_file_on_a_full_disk_ends_nothing(capsys: pytest.CaptureFixture[str]) -> None:
     """It is reported once instead of with a traceback for each line, and the application stops in order."""
 
