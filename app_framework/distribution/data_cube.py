@@ -143,6 +143,7 @@ class DataCube:
         self._changing = asyncio.Lock()
         self._reading = asyncio.Lock()
         self._incarnation = ""
+        self._opening: tuple[int, int] | None = None
         self._publisher: Publisher | None = None
         self._service: DataCubeService | None = None
         self._request_subscription: Subscription | None = None
@@ -181,6 +182,7 @@ class DataCube:
             if self.state != "closed":
                 return
             await self._change(self._opened)
+            self._opening = self._record.opened  # release 0.4 drops it when it changes the record
             self._incarnation = uuid4().hex
             await self._subscribe()
             try:
@@ -290,6 +292,9 @@ class DataCube:
     def _opened(self, record: CubeRecord) -> CubeRecord:
         """Return the record for taking part again: with other rules, with another application, or after it left."""
         record = replace(record, rules=self._rules)
+        (known_ms, start), opened_ms = record.opened or (0, 0), self._database._writer.opened_ms
+        if opened_ms != known_ms and self._database.path != ":memory:" and not self.cube.model.joins.base.parts:
+            record = replace(record, opened=(opened_ms, max(opened_ms, start + 1)))
         if record.state == "left":
             return self._next_turn(record)
         if record.application != self.application:
@@ -447,11 +452,11 @@ class DataCube:
                 raise IncompleteTableError(name, "it has not caught up with its source since the start")
 
     def _read_stored(self) -> StoredVersions | None:
-        database = self._database
-        if database.path == ":memory:" or self.cube.model.joins.base.parts:
+        database, (opened_ms, start) = self._database, self._opening or (None, 0)
+        if opened_ms != database._writer.opened_ms:
             return None
         written = database._find_last_write([*self._tables, *self._looked_up])
-        return StoredVersions(database._writer.opened_ms, database._found_version, written)
+        return StoredVersions(start, database._writer.opened_ms, database._found_version, written)
 
     async def _announce(self) -> None:
         if self.state == "closed":

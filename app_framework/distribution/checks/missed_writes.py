@@ -48,17 +48,19 @@ class MissedWriteCheck:
             if table in self.cube.tables and await find_rows(self.registry, self.cube, delete) != 0:
                 return False
         for other in (view.published[each].contribution for each in sorted(receivers)):
-            if other.application == self.cube.application and await self._has_moved_keys(other):
+            if other.application == self.cube.application and await self._may_have_moved_keys(other):
                 return False
         return True
 
-    async def _has_moved_keys(self, other: Contribution) -> bool:
-        """Return whether another data cube has one of the keys with another member."""
+    async def _may_have_moved_keys(self, other: Contribution) -> bool:
+        """Return whether another data cube has one of the keys with another member, or they are too many."""
         if self.cube.followed is None or other.followed is None:  # release 0.4
             return False
         counts = [each["n"][0].as_py() for each in await self._read_keys(other)]
-        buckets = ceil(2 * max(counts) / self.registry.context.limits.rows_max)
-        for bucket in range(buckets) if all(counts) and buckets <= BUCKETS_MAX else ():
+        buckets = ceil(2 * max(counts) / self.registry.context.limits.rows_max) if all(counts) else 0
+        if buckets > BUCKETS_MAX:
+            return True
+        for bucket in range(buckets):
             if await self._count_moved(*await self._read_keys(other, buckets, bucket)):
                 return True
         return False

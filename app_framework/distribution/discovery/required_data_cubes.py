@@ -67,6 +67,9 @@ class CubeRecord:
     masks_version: Whole = 0  # a number that grows with every change of the masks
     rules: str = ""  # the digest of its cube rules; empty without any
     is_required: bool = False  # whether it took part in the lost cluster from which this one was restored
+    # The time at which its file was last opened, and a number for that start. The number is the time, too, so that it
+    # grows after the record is lost. But it also grows if the clock is set back.
+    opened: tuple[Whole, Whole] | None = None
 
     @property
     def is_expected(self) -> bool:
@@ -225,7 +228,7 @@ def _stored(record: CubeRecord | QueryCubeRecord) -> dict[str, object]:
     return {
         name: value
         for name, value in fields_of(record).items()
-        if name not in ("rules", "tables", "is_required") or value
+        if name not in ("rules", "tables", "is_required", "opened") or value
     }
 
 

@@ -36,7 +36,7 @@ class MissedWrites:
 
 
 NO_WRITES = MissedWrites()
-_UNWRITTEN = StoredVersions(0, 0, 0)
+_UNWRITTEN = StoredVersions(0, 0, 0, 0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,9 +46,9 @@ class WriteRecord:
     node: Text
     cube: Text
     stored: StoredVersions = _UNWRITTEN  # as of the latest start of its node
-    # A version that it has lost, and the time of its first start without it. A file between the two has everything.
+    # A version that it has lost, and the earliest time of a start without it. A file between the two has it.
     lost: tuple[Whole, Whole] | None = None
-    accepted_ms: Whole = 0  # the start before which an operator has accepted all losses
+    accepted: Whole = 0  # the start before which an operator has accepted all losses
     missed: MissedWrites = NO_WRITES
 
     @staticmethod
@@ -70,18 +70,18 @@ class WriteRecord:
 
     def accept(self) -> WriteRecord:
         """Return the record after the decision that the present rows are right."""
-        return WriteRecord(self.node, self.cube, self.stored, accepted_ms=self.stored.opened_ms)
+        return WriteRecord(self.node, self.cube, self.stored, accepted=self.stored.start)
 
     def _advance(self, new: StoredVersions) -> WriteRecord:
         old, lost = self.stored, self.lost
-        if new.opened_ms < old.opened_ms:  # of an earlier start, whose last commits others may not have seen
-            is_lost = new.opened_ms >= self.accepted_ms and old.found < new.written
+        if new.start < old.start:  # of an earlier start, whose last commits others may not have seen
+            is_lost = new.start >= self.accepted and old.found < new.written
             if is_lost and (lost is None or lost[0] < new.written):
                 return replace(self, lost=(new.written, lost[1] if lost else old.opened_ms))
             return self
-        if new.opened_ms > old.opened_ms:
+        if new.opened_ms != old.opened_ms:
             if new.found < old.written:  # after a second loss, no file has everything
                 return replace(self, stored=new, lost=(old.written, 0 if lost else new.opened_ms))
-            if lost and lost[0] <= new.found <= lost[1]:
-                lost = None
+            if lost:
+                lost = None if lost[0] <= new.found <= lost[1] else (lost[0], min(lost[1], new.opened_ms))
         return replace(self, stored=replace(new, written=max(old.written, new.written)), lost=lost)

@@ -40,7 +40,7 @@ class _TrackedCube:
     saved: WriteRecord
     revision: int = 0
     saved_s: float = -math.inf
-    announced: dict[int, StoredVersions] = field(default_factory=dict)  # by the time of the start
+    announced: dict[int, StoredVersions] = field(default_factory=dict)  # by their `start`
     unsaved: MissedWrites = NO_WRITES
     saving: asyncio.Task[None] | None = None
 
@@ -69,10 +69,10 @@ class WriteTracker:
     def note_stored(self, id_: DataCubeId, stored: StoredVersions) -> None:
         """Record how far a data cube has been written."""
         cube = self._find(id_)
-        known = cube.announced.get(stored.opened_ms)
+        known = cube.announced.get(stored.start)
         if known is None or known.written < stored.written:
             before = cube.record
-            cube.announced = dict(sorted({**cube.announced, stored.opened_ms: stored}.items())[-STARTS_KEPT:])
+            cube.announced = dict(sorted({**cube.announced, stored.start: stored}.items())[-STARTS_KEPT:])
             if cube.record.lost != before.lost:
                 if not before.lost:
                     text = (

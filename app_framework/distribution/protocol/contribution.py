@@ -497,6 +497,7 @@ def _members(members: frozenset[object]) -> str:
 class StoredVersions:
     """The versions in the file of a data cube. They leap ahead after a start, so the newest one shows no loss."""
 
+    start: Whole  # a number that grows with each opening; see `CubeRecord.opened`
     opened_ms: Whole  # the time at which the file was opened
     found: Whole  # its newest version before that; 0 for a new file
     written: Whole  # a version with all commits to the tables of the cube that no source could repeat

@@ -108,6 +108,15 @@ def test_writes_to_other_rows_leave_no_mark_after_maintenance(divided):
     assert total(world) == (110,)
 
 
+def test_keys_that_are_too_many_to_compare_keep_the_mark(divided, monkeypatch):
+    _, b, world = divided
+    monkeypatch.setattr("app_framework.distribution.checks.missed_writes.BUCKETS_MAX", 0)
+    b.stop_distribution()
+    world.add("sales", [sale(3, "north", 100)])
+    b.start_distribution()
+    assert total(world) == (111, "missed")
+
+
 def test_too_many_missed_deletes_need_a_decision(divided):
     _, b, world = divided
     b.stop_distribution()

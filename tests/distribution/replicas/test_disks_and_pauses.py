@@ -7,6 +7,7 @@ from random import Random
 import pytest
 
 from app_framework import Application
+from app_framework.database import database
 
 SALES = {"columns": {"id": "bigint", "region": "text", "amount": "bigint"}, "key": "id"}
 CUBE = {"dimensions": {"Region": ["region"]}, "measures": {"total": {"sum": "amount"}}}
@@ -119,7 +120,7 @@ def test_no_answer_is_silently_wrong(distribution, seed):
 
 
 @pytest.mark.slow
-def test_lost_commits_are_marked_until_the_disk_is_back_or_the_loss_is_accepted(distribution):
+def test_lost_commits_are_marked_until_the_disk_is_back_or_the_loss_is_accepted(distribution, monkeypatch):
     history = History(distribution, copies=1)
     a, b, _ = history.nodes
 
@@ -128,8 +129,14 @@ def test_lost_commits_are_marked_until_the_disk_is_back_or_the_loss_is_accepted(
         distribution.restart(b)
         return history.check()
 
+    read_clock = database.milliseconds
+    with monkeypatch.context() as patch:  # a start with a wrong clock does no lasting harm
+        patch.setattr(database, "milliseconds", lambda clock: read_clock(clock) + 365 * 86_400_000)
+        distribution.restart(b)
+    distribution.restart(b)
     old = distribution.snapshot(b)
     history.insert(lost := history.draw_sale("S"))
+    assert history.check() == {"exact"}
     new = distribution.snapshot(b)
     assert "lost" in start_with(old)
     assert start_with(new) == {"exact"}
