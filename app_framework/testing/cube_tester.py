@@ -181,9 +181,9 @@ class CubeTester(Asking):
         """Apply several changes in one commit."""
         return self.database.commit(tuple(changes), branch=branch)
 
-    def create_branch(self, name: str, base: int | None = None) -> Branch:
-        """Create a branch of a version, by default of the newest one."""
-        return self.database.create_branch(name, base).result()
+    def create_branch(self, name: str, base: int | None = None, *, follow: bool = False) -> Branch:
+        """Create a branch of a version, by default of the newest one, or a branch that follows master."""
+        return self.database.create_branch(name, base, follow=follow).result()
 
     def delete_branch(self, name: str) -> Branch:
         """Delete a branch."""

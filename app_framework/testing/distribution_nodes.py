@@ -194,9 +194,9 @@ class DataNode(DistributedNode[DataCube]):
 
         return self._wait(make())
 
-    def create_branch(self, name: str, base: int | None = None) -> Branch:
+    def create_branch(self, name: str, base: int | None = None, *, follow: bool = False) -> Branch:
         """Create a branch of a version, by default of the newest one, and wait until the other nodes know it."""
-        return self._changed(lambda: self.database.create_branch(name, base).result())
+        return self._changed(lambda: self.database.create_branch(name, base, follow=follow).result())
 
     def delete_branch(self, name: str) -> Branch:
         """Delete a branch, and wait until the other nodes know it."""
@@ -320,7 +320,7 @@ class QueryNode(DistributedNode[QueryCube]):
 
     def _begin(self, query: CubeQuery) -> RunningQuestion:
         self._note_query()
-        task = self._node.living.begin(self.distributed.query(query))
+        task = self._node.living.begin(self._answer(query))
         self._helper.run_ready()
         return RunningQuestion(self._helper, task)
 

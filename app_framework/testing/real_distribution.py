@@ -337,12 +337,12 @@ class RealDataNode(RealNode, DataNode):
             found["version"], tuple(found["acknowledged"]), found["failures"], (*found.get("differing", ()),)
         )
 
-    def create_branch(self, name: str, base: int | None = None) -> Branch:
+    def create_branch(self, name: str, base: int | None = None, *, follow: bool = False) -> Branch:
         """Create a branch of the newest version, and wait until the other nodes know it."""
         if base is not None:
             raise NotOnRealNodesError("a branch of an older version")
-        self.process.call("POST", "/database/branches", {"name": name})
-        made = self.database.create_branch(name).result()
+        self.process.call("POST", "/database/branches", {"name": name, **({"follow": True} if follow else {})})
+        made = self.database.create_branch(name, follow=follow).result()
         self._helper.settle()
         return made
 

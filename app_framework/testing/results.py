@@ -19,7 +19,7 @@ from app_framework.database.versions.branches import MASTER
 from app_framework.errors import did_you_mean, near_matches
 from app_framework.olap.cellset import CellColumn, CellSet, same_value
 from app_framework.olap.execution.drillthrough import Drillthrough, RowSet
-from app_framework.olap.manager import Queryable
+from app_framework.olap.manager import Catalog, Manager, Queryable
 from app_framework.olap.node_cubes import to_answer
 from app_framework.olap.query import CubeQuery, Order, Top, Totals, Unavailable
 
@@ -535,20 +535,25 @@ class Asking(ABC):
         self, level: str, *, prefix: str | None = None, limit: int = 100, branch: str = MASTER
     ) -> tuple[object, ...]:
         """Return the members of a level in their order."""
-        return self._wait(self.cube.members(level, prefix=prefix, limit=limit, branch=branch))
+        return self._wait(self._manager.members(self.cube.name, level, prefix=prefix, limit=limit, branch=branch))
 
     def discovery(self) -> dict[str, object]:
         """Return the description of dimensions, hierarchies, levels and measures."""
         return self.cube.discovery()
 
+    @property
+    def _manager(self) -> Manager:
+        """A manager of the cube, which adds the level `@branch`."""
+        return Manager([Catalog("test", [self.cube])])
+
     async def _answer(self, query: CubeQuery) -> CellSet:
-        return await self.cube.query(query)
+        return await self._manager.query(self.cube.name, query)
 
     def _explain(self, query: CubeQuery) -> dict[str, object]:
-        return self._wait(self.cube.explain(query))
+        return self._wait(self._manager.explain(self.cube.name, query))
 
     def _drill_through(self, request: Drillthrough) -> RowsResult:
         async def read() -> RowsResult:
-            return RowsResult.of(await self.cube.drillthrough(request))
+            return RowsResult.of(await self._manager.drillthrough(self.cube.name, request))
 
         return self._wait(read())

@@ -293,7 +293,12 @@ def test_only_branches_are_written_directly(distribution, shop):
     assert a.client.post("/database/tables/orders/rows?branch=plan", json=changed).status_code == 409
     assert a.client.post("/cubes/sales/tables/orders/rows?branch=plan", json=changed).json()["rows"] == 41
     assert "Write to its source" in a.client.post("/database/branches/plan/fast-forward", json={}).text
+    a.client.post("/cubes/sales/branches", json={"name": "live", "follow": True}).raise_for_status()
+    a.client.post("/cubes/sales/tables/orders/rows?branch=live", json=changed[:1]).raise_for_status()
+    compared = [["master", 820, 40], ["live", 818, 40], ["plan", 1, 42]]
+    assert rows(a, levels=["@branch"]) == compared
     distribution.kill(c)
+    assert rows(a, levels=["@branch"]) == compared
     assert (rows(a, branch="plan"), rows(a)) == ([[1, 42]], TOTAL)
 
 

@@ -193,3 +193,20 @@ def test_commits_between_the_queries_of_branches_are_not_differences(monkeypatch
 
         monkeypatch.setattr(Cube, "query", commit_and_query)
         assert context[Manager].query_sync("risk", CubeQuery(["total"], ["@branch"])).column("total") == [5, 1005]
+
+
+@pytest.mark.parametrize("has_replica", [False, True])
+def test_a_branch_of_one_data_cube_gets_new_members(distribution: DistributionTestHelper, has_replica: bool) -> None:
+    def trade(id_: int, desk: str, amount: int) -> list[dict[str, object]]:
+        return [{"id": id_, "desk": desk, "amount": amount}]
+
+    rows = {"a": trade(1, "a", 10), "b": trade(2, "b", 20)} | ({"c": trade(2, "b", 20)} if has_replica else {})
+    a, *_ = (distribution.data_node(n, rows={"t": each}, keys={"t": ["id"]}, cube="t") for n, each in rows.items())
+    world = distribution.query_node("world", applications={"app": ["desk"]}, data_overlap=has_replica)
+    a.create_branch("up", follow=True)
+    distribution.commit(a, "t", trade(1, "a", 15), branch="up")
+    distribution.commit(a, "t", trade(3, "new", 100))
+    for _ in range(3):
+        answer = world.query("amount.sum", "@branch")
+        assert answer.table == {"master": 130, "up": 135}
+        assert len({key.partition("@")[0] for key in answer.versions}) == 2, "all branches read the same replica"
