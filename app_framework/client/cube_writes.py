@@ -72,6 +72,7 @@ class WrittenVersions:
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._known: Mapping[tuple[str, str, str], tuple[int, float]] = {}  # by cube, branch and node
+        self._following: set[tuple[str, str]] = set()  # the cubes and branches that it has created with `follow`
 
     def note(self, cube: str, branch: str, versions: Mapping[str, int]) -> None:
         """Record a write."""
@@ -82,20 +83,24 @@ class WrittenVersions:
                 known[cube, branch, node] = max(known.get((cube, branch, node), (0, 0.0)), (version, now_s + KEPT_S))
             self._known = known
 
-    def forget(self, cube: str, branch: str) -> None:
-        """Drop the writes to a branch that was deleted."""
+    def note_branch(self, cube: str, change: BranchChange) -> None:
+        """Record that a branch was created or deleted. Earlier writes under its name are gone."""
         with self._lock:
-            self._known = {key: each for key, each in self._known.items() if key[:2] != (cube, branch)}
+            (self._following.add if change.follow else self._following.discard)((cube, change.name))
+            self._known = {key: each for key, each in self._known.items() if key[:2] != (cube, change.name)}
 
     def require(self, cube: str, query: Mapping[str, Any]) -> dict[str, Any]:
         """Return a query that sees the recorded writes, unless it names versions itself."""
         named = (query.get(field) for field in ("levels", "where", "coordinates"))
         is_comparison = any(isinstance(each, Collection) and "@branch" in each for each in named)
+        read = str(query.get("branch", "master"))
+        # Release 0.4 would wait in vain for a version of master in an ordinary branch.
+        seen = {read, "master"} if (cube, read) in self._following else {read}
         found, now_s = dict[str, int](), time.monotonic()
         for (name, branch, node), (version, end_s) in self._known.items():
             if name != cube or end_s <= now_s:
                 continue
-            if branch in ("master", query.get("branch")):  # a branch may follow master
+            if branch in seen:
                 found[node] = max(version, found.get(node, 0))
             elif is_comparison:
                 found[f"{node}@{branch}"] = version

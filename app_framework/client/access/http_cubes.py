@@ -101,7 +101,7 @@ class HttpCubeAccess(CubeAccess):
             self._client.post_json(path, {"name": change.name, "follow": change.follow})
         else:
             self._client.send("DELETE", f"{path}/{quote(change.name, safe='')}")
-            self._written.forget(cube, change.name)
+        self._written.note_branch(cube, change)
 
     def follow(self, cube: str, query: Document, /) -> AsyncGenerator[Answer | Exception | None, None]:
         """Follow a query over a WebSocket."""

@@ -292,7 +292,7 @@ class DataCubeRegistry:
         if known is None or data_cube in self.view.unread:
             return data_cube in self.view.unread
         # Master and branches share one sequence of versions, and a contribution has all commits up to that of master.
-        own = known.branches.values() if branch == BRANCH_LEVEL else [known.branches.get(branch, 0)]
+        own = [*known.branches.values()] if branch == BRANCH_LEVEL else [known.branches.get(branch, 0)]
         return max([known.version, *own]) >= version
 
     def report_change(self) -> None:

@@ -68,7 +68,7 @@ class BranchWriter:
         for id_, cube in sorted({**{k: e.contribution for k, e in view.published.items()}, **view.refused}.items()):
             if not self.registry.is_heard(id_):
                 raise WriteUnavailableError(cube.id.node, "it sends no heartbeat")
-            if cube.tables:
+            if cube.followed is not None:  # releases before 0.5 neither send this nor answer the request
                 found.append(cube.id)
             elif self.change.action == "create" or self.change.name in cube.branches:
                 cure = "upgrade it first" if self.change.follow else "use /database/branches on each node"

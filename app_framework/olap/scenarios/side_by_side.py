@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from dataclasses import dataclass, replace
@@ -69,7 +69,7 @@ class SideBySide:
 
     def list_branches(self) -> list[str]:
         """Return the members of the level, master first."""
-        names = getattr(self.cube, "_list_branches", tuple)() if self.closed.may_list else ()
+        names: Iterable[str] = getattr(self.cube, "_list_branches", tuple)() if self.closed.may_list else ()
         return [MASTER, *sorted(name for name in names if name not in self.closed.names)]
 
     async def members(
@@ -209,7 +209,7 @@ class SideBySide:
         """Return the answer of each branch at one moment. Start again if a version, branch or replica goes away."""
         if fresh is not None:
             query = query._copy_with(min_version=fresh.versions)
-        for _ in range(ATTEMPTS_MAX):
+        for attempts_left in reversed(range(ATTEMPTS_MAX)):
             with self._keep_versions():
                 parts = self._pin(query)
                 results = await answer_all([(self.name, each) for each in parts], lambda _, q: ask(q), self.rows_max)
@@ -221,10 +221,8 @@ class SideBySide:
                 raise failed
             if isinstance(failed, UserError) and failed.code == UNKNOWN_VERSION:
                 await asyncio.sleep(ANNOUNCEMENT_S)
-            elif parts == self._pin(query):
+            elif not attempts_left or parts == self._pin(query):
                 raise failed
-        if not is_gone:
-            raise failed
         raise ServiceUnavailableError(
             "The data changes faster than its branches can be compared. Choose fewer branches, write to them less"
             " often, or raise `database.versions.keep`."
