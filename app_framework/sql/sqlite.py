@@ -25,6 +25,7 @@ from sqlalchemy.engine import ExceptionContext
 from sqlalchemy.pool import ConnectionPoolEntry, PoolProxiedConnection, PoolResetState
 from sqlalchemy.util import await_only
 
+from app_framework._internal.system.durability import SQLITE_FULL_SYNC
 from app_framework.sql.checkpoints import ROLLED_BACK_BY, refuse_rolled_back
 from app_framework.sql.connection_guard import GUARD
 from app_framework.sql.errors import BusyDatabaseError, EndedTransactionError
@@ -244,6 +245,7 @@ class SqliteFile:
 def _prepare_connection(connection: Any, _entry: object) -> None:
     connection.isolation_level = None
     connection.execute("PRAGMA foreign_keys = ON")
+    connection.execute(SQLITE_FULL_SYNC)
     try:
         connection.execute("PRAGMA journal_mode = WAL")  # readers and a writer do not wait for each other
     except sqlite3.OperationalError as error:

@@ -19,6 +19,7 @@ import pytest
 from starlette.types import Scope
 
 from app_framework._internal.disk import replace_file
+from app_framework._internal.system import sockets
 from app_framework._internal.system.durability import set_synchronous
 from app_framework._internal.system.processes import ChildProcess, is_running
 from app_framework.errors import FrameworkError
@@ -63,6 +64,23 @@ def test_a_pause_is_refused_without_its_signal(monkeypatch: pytest.MonkeyPatch) 
     monkeypatch.delattr(signal, "SIGSTOP")
     with ChildProcess(["true"]) as child, pytest.raises(FrameworkError, match="cannot be paused on Windows"):
         child.pause()
+
+
+def test_a_child_on_windows_is_recognized_by_its_token(monkeypatch: pytest.MonkeyPatch) -> None:
+    program = """
+import socket, sys
+from app_framework._internal.system.sockets import connect_to_parent
+sys.platform, port = "win32", int(sys.argv[1])
+socket.create_connection(("127.0.0.1", port)).sendall(b"another program")
+connect_to_parent(port).sendall(b"child")
+"""
+    monkeypatch.setattr(sockets, "sys", Mock(platform="win32"))
+    for code, expected in ((program + "import time; time.sleep(60)", b"child"), ("", b"")):
+        child, connection = sockets.start_connected(lambda port, code=code: [sys.executable, "-c", code, str(port)])
+        with child, connection:
+            received = connection.recv(5)
+            child.kill()
+        assert received == expected
 
 
 @pytest.fixture

@@ -120,7 +120,6 @@ def test_an_unexpected_end_is_told_on_any_thread(tmp_path: Path) -> None:
     asyncio.run(story())
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="only Linux ends a child with its parent")
 def test_a_parent_killed_with_9_leaves_no_orphan_and_no_lock(tmp_path: Path) -> None:
     program = (
         "import asyncio, sys\n"
@@ -148,14 +147,17 @@ def test_a_parent_killed_with_9_leaves_no_orphan_and_no_lock(tmp_path: Path) -> 
     asyncio.run(story())
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="only Linux ends a child with its parent")
-def test_a_server_ends_with_the_thread_that_started_it(tmp_path: Path) -> None:
-    """The pitfall that the documentation names; were it gone, the sentence there could go too."""
+def test_a_server_outlives_the_thread_that_started_it(tmp_path: Path) -> None:
     server = server_in(tmp_path)
     starter = threading.Thread(target=lambda: asyncio.run(server.start()))
     starter.start()
     starter.join()
-    assert asyncio.run(server.exited()) == 0
+    try:
+        with socket.create_connection(("127.0.0.1", server.client_port), timeout=30) as client:
+            assert client.recv(4) == b"INFO"
+    finally:
+        server.kill()
+    assert asyncio.run(server.exited()) == -9
 
 
 def test_a_port_that_is_taken_is_told_in_the_servers_own_words(tmp_path: Path) -> None:
@@ -338,7 +340,6 @@ def test_a_program_that_is_none_is_told_from_one_that_is_not_there(tmp_path: Pat
 
 
 def test_without_a_program_every_way_to_get_one_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """As on macOS, for which the wheel is not made."""
     monkeypatch.setattr(sys, "executable", str(tmp_path / "python"))
     monkeypatch.setattr("importlib.metadata.files", lambda name: None)
     monkeypatch.setenv("PATH", str(tmp_path))
@@ -420,10 +421,8 @@ def test_a_free_port_is_none_of_those_that_are_taken() -> None:
 
 def runs(pid: int) -> bool:
     """Whether a process is there and is more than an exit code that nobody has asked for."""
-    try:
-        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] != "Z"
-    except OSError:
-        return False
+    state = subprocess.run(["ps", "-o", "stat=", "-p", str(pid)], capture_output=True, text=True, check=False).stdout
+    return state.strip()[:1] not in ("", "Z")
 
 
 def program_in(folder: Path, script: str, name: str = "program") -> Path:

@@ -13,7 +13,7 @@ from app_framework.testing.sql import PostgresServer
 
 SCRIPT = """
 . "$0/activate"
-windows python -m pytest --noconftest --tb=short --verbose tests/platforms/tour.py "$@"
+windows python -m pytest --noconftest --disable-plugin-autoload --tb=short --verbose tests/platforms/tour.py "$@"
 """
 
 

@@ -32,7 +32,12 @@ from typing import TYPE_CHECKING, Any
 from app_framework._internal import listening
 from app_framework._internal.system import event_loops
 from app_framework._internal.system.signals import STOP_SIGNALS
-from app_framework._internal.system.sockets import receive_sockets, send_socket, start_with_socket
+from app_framework._internal.system.sockets import (
+    connect_to_parent,
+    receive_sockets,
+    send_socket,
+    start_connected,
+)
 from app_framework.cli.output import say
 from app_framework.cli.reload.ports import OpenPorts
 from app_framework.cli.reload.source_files import SourceFiles
@@ -54,10 +59,8 @@ class ReloadedProcess:
     """
 
     def __init__(self, arguments: list[str]) -> None:
-        self._socket, theirs = socket.socketpair()
-        command = [sys.executable, "-m", "app_framework", "run", f"--reload-socket={theirs.fileno()}", *arguments]
-        with theirs:
-            self.process = start_with_socket(command, theirs)
+        run = [sys.executable, "-m", "app_framework", "run"]
+        self.process, self._socket = start_connected(lambda number: [*run, f"--reload-socket={number}", *arguments])
         self._received = b""
 
     def fileno(self) -> int:
@@ -232,13 +235,12 @@ class Reloader:
 class ReloaderLink:
     """The application's end of the connection to its reloader, which is the `SocketOwner` of this process."""
 
-    def __init__(self, descriptor: int) -> None:
+    def __init__(self, number: int) -> None:
         self.is_restart = False
         self.before_stop: set[Callable[[], object]] = set()
         self._lent = queue.SimpleQueue[socket.socket | EOFError | None]()  # the answers, and their end
-        self._socket = socket.socket(fileno=descriptor)
+        self._socket = connect_to_parent(number)
         self._lines = self._socket.makefile("r", encoding="utf-8")
-        self._socket.set_inheritable(False)
         event_loops.has_borrowed_sockets = True
 
     def wait_until_read(self) -> None:
