@@ -150,9 +150,17 @@ class ServerSet:
             self._servers[slot] = server
 
     def reload(self) -> None:
-        """Let all servers read their certificate again."""
+        """Let all servers read their certificate again.
+
+        After a reload, a server without JetStream no longer passes on requests to the API of the voting ones. It has
+        no data, so it is ended instead, and its watch starts it again.
+        """
         for server in tuple(self._servers.values()):
-            server.reload()
+            if server.settings.jetstream:
+                server.reload()
+            else:
+                _logger.info("restarting NATS server %s for the new certificate", server.settings.name)
+                server.kill()
 
     def prune_routes(self, listed: Collection[str]) -> None:
         """Stop dialling servers that are neither listed nor of this node. NATS would try it every second, for ever."""
@@ -161,8 +169,7 @@ class ServerSet:
         unlisted = configured - {*listed, *map(self.route, self._servers)}
         self._unlisted_since_s = {route: self._unlisted_since_s.get(route, now_s) for route in unlisted}
         gone = {route for route, since_s in self._unlisted_since_s.items() if now_s >= since_s + ROUTE_KEPT_S}
-        # After a reload, a server without JetStream no longer passes on requests to the API of the voting ones.
-        for server in (each for slot, each in self._servers.items() if slot != "messenger"):
+        for server in (each for each in self._servers.values() if each.settings.jetstream):  # see `reload`
             with contextlib.suppress(OSError):  # the disk is full; the next call tries again
                 server._dial_only(configured - gone)
 
