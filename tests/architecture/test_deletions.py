@@ -62,6 +62,7 @@ def count_places() -> Counter[str]:
     )
 
 
+@pytest.mark.slow
 def test_no_other_place_deletes_replaces_or_empties_a_data_file() -> None:
     lines = (line.split() for line in LISTED.read_text().splitlines() if line and not line.startswith("#"))
     listed, found = Counter({place: int(count) for place, count in lines}), count_places()
