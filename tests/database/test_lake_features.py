@@ -94,3 +94,7 @@ def test_mapped_columns_have_their_current_names(mode: str, tmp_path: Path) -> N
     (log / f"{0:020}.json").write_text("\n".join(json.dumps({name: each}) for name, each in actions.items()))
     with Database.open(tables=[Table("t", Source.of(delta=tmp_path))]) as database:
         assert database.query('SELECT a, b, c, "fiscal year" FROM t') == [(2, 1, None, 2025)]
+    with Database.open(
+        tables=[Table("t", Source.of(delta=tmp_path, where='a = 2 AND c IS NULL AND "fiscal year" > 9'))]
+    ) as database:
+        assert database.query("SELECT b FROM t") == [(1,)]

@@ -264,6 +264,7 @@ def test_a_deletion_vector_removes_rows(tmp_path: Path) -> None:
     removed = {"remove": {"path": add["path"], "dataChange": True}}
     commit_with(lake, "deletionVectors", removed, {"add": add | {"deletionVector": vector | {"cardinality": 1}}})
     assert load(delta=lake.path) == [1, 9]
+    assert load(delta=lake.path, where="id > 1") == [9]
     with pytest.raises(ModelError, match="has rows that are not in that table"):
         load(parquet=f"{lake.path}/*/*.parquet")
 

@@ -13,7 +13,7 @@ from app_framework.database.feeding.table_feed import FAILURES_LOGGED, TableFeed
 from app_framework.database.files.errors import FileRefusedError
 from app_framework.database.lakes.rows import streaming
 from app_framework.database.lakes.snapshot import LakeSnapshot, library_errors, name_feed, open_snapshot
-from app_framework.database.loading.table_loader import write_condition
+from app_framework.database.loading.table_loader import push_down_condition, write_condition
 from app_framework.database.model.changes import Change, Commit, Condition, Delete, Insert
 from app_framework.database.model.quoting import names
 from app_framework.database.model.source import Source
@@ -85,6 +85,9 @@ class LakeFeed(TableFeed):
         can_add = snapshot.reads_single_files and not self._database.tables[self.table].key
         if not is_new and (self._files is not None or not can_add):
             return
+        types = {name: column.type for name, column in self._database.tables[self.table].columns.items()}
+        with closing(self._database._file_reader().engine.cursor()) as cursor:
+            push_down_condition(cursor, self.table, self._source, snapshot, types)
         with library_errors(self._source):
             listed = snapshot.list_files() if can_add else {}
         files = {*listed} if can_add and all(listed.values()) else None

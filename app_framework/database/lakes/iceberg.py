@@ -2,22 +2,30 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Set
+from collections.abc import Callable, Iterator, Mapping, Set
 from functools import cached_property
+from typing import Any
 
 import pyarrow as pa
+from pyiceberg import expressions
 from pyiceberg.catalog import load_catalog
 from pyiceberg.catalog.noop import NoopCatalog
-from pyiceberg.expressions import AlwaysTrue
 from pyiceberg.io.pyarrow import ArrowScan, PyArrowFileIO, _read_all_delete_files, schema_to_pyarrow
 from pyiceberg.serializers import FromInputFile
-from pyiceberg.table import FileScanTask, StaticTable, Table
+from pyiceberg.table import FileScanTask, ManifestGroupPlanner, StaticTable, Table
 from typing_extensions import override
 
 from app_framework.database.lakes.folder import ICEBERG_LOG, Folder
 from app_framework.database.lakes.logs import find_metadata
+from app_framework.database.lakes.predicates import Junction, Predicate
 from app_framework.database.lakes.snapshot import LakeSnapshot
 from app_framework.database.model.source import Source, unescape
+
+_EXPRESSIONS: Mapping[str, Any] = {
+    "AND": expressions.And, "OR": expressions.Or, "IN": expressions.In, "NOT IN": expressions.NotIn,
+    "<": expressions.LessThan, "<=": expressions.LessThanOrEqual, ">": expressions.GreaterThan,
+    ">=": expressions.GreaterThanOrEqual, "IS NULL": expressions.IsNull, "IS NOT NULL": expressions.NotNull,
+}  # fmt: skip
 
 
 class IcebergSnapshot(LakeSnapshot):
@@ -41,8 +49,22 @@ class IcebergSnapshot(LakeSnapshot):
 
     @cached_property
     def _tasks(self) -> list[tuple[str, FileScanTask]]:
+        return self._plan_files(expressions.AlwaysTrue())
+
+    @override
+    def restrict(self, predicate: Predicate) -> None:
+        self._tasks = self._plan_files(_translate_predicate(predicate))
+
+    def _plan_files(self, rows: expressions.BooleanExpression) -> list[tuple[str, FileScanTask]]:
         root = self._table.location().rstrip("/") + "/"
-        return [(task.file.file_path.removeprefix(root), task) for task in self._table.scan().plan_files()]
+        try:
+            tasks = self._table.scan(rows).plan_files()
+        except TypeError:
+            if (snapshot := self._table.current_snapshot()) is None:
+                raise
+            planner = _PlannerWithoutResiduals(self._table.metadata, self._table.io, rows)
+            tasks = planner.plan_files(snapshot.manifests(self._table.io))
+        return [(task.file.file_path.removeprefix(root), task) for task in tasks]
 
     @override
     def list_files(self) -> Mapping[str, bool]:
@@ -52,9 +74,26 @@ class IcebergSnapshot(LakeSnapshot):
     def read_batches(self, files: Set[str] | None = None) -> Iterator[pa.RecordBatch]:
         table = self._table
         tasks = [task for path, task in self._tasks if files is None or path in files]
-        scan = ArrowScan(table.metadata, table.io, table.schema(), AlwaysTrue())
+        scan = ArrowScan(table.metadata, table.io, table.schema(), expressions.AlwaysTrue())
         # The public `to_record_batches` reads all files into memory, however slowly its batches are taken.
         return scan._record_batches_from_scan_tasks_and_deletes(tasks, _read_all_delete_files(table.io, tasks))
+
+
+class _PlannerWithoutResiduals(ManifestGroupPlanner):
+    """Skips the row filter of each file. DuckDB needs none, and PyIceberg fails at `<` for a null partition."""
+
+    @override
+    def _build_residual_evaluator(self, spec_id: int) -> Callable[[Any], Any]:
+        return ManifestGroupPlanner(self.table_metadata, self.io)._build_residual_evaluator(spec_id)
+
+
+def _translate_predicate(predicate: Predicate) -> Any:
+    build = _EXPRESSIONS[predicate.operator]
+    if isinstance(predicate, Junction):
+        return build(*map(_translate_predicate, predicate.parts))
+    if predicate.operator in ("IN", "NOT IN"):
+        return build(predicate.column, predicate.values)
+    return build(predicate.column, *predicate.values)
 
 
 def _open_folder(folder: Folder) -> Table:

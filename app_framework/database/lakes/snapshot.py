@@ -20,6 +20,7 @@ from app_framework.database.versions.receipt import Receipt
 if TYPE_CHECKING:
     import pyarrow as pa
 
+    from app_framework.database.lakes.predicates import Predicate
     from app_framework.database.model.source import Source
 
 LIBRARIES = {"delta": "deltalake", "iceberg": "pyiceberg"}
@@ -41,6 +42,10 @@ class LakeSnapshot(ABC):
     @abstractmethod
     def schema(self) -> pa.Schema:
         """Its columns."""
+
+    @abstractmethod
+    def restrict(self, predicate: Predicate) -> None:
+        """Leave out the files without rows that satisfy a predicate. If the library raises, nothing has changed."""
 
     @abstractmethod
     def list_files(self) -> Mapping[str, bool]:

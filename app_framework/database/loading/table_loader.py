@@ -22,8 +22,9 @@ from app_framework.database.files.errors import FileRefusedError
 from app_framework.database.files.formats import LAKES, format_of_files
 from app_framework.database.files.source_file import SourceFile, is_remote, shown_address
 from app_framework.database.lakes.parquet_check import check_parquet_files
+from app_framework.database.lakes.predicates import derive_predicate
 from app_framework.database.lakes.rows import streaming
-from app_framework.database.lakes.snapshot import open_snapshot
+from app_framework.database.lakes.snapshot import LakeSnapshot, open_snapshot
 from app_framework.database.loading.column_migration import ColumnMigration
 from app_framework.database.loading.setting_checks import check_source, missing_file
 from app_framework.database.loading.stored_parts import StoredParts, check_hashed_columns, hash_files
@@ -127,7 +128,12 @@ class TableLoader:
                 columns = _columns(self._cursor, table.name)
                 self._check_columns(table, columns)
                 loaded[table.name] = TableSchema(
-                    table.name, columns, tuple(table.key), table.settings, self._parts.find(table, columns)
+                    table.name,
+                    columns,
+                    tuple(table.key),
+                    table.settings,
+                    self._parts.find(table, columns),
+                    _unsupported=table._unsupported,
                 )
         self._loaded = frozenset(loaded)
         return loaded
@@ -325,6 +331,7 @@ class TableLoader:
             if last is not None:
                 self._warn_if_outdated(table, source, last, is_same=is_same)
             return
+        push_down_condition(self._cursor, table.name, source, snapshot, types)
         shown = f"{source.format.title()} snapshot {snapshot.label}"
         # The rows have no order, and keeping that of their batches would double the time. A failure ends the start.
         self._cursor.execute("SET preserve_insertion_order = false")
@@ -451,12 +458,13 @@ class TableLoader:
         for name in columns:
             if name.casefold() in HIDDEN:
                 self._add(table.path, "INVALID_NAME", f"a column cannot be called {name!r}.", of_key=True)
+        schema = TableSchema(table.name, columns, _unsupported=table._unsupported)
         for position, name in enumerate(table.key):
             if name not in columns:
                 self._add(
                     (*table.path, "key", position),
                     "UNKNOWN_COLUMN",
-                    f"table {table.name!r} has no column {name!r}.",
+                    f"{schema._explain_absence(name)}.",
                     near_matches(name, columns),
                     word=name,
                 )
@@ -507,6 +515,28 @@ def write_condition(cursor: Cursor, table: str, where: str, select: str) -> str:
         return Name(parts[0], parts, columns[parts[0]].type)
 
     return ExpressionParser(cursor.parse, cursor.render).read(where, column).sql
+
+
+def push_down_condition(
+    cursor: Cursor, table: str, source: Source, snapshot: LakeSnapshot, types: Mapping[str, DataType]
+) -> None:
+    """Let a snapshot skip the files that the `where` of its source rules out, for columns with the required types."""
+    if not source.where:
+        return
+    with streaming(cursor, source, snapshot, files=frozenset()) as rows:
+        stored = {column.name: column.type for column in cursor.describe(rows)}
+    required = {name.casefold(): kind for name, kind in types.items()}
+    loaded = {name: required.get(name.casefold(), kind) for name, kind in stored.items()}
+    select = "SELECT " + ", ".join(f"CAST(NULL AS {kind.sql}) AS {quote(name)}" for name, kind in loaded.items())
+    try:
+        condition = write_condition(cursor, table, source.where, select)
+    except ExpressionError:
+        return  # the load reports it
+    if predicate := derive_predicate(cursor, condition, stored, loaded):
+        try:
+            snapshot.restrict(predicate)
+        except Exception as error:  # the errors of the libraries have no common class
+            _logger.info("table %s reads all files: its library cannot apply `where` (%s)", table, type(error).__name__)
 
 
 def _warn(table: str, warning: str) -> None:

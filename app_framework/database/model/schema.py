@@ -53,6 +53,8 @@ class Table:
     settings: FileSettings = RECOGNISED
     is_copy: bool = False
     parts: TableParts | None = None
+    # The columns that only the source has, with their types there.
+    _unsupported: Mapping[str, str] = field(default_factory=dict, kw_only=True, repr=False, compare=False)
 
     def __post_init__(self) -> None:
         if isinstance(self.key, str):
@@ -78,6 +80,17 @@ class TableSchema:
     key: tuple[str, ...] = ()
     settings: FileSettings = RECOGNISED
     parts: TableParts | None = None
+    # The columns that only the source has, with their types there.
+    _unsupported: Mapping[str, str] = field(default_factory=dict, kw_only=True, repr=False, compare=False)
+
+    def _explain_absence(self, column: str) -> str:
+        """Return the reason why a name is not among the columns."""
+        if column not in self._unsupported:
+            return f"table {self.name!r} has no column {column!r}"
+        kind = (
+            f"the unsupported type {self._unsupported[column]}" if self._unsupported[column] else "an unsupported type"
+        )
+        return f"column {column!r} of table {self.name!r} has {kind}. Convert it in a view of the engine"
 
     @property
     def _of_source(self) -> TableSchema:
