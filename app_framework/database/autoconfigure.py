@@ -357,7 +357,11 @@ async def _with_columns(tables: Sequence[Table], queries: Sequence[TableQueries]
     found: dict[str, Mapping[str, str]] = {}
     for each in queries:
         found |= await each.columns([table for table in copies if table.name in each.tables])
-    return [replace(table, columns=found.get(table.name, table.columns)) for table in tables]
+    left_out = {name: each.get_unsupported_columns(name) for each in queries for name in each.tables}
+    return [
+        replace(table, columns=found.get(table.name, table.columns), _unsupported=left_out.get(table.name, {}))
+        for table in tables
+    ]
 
 
 def _cure(error: DatabaseError, *, configured: bool) -> str:

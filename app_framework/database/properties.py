@@ -217,6 +217,11 @@ class SourceProperties(_FilesByFormat):
         pattern="^([^/]+/[^/]+)?$",
         description="Table in an engine of the section `engines`, which keeps the rows: `warehouse/ops.orders`.",
     )
+    merge_across_partitions: bool | None = Field(
+        default=None,
+        description="Whether rows of a ClickHouse table with the same sorting key count as one even in different "
+        "partitions. By default they do in replacing and collapsing tables, but not in summing and aggregating ones.",
+    )
 
     @model_validator(mode="after")
     def _one_format(self) -> SourceProperties:
@@ -230,6 +235,8 @@ class SourceProperties(_FilesByFormat):
             raise ValueError("where is for files. Write the condition into the query, or into a view of the engine")
         if self.is_elsewhere and self.reload != "never":
             raise ValueError("reload is for files. Changes in databases always arrive")
+        if self.merge_across_partitions is not None and not self.engine:
+            raise ValueError("merge-across-partitions is for a table of ClickHouse, which `engine` names")
         if self.catalog is not None and not self.iceberg:
             raise ValueError("catalog describes iceberg, and the source has none")
         is_lake = self.delta or self.iceberg

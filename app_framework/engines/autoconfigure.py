@@ -50,7 +50,8 @@ class EnginesAutoConfiguration:
 
         tables = environment.bind(DatabaseProperties).tables
         sources = {name: table.source.engine for name, table in tables.items() if table.source and table.source.engine}
-        return EngineTables(sources, engines)
+        across = {name: table.source.merge_across_partitions for name, table in tables.items() if table.source}
+        return EngineTables(sources, engines, across)
 
     @bean(each=engine_names)
     def engine_health(self, name: str, engines: dict[str, CellEngine]) -> EngineHealth:

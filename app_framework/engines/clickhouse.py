@@ -7,7 +7,7 @@ import math
 import re
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
-from itertools import islice
+from dataclasses import replace
 from threading import Lock
 from typing import Any
 
@@ -19,6 +19,7 @@ from sqlglot import exp
 from app_framework._internal.time_zones import is_offset
 from app_framework.database.errors import EngineError, QueryTimeoutError
 from app_framework.engines.clickhouse_sql import TRANSLATOR
+from app_framework.engines.clickhouse_tables import BY_PARTITION, Definition, find_definitions, merges_across_partitions
 from app_framework.engines.clickhouse_values import split_values
 from app_framework.engines.engine import CellEngine, EngineSettings
 from app_framework.engines.errors import EngineAwayError, EngineUnavailableError, RowsReadError
@@ -26,6 +27,7 @@ from app_framework.engines.sent_tables import ZONED, SentTable
 from app_framework.engines.translation import (
     ENCODED,
     EngineQuery,
+    EngineTable,
 )
 
 logging.getLogger("clickhouse_connect").addHandler(logging.NullHandler())  # commands print what it raises
@@ -43,7 +45,7 @@ LIKE_DUCKDB = {
 """Settings with which a missing value is null, as in DuckDB, and not an empty text or 0."""
 WHOLE_ANSWERS = {
     "final": 1,  # without the rows that a later merge would replace, collapse or add up
-    "do_not_merge_across_partitions_select_final": 0,
+    BY_PARTITION: 0,  # a table that is read by partition says so in its subquery
     "use_skip_indexes_if_final_exact_mode": 1,
     "apply_deleted_mask": 1,
     "skip_unavailable_shards": 0,
@@ -60,8 +62,6 @@ WHOLE_ANSWERS = {
 }
 """Settings whose other values, in the user's profile, would silently change answers. So would overflow modes."""
 OLDEST_VERSION = "25.8"
-VIEWS_MAX = 100
-"""The largest number of tables and views behind one table whose settings are checked."""
 SILENCE_S = 60
 """The seconds after which a server that sends nothing is away. It reports the progress of a query more often."""
 PING_S = 5
@@ -70,12 +70,6 @@ TOO_MANY_ROWS = 158
 VALUE_DOES_NOT_FIT = {69, 70, 321, 395, 407}
 """Codes of errors in ClickHouse."""
 DIGITS_MAX = 38  # of decimals in DuckDB
-_VIEW = (
-    "SELECT as_select FROM system.tables WHERE engine = 'View' AND name = {name: String}"
-    " AND database = if({database: String} = '', currentDatabase(), {database: String})"
-)
-_READ_TABLE = re.compile(r"(?:FROM|JOIN|IN|,) (`[^`]+`|\w+)\.(`[^`]+`|\w+)")
-"""A table in a view, as the server writes it: always with its database."""
 _TYPES = {
     "Int8": "TINYINT", "Int16": "SMALLINT", "Int32": "INTEGER", "Int64": "BIGINT", "UInt8": "UTINYINT",
     "UInt16": "USMALLINT", "UInt32": "UINTEGER", "UInt64": "UBIGINT", "Float32": "FLOAT", "Float64": "DOUBLE",
@@ -108,27 +102,39 @@ class ClickHouse(CellEngine):
         with self._errors(timeout_s) as client:
             text, values = split_values(query)
             found = client.query_arrow(text, parameters=values, settings=self._fixed | limits)
+            _check_texts(found)
             return _with_narrow_decimals(found)
 
     def columns(self, table: str) -> Mapping[str, str]:
         """Return the columns of a table with DuckDB's types."""
-        named = exp.to_table(table, dialect="clickhouse")
-        with self._errors() as client:
-            described = client.query(f"DESCRIBE TABLE {named.sql('clickhouse', identify=True)}", settings=self._fixed)
-            self._refuse_partial_views(client, named)
-            return {str(row[0]): duckdb_type(str(row[1])) for row in described.result_rows}
+        columns = {name: duckdb_type(kind) for name, kind in self._read_types(table).items()}
+        for view in self._find_definitions(table):  # the settings of a view outweigh those of a query
+            if mode := re.search(r"\b(\w*overflow_mode\w*) = '(?:break|any)'", view.select):
+                text = f"view {view.name!r} has {mode[0]}, with which it may return only some rows. Remove the setting"
+                raise EngineUnavailableError(f"engine {self.settings.name!r}: {text}")
+        return columns
 
-    def _refuse_partial_views(self, client: Any, table: exp.Table) -> None:
-        """Refuse a table that reads a view with an overflow mode. The settings of a view outweigh those of a query."""
-        names = [(table.db, table.name)]
-        for database, name in islice(names, VIEWS_MAX):  # the list grows
-            values = {"database": database, "name": name}
-            for (select,) in client.query(_VIEW, parameters=values, settings=self._fixed).result_rows:
-                if mode := re.search(r"\b(\w*overflow_mode\w*) = '(?:break|any)'", select):
-                    text = f"view {name!r} has {mode[0]}, with which it may return only some rows. Remove the setting"
-                    raise EngineUnavailableError(f"engine {self.settings.name!r}: {text}")
-                read = [(each[1].strip("`"), each[2].strip("`")) for each in _READ_TABLE.finditer(select)]
-                names += [each for each in dict.fromkeys(read) if each not in names]
+    def _read_types(self, table: str) -> Mapping[str, str]:
+        with self._errors() as client:
+            described = client.query(f"DESCRIBE TABLE {_quote_table(table)}", settings=self._fixed)
+            return {str(row[0]): str(row[1]) for row in described.result_rows}
+
+    def _open_table(self, name: str, across_partitions: bool | None) -> EngineTable:
+        table = self.table(name)
+        if across_partitions is None:
+            across_partitions = merges_across_partitions(name, self._find_definitions(name))
+        if across_partitions:
+            return table
+        settings = f"{BY_PARTITION} = 1, asterisk_include_alias_columns = 1, asterisk_include_materialized_columns = 1"
+        return replace(table, query=f"SELECT * FROM {_quote_table(name)} SETTINGS {settings}")  # noqa: S608 - quoted
+
+    def _find_definitions(self, table: str) -> list[Definition]:
+        with self._errors() as client:
+
+            def ask(sql: str, values: Mapping[str, str]) -> Any:
+                return client.query(sql, parameters=values, settings=self._fixed).result_rows
+
+            return [*find_definitions(exp.to_table(table, dialect="clickhouse"), ask)]
 
     def _write_table(self, table: SentTable, bind: Callable[[object], str]) -> str:
         lists, columns = [], []
@@ -189,6 +195,25 @@ class ClickHouse(CellEngine):
                 self._fixed |= {name: "throw" for name in known if "overflow_mode" in name}
                 self._client = client
             return self._client
+
+
+def _quote_table(name: str) -> str:
+    return exp.to_table(name, dialect="clickhouse").sql("clickhouse", identify=True)
+
+
+def _check_texts(rows: pa.Table) -> None:
+    """Refuse texts that are not UTF-8. Replacing their bytes here would give several members the same name.
+
+    Raises:
+        ArrowInvalid: there is one. A `String` may have any bytes, and ClickHouse sends them unchecked.
+    """
+    for column in rows.columns:
+        if "string" in str(column.type):  # also inside lists
+            try:
+                column.validate(full=True)
+            except pa.ArrowInvalid as error:
+                cure = "Read its column through a view with toValidUTF8(), convertCharset() or hex()"
+                raise pa.ArrowInvalid(f"a text in the answer of ClickHouse is not valid UTF-8. {cure}") from error
 
 
 def _with_narrow_decimals(rows: pa.Table) -> pa.Table:

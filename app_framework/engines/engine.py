@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, ClassVar
 
-from app_framework.engines.errors import UntranslatableError
+from app_framework.engines.errors import EngineUnavailableError, UntranslatableError
 from app_framework.engines.sent_tables import SentTable
 
 if TYPE_CHECKING:
@@ -53,6 +53,17 @@ class CellEngine(ABC):
         from app_framework.engines.translation import EngineTable
 
         return EngineTable(name, {column: kind for column, kind in self.columns(name).items() if kind})
+
+    def _open_table(self, name: str, across_partitions: bool | None) -> EngineTable:
+        """Return a table as queries read it, for a value of `merge-across-partitions`."""
+        if across_partitions is not None:
+            text = "does not know `merge-across-partitions`, which is for ClickHouse. Leave it out"
+            raise EngineUnavailableError(f"engine {self.settings.name!r} {text}")
+        return self.table(name)
+
+    def _read_types(self, table: str) -> Mapping[str, str]:
+        """Return all columns of a table with the engine's own names of their types, "" where these are unknown."""
+        return dict.fromkeys(self.columns(table), "")
 
     def _write_table(self, table: SentTable, bind: Callable[[object], str]) -> str:
         """Return the engine's query for rows of the node. `bind` returns the name of the placeholder for a value."""

@@ -5,7 +5,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Generator, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from functools import cached_property, lru_cache
 from threading import Lock
@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 from sqlglot import exp
 
 from app_framework._internal.recent import RecentValues
+from app_framework.database.errors import EngineError
 from app_framework.database.model.quoting import literal, names, quote
 from app_framework.engines.conversation import Conversation
 from app_framework.engines.engine import CellEngine
@@ -45,13 +46,17 @@ class EngineRows(OutsideRows):
 
     Args:
         engine: has the rows.
-        tables: the names of its tables by their names on this node.
+        tables: a function that asks the engine for each table, by its name on this node.
         keys: the key columns of the tables that rows refer to.
         model: the model of the cube.
     """
 
     def __init__(
-        self, engine: CellEngine, tables: Mapping[str, str], keys: Mapping[str, Sequence[str]], model: CubeModel
+        self,
+        engine: CellEngine,
+        tables: Mapping[str, Callable[[], EngineTable]],
+        keys: Mapping[str, Sequence[str]],
+        model: CubeModel,
     ) -> None:
         self.lacking = LackingLevels(model, engine.translator)
         self.trees = RecentValues[object, SentTable](TREES_KEPT)
@@ -61,14 +66,14 @@ class EngineRows(OutsideRows):
         self._checked: int | None = None  # the version whose keys are known to be unique
         self.engine = engine.settings.name
         self._engine = engine
-        self._names = tables
+        self._openers = tables
         # The values of filters are bound, so dashboards ask with few texts.
         self._text = lru_cache(TEXTS_KEPT)(lambda sql, kinds: engine.translator.translate(sql, kinds, self._tables))
 
     @cached_property
     def _tables(self) -> Mapping[str, EngineTable]:
         """The tables, after the engine has answered once."""
-        return {name: self._engine.table(named) for name, named in self._names.items()}
+        return {name: open_table() for name, open_table in self._openers.items()}
 
     @property
     def version(self) -> int:
@@ -96,7 +101,7 @@ class EngineRows(OutsideRows):
 
     def check(self, cursor: Cursor, sql: str) -> None:
         """Refuse a statement that needs more of this database than cells."""
-        if read := _tables_in(cursor.parse(sql)) & self._names.keys():
+        if read := _tables_in(cursor.parse(sql)) & self._openers.keys():
             text = f"it needs rows of table {min(read)!r} beside its cells, which engine {self.engine!r} does not send."
             raise QueryError.of([QueryProblem(INVALID_QUERY, "measures", text)])
 
@@ -177,6 +182,15 @@ class _CellRows:
         self._stream = stream
         self._until_s = time.monotonic() + stream.timeout_s
         self._model = model
+        self._prefetched: dict[str, pa.Table] = {}
+
+    def prefetch(self, sql: str, parameters: Sequence[object]) -> None:
+        try:
+            self._prefetched[sql] = self._fetch(sql, parameters)
+        except EngineError as error:
+            if error.kind != "value":
+                raise
+            raise QueryError.of([QueryProblem(INVALID_QUERY, "columns", error.reason)]) from error
 
     def query(self, sql: str, parameters: Sequence[object] = ()) -> list[Row]:
         with self._answered(sql, parameters) as read:
@@ -194,11 +208,15 @@ class _CellRows:
             yield from self._stream.arrow(read, (), batch_rows)
 
     def close(self) -> None:
+        self._prefetched.clear()
         self._stream.close()
 
-    def _answered(self, sql: str, parameters: Sequence[object]) -> AbstractContextManager[str]:
+    def _fetch(self, sql: str, parameters: Sequence[object]) -> pa.Table:
         with self._stream._borrow_cursor() as own:
-            found = Conversation(self._rows, self._model, own, self._until_s - time.monotonic()).answer(sql, parameters)
+            return Conversation(self._rows, self._model, own, self._until_s - time.monotonic()).answer(sql, parameters)
+
+    def _answered(self, sql: str, parameters: Sequence[object]) -> AbstractContextManager[str]:
+        found = self._prefetched.pop(sql) if sql in self._prefetched else self._fetch(sql, parameters)
         return self._stream.registered("#engine", found, lambda cursor: _converted(cursor, sql, parameters, "#engine"))
 
 

@@ -230,7 +230,10 @@ class Spark(CellEngine):
 
     def columns(self, table: str) -> Mapping[str, str]:
         """Return the columns of a table with DuckDB's types."""
-        return {name: duckdb_type(kind) for name, kind in self._ask(lambda session: session.table(table).dtypes)}
+        return {name: duckdb_type(kind) for name, kind in self._read_types(table).items()}
+
+    def _read_types(self, table: str) -> Mapping[str, str]:
+        return dict(self._ask(lambda session: session.table(table).dtypes))
 
     def _write_table(self, table: SentTable, bind: Callable[[object], str]) -> str:
         rows, columns = bind(json.dumps([*zip(*(each.texts for each in table.values()), strict=True)])), []

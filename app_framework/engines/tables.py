@@ -16,7 +16,7 @@ from app_framework.database.model.table_queries import TableQueries
 from app_framework.engines.engine import CellEngine
 from app_framework.engines.errors import EngineAwayError, EngineUnavailableError, UntranslatableError
 from app_framework.engines.rows import EngineRows
-from app_framework.engines.translation import ENCODED
+from app_framework.engines.translation import ENCODED, EngineTable
 from app_framework.errors import near_matches
 from app_framework.olap.execution.external_engine import OutsideTables
 from app_framework.olap.planner.plan import plan_members, plan_query
@@ -36,9 +36,17 @@ class EngineTables(TableQueries, OutsideTables):
     Args:
         sources: the engine and the name in it for each table: ``warehouse/ops.flights``.
         engines: the engines by name.
+        across_partitions: the value of `merge-across-partitions` for each table.
     """
 
-    def __init__(self, sources: Mapping[str, str], engines: Mapping[str, CellEngine]) -> None:
+    def __init__(
+        self,
+        sources: Mapping[str, str],
+        engines: Mapping[str, CellEngine],
+        across_partitions: Mapping[str, bool | None],
+    ) -> None:
+        self._across_partitions = across_partitions
+        self._unsupported: dict[str, Mapping[str, str]] = {}
         self.engines = engines
         self._sources = {name: source.split("/", 1) for name, source in sources.items()}
         self.tables = self._sources.keys()
@@ -55,6 +63,14 @@ class EngineTables(TableQueries, OutsideTables):
         """Return the types of columns by name, for each table whose engine answers."""
         return await asyncio.to_thread(self._read_columns, tables)
 
+    def get_unsupported_columns(self, table: str) -> Mapping[str, str]:
+        """Return the columns that `columns` has left out, with their types in the engine."""
+        return self._unsupported.get(table, {})
+
+    def _open_table(self, table: str) -> EngineTable:
+        engine, name = self._sources[table]
+        return self.engines[engine]._open_table(name, self._across_partitions.get(table))
+
     def _read_columns(self, tables: Sequence[Table]) -> Mapping[str, Mapping[str, str]]:
         problems: list[ModelProblem] = []
         found: dict[str, Mapping[str, str]] = {}
@@ -67,12 +83,14 @@ class EngineTables(TableQueries, OutsideTables):
                 problems.append(ModelProblem(path, "UNKNOWN_ENGINE", text, near, word=engine))
                 continue
             try:
-                columns = self.engines[engine].table(name).columns
+                columns = self._open_table(table.name).columns
+                types = self.engines[engine]._read_types(name)
             except EngineAwayError as error:
                 _log.warning("the columns of table %r are those of the last start: %s", table.name, error)
             except EngineUnavailableError as error:
                 problems.append(ModelProblem(path, "SOURCE_UNREADABLE", str(error)))
             else:
+                self._unsupported[table.name] = {name: kind for name, kind in types.items() if name not in columns}
                 found[table.name] = {name: "VARCHAR" if kind == ENCODED else kind for name, kind in columns.items()}
         if problems:
             raise ModelError(problems)
@@ -96,7 +114,7 @@ class EngineTables(TableQueries, OutsideTables):
         keys = {
             join.table.name: join.table.key for join in model.joins.joins.values() if join.table != model.joins.base
         }
-        rows = EngineRows(self.engines[engine], {name: self._sources[name][1] for name in tables}, keys, model)
+        rows = EngineRows(self.engines[engine], {name: partial(self._open_table, name) for name in tables}, keys, model)
         if problems := [*_problems(model, rows)]:
             raise ModelError(problems)
         return rows

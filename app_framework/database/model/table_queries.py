@@ -27,3 +27,7 @@ class TableQueries(ABC):
         Raises:
             ModelError: a query has mistakes, or a type has to be declared.
         """
+
+    def get_unsupported_columns(self, table: str) -> Mapping[str, str]:
+        """Return the columns that `columns` has left out, with their types in the other database."""
+        return {}

@@ -83,7 +83,7 @@ class LookupBuilder:
             self._reader.add(path, "COLUMN_REQUIRED", text)
         elif column is None:
             near = near_matches(name, table.columns)
-            text = f"table {table.name!r} has no column {name!r}."
+            text = f"{table._explain_absence(name)}."
             self._reader.add(path, "UNKNOWN_COLUMN", text, near, word=name)
         return column
 

@@ -13,7 +13,7 @@ from copy import copy
 from dataclasses import dataclass, field, replace
 from itertools import islice
 from types import TracebackType
-from typing import TYPE_CHECKING, Protocol, TypeVar
+from typing import TYPE_CHECKING, Protocol, TypeVar, runtime_checkable
 
 from app_framework.database.engine.query_pool import PendingResult
 from app_framework.database.expressions.parser import UnresolvedNameError
@@ -336,6 +336,14 @@ class CellRowInput(RowInput, Protocol):
         """Use a time zone instead of UTC for calendars of times with a zone. An empty name changes nothing."""
 
 
+@runtime_checkable
+class PrefetchingInput(Protocol):
+    """An input that gets all rows at once, and so can fail before an answer has begun."""
+
+    def prefetch(self, sql: str, parameters: Sequence[object]) -> None:
+        """Fetch the rows of the statement that is read next."""
+
+
 class RowSet:
     """The answer to a `Drillthrough`. Iterate over its rows once, then close it, or use it as a context manager.
 
@@ -475,11 +483,14 @@ def open_rows(plan: RowPlan, stream: CellRowInput, view: DataView, node: str, ro
     count = int(str(stream.query(counted.text, counted.parameters)[0][0]))
     if min(count, count if plan.limit is None else plan.limit) > rows_max:
         raise TooLargeError(rows_max)
+    statement = write_rows(plan)
+    if isinstance(stream, PrefetchingInput):
+        stream.prefetch(statement.text, statement.parameters)
     return RowSet(
         plan.cell.cube,
         [RowSetColumn(column.name, column.answered(plan.cell.time_zone).name) for column in plan.columns],
         count=count,
         versions={node: view.version},
         stream=stream,
-        statement=write_rows(plan),
+        statement=statement,
     )

@@ -436,6 +436,9 @@ class JoinTree:
         if candidates:
             choices = tuple(".".join((*join.path, name)) for join in candidates)
             raise UnresolvedNameError(f"column {written!r} is ambiguous: it may be {', '.join(choices)}", choices)
+        for join in [exact] if exact and path else self.joins.values():
+            if name in join.table._unsupported:
+                raise UnresolvedNameError(join.table._explain_absence(name), ())
         near = near_matches(written, self._spellings(parts))
         raise UnresolvedNameError(f"table {self.base.name!r} reaches no column {written!r}", near, written)
 
