@@ -73,7 +73,7 @@ EVENT_COLUMNS = ("application", "target", "sequence", "event", "type", "key", "t
 delayed = sa.Table(
     "af_delayed",
     metadata,
-    sa.Column("id", deliveries.c.id.type, primary_key=True),
+    sa.Column("id", deliveries.c.id.type, sa.Identity(), primary_key=True),  # unlike a serial, it needs no grant
     *(sa.Column(name, deliveries.c[name].type) for name in ("created", "due", *EVENT_COLUMNS)),
     sa.Index("af_delayed_due", "application", "due", "id"),
     sa.Index("af_delayed_created", "application", "created"),
@@ -110,7 +110,22 @@ schedules = sa.Table(
 )
 versions = sa.Table("af_outbox_versions", metadata, sa.Column("version", sa.Integer, primary_key=True))
 
-UPGRADES: list[Callable[[sa.Connection], object]] = [metadata.create_all]
+_LIST_GRANTS = sa.text(
+    "SELECT privilege_type, CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END "
+    "FROM pg_class, aclexplode(coalesce(relacl, acldefault('r', relowner))) WHERE oid = 'af_deliveries'::regclass"
+)
+
+
+def _add_job_tables(connection: sa.Connection) -> None:
+    """Add the tables of version 2. Each user gets its rights for the deliveries, so that it still starts."""
+    metadata.create_all(connection, added := [delayed, subscriptions, processes, schedules])
+    if connection.dialect.name == "postgresql":
+        for right, user in connection.execute(_LIST_GRANTS).all():
+            grant = f"GRANT {right} ON {', '.join(each.name for each in added)} TO {user}"
+            connection.exec_driver_sql(grant, execution_options={"no_parameters": True})
+
+
+UPGRADES: list[Callable[[sa.Connection], object]] = [_add_job_tables]
 """The steps from version 1 on. They only add, because nodes of the previous release still use the tables."""
 
 

@@ -86,6 +86,26 @@ def test_a_read_only_process_starts_unless_it_has_a_listener(server: str, caplog
         assert "af migrate" in runner.profiles("worker").fails().description
 
 
+def test_a_user_who_cannot_create_tables_keeps_working_after_their_upgrade(server: str) -> None:
+    with fresh_database(server) as address:
+        listener, url = make_listener(heard := []), make_url(address)
+        with make_runner(address, listener).run():
+            pass
+        for statement in (
+            "DROP TABLE af_delayed, af_subscriptions, af_processes, af_schedules",
+            "UPDATE af_outbox_versions SET version = 1",
+            f"CREATE USER {url.database} PASSWORD 'test'",
+            *(f"GRANT ALL ON ALL {each} IN SCHEMA public TO {url.database}" for each in ("TABLES", "SEQUENCES")),
+        ):
+            query(address, statement)
+        with make_runner(address, listener).run():
+            pass
+        restricted = url.set(username=url.database, password="test").render_as_string(hide_password=False)
+        with make_runner(restricted, listener).run() as shop:
+            shop[Messages].publish(OrderPlaced(number=1), delay=0.1)
+            wait_until(lambda: heard)
+
+
 def test_renames_and_their_rollback_keep_each_event_once(sqlite: str) -> None:
     heard = []
     for number, (name, former) in enumerate([("a", None), ("b", "a"), ("c", "b"), ("b", None), ("a", None)]):
