@@ -12,6 +12,7 @@ from benchmarks.answers import drillthrough_memory, large_answers
 from benchmarks.applications.contexts import time_test_contexts
 from benchmarks.applications.cube_tests import compare_cube_tests
 from benchmarks.applications.development import compare_web_start, request_during_reloads
+from benchmarks.applications.jobs import compare_delayed_events, compare_hanging_listeners, compare_job_queues
 from benchmarks.applications.listeners import compare_backlogs, compare_durable_events, compare_typed_messages
 from benchmarks.applications.probes import compare_probes, probe_during_description
 from benchmarks.applications.routes import compare_with_frameworks
@@ -256,6 +257,19 @@ with the injected session; orders are placed one after the other. The backlogs h
             "typed-messages": Comparison(lambda _: compare_typed_messages(), 6),
             "durable-events": Comparison(lambda _: compare_durable_events(), 20),
             "event-backlog": Comparison(lambda _: compare_backlogs()),
+        },
+    ),
+    Section(
+        "jobs",
+        "Durable listeners as a job queue",
+        """\
+A job inserts one row through an `AsyncSession`, in every queue. Its time is the processor time of the worker and of
+PostgreSQL together, without publishing and without fsync. Four jobs run at once, with PgQueuer up to 20. The time of
+the route is wall time.""",
+        {
+            "job-queues": Comparison(lambda _: compare_job_queues()),
+            "delayed-events": Comparison(lambda _: compare_delayed_events()),
+            "hanging-listeners": Comparison(lambda _: compare_hanging_listeners()),
         },
     ),
     Section(

@@ -1,0 +1,217 @@
+"""Durable listeners as a job queue on PostgreSQL: against other queues, beside delayed events, and while they hang."""
+
+import asyncio
+import contextlib
+import importlib.util
+import time
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from datetime import timedelta
+from statistics import median
+
+import psutil
+import psycopg
+import sqlalchemy as sa
+from fastapi import APIRouter
+from pydantic import BaseModel
+from sqlalchemy.ext.asyncio import AsyncEngine, AsyncSession
+
+from app_framework import ApplicationContext, Autowired, after_commit, component
+from app_framework.messaging import Messages, message, on_message
+from app_framework.messaging.autoconfigure import MessagingAutoConfiguration
+from app_framework.outbox.tables import delayed
+from app_framework.sql import transaction
+from app_framework.sql.autoconfigure import SqlAutoConfiguration
+from app_framework.testing import Client, ContextRunner, fresh_database, postgres
+from app_framework.web.autoconfigure import WebAutoConfiguration
+from benchmarks.comparison import NOT_INSTALLED, Case, Side, Target
+
+JOBS = 250
+UNTIMED = 20
+"""The first jobs of a round, in which a worker starts."""
+DELAYED = 100_000
+REQUESTS = 60
+INSERT = sa.text("INSERT INTO done VALUES (:number)")
+
+router = APIRouter()
+
+
+@router.get("/catalog")
+async def read_catalog(session: Autowired[AsyncSession]) -> None:
+    await session.execute(sa.text("SELECT 1"))
+
+
+@message("jobs.wanted")
+class Job(BaseModel):
+    number: int
+
+
+@component
+class Worker:
+    """Runs the same job for every queue, and measures the processor time of this process and the server."""
+
+    def __init__(self, engine: AsyncEngine, messages: Messages) -> None:
+        self._engine, self._messages = engine, messages
+        self._marks: list[float] = []
+        self._count = 0
+        self._done = asyncio.Event()
+
+    @on_message(durable="jobs")
+    async def work(self, job: Job, session: AsyncSession) -> None:
+        await session.execute(INSERT, dict(job))
+        self.count()
+
+    async def work_for_peer(self, number: int) -> None:
+        async with AsyncSession(self._engine) as session, session.begin():
+            await session.execute(INSERT, {"number": number})
+        self.count()
+
+    @after_commit
+    def count(self) -> None:
+        self._count += 1
+        if self._count in (UNTIMED, JOBS):
+            self._marks.append(time.process_time() + self._read_server_s())
+        if self._count == JOBS:
+            self._done.set()
+
+    async def publish(self) -> None:
+        async with transaction():
+            for number in range(JOBS):
+                await self._messages.publish(Job(number=number))
+
+    async def measure_ms(self, run_jobs: Callable[[], Awaitable[None]]) -> float:
+        async with self._engine.connect() as connection:
+            self._server = psutil.Process(await connection.scalar(sa.text("SELECT pg_backend_pid()"))).parents()[0]
+        self._count, self._marks, self._done = 0, [], asyncio.Event()
+        await run_jobs()
+        await self._done.wait()
+        return (self._marks[1] - self._marks[0]) * 1000 / (JOBS - UNTIMED)
+
+    def _read_server_s(self) -> float:
+        used_s = 0.0
+        for each in (*self._server.children(), self._server):
+            with contextlib.suppress(psutil.NoSuchProcess):  # its time has gone to its parent
+                used_s += sum(each.cpu_times()[:4])
+        return used_s
+
+
+@component
+class Partners:
+    async def hang(self, session: AsyncSession) -> None:
+        await read_catalog(session)
+        await asyncio.Event().wait()
+
+    @on_message(durable="mail")
+    async def mail(self, job: Job, session: AsyncSession) -> None:
+        await self.hang(session)
+
+    @on_message(durable="crm")
+    async def crm(self, job: Job, session: AsyncSession) -> None:
+        await self.hang(session)
+
+    @on_message(durable="carrier")
+    async def carrier(self, job: Job, session: AsyncSession) -> None:
+        await self.hang(session)
+
+
+@contextlib.contextmanager
+def compare_job_queues() -> Iterator[Sequence[Case]]:
+    with postgres() as server, contextlib.ExitStack() as stack:
+        context = _open(stack, server, Worker)
+        address = str(context.environment.get("sql.url")).replace("+psycopg", "")
+        references, absent = {}, {}
+        for name, install in (("Procrastinate", _install_procrastinate), ("PgQueuer", _install_pgqueuer)):
+            if importlib.util.find_spec(name.lower()):
+                references[name] = _time_jobs(context, context.call(install(address, context[Worker])))
+            else:
+                absent[name] = NOT_INSTALLED
+        yield [Case("job-insert", "A job with one INSERT", _time_jobs(context), references, Target(1.0), absent)]
+
+
+@contextlib.contextmanager
+def compare_delayed_events() -> Iterator[Sequence[Case]]:
+    with postgres() as server, contextlib.ExitStack() as stack:
+        context = _open(stack, server, Worker)
+        context[Messages].publish(Job(number=0), delay=timedelta(days=1))
+        columns = [each for each in delayed.c if each.name != "id"]
+        copies = sa.select(*columns).join(sa.func.generate_series(2, DELAYED).table_valued("n"), sa.true())
+        with context[sa.Engine].begin() as connection:
+            connection.execute(delayed.insert().from_select(columns, copies))
+        references = {"without them": _time_jobs(_open(stack, stack.enter_context(postgres()), Worker))}
+        yield [Case("job-delayed", "A job beside 100,000 delayed events", _time_jobs(context), references, Target(1.2))]
+
+
+@contextlib.contextmanager
+def compare_hanging_listeners() -> Iterator[Sequence[Case]]:
+    with postgres() as server, contextlib.ExitStack() as stack:
+
+        def time_route(events: int) -> Side:
+            client = stack.enter_context(Client(context := _open(stack, server, Partners, router)))
+            for number in range(events):
+                context[Messages].publish(Job(number=number))
+
+            def request_ms() -> float:
+                began_s = time.perf_counter()
+                assert client.get("/catalog").status_code == 200
+                return (time.perf_counter() - began_s) * 1000
+
+            return lambda: median(request_ms() for _ in range(REQUESTS))
+
+        title = "A SQL route beside three listeners that hang"
+        yield [Case("job-hanging", title, time_route(8), {"beside idle ones": time_route(0)}, Target(1.3))]
+
+
+def _open(stack: contextlib.ExitStack, server: str, *sources: object) -> ApplicationContext:
+    settings = {
+        "sql": {"url": stack.enter_context(fresh_database(server)), "slow-statement": "1m"},
+        "messaging": {"durable.timeout": "1h", "drain-timeout": "10ms"},
+        "server.enabled": False,
+    }
+    runner = ContextRunner([MessagingAutoConfiguration, SqlAutoConfiguration, WebAutoConfiguration], sources)
+    context = stack.enter_context(runner.properties(settings).run())
+    with context[sa.Engine].begin() as connection:
+        connection.exec_driver_sql("CREATE TABLE done (number integer)")
+    return context
+
+
+def _time_jobs(context: ApplicationContext, run_jobs: Callable[[], Awaitable[None]] | None = None) -> Side:
+    return lambda: context.call(context[Worker].measure_ms(run_jobs or context[Worker].publish))
+
+
+async def _install_procrastinate(address: str, worker: Worker) -> Callable[[], Awaitable[None]]:
+    from procrastinate import App, PsycopgConnector
+
+    app = App(connector=PsycopgConnector(conninfo=address))
+    task = app.task(name="job")(worker.work_for_peer)
+    async with app.open_async():
+        await app.schema_manager.apply_schema_async()
+
+    async def run_jobs() -> None:
+        async with app.open_async():
+            await task.batch_defer_async(*({"number": number} for number in range(JOBS)))
+            await app.run_worker_async(
+                concurrency=4, wait=False, delete_jobs="successful", install_signal_handlers=False
+            )
+
+    return run_jobs
+
+
+async def _install_pgqueuer(address: str, worker: Worker) -> Callable[[], Awaitable[None]]:
+    from pgqueuer import Job as PeerJob, PsycopgDriver, Queries, QueueManager
+    from pgqueuer.types import QueueExecutionMode
+
+    async with await psycopg.AsyncConnection.connect(address, autocommit=True) as connection:
+        await Queries(PsycopgDriver(connection)).install()
+
+    async def work(job: PeerJob) -> None:
+        await worker.work_for_peer(int(job.payload or 0))
+
+    async def run_jobs() -> None:
+        async with await psycopg.AsyncConnection.connect(address, autocommit=True) as connection:
+            manager = QueueManager(queries := Queries(PsycopgDriver(connection)))
+            manager.entrypoint("job")(work)
+            await queries.enqueue(["job"] * JOBS, [b"%d" % number for number in range(JOBS)], [0] * JOBS)
+            await manager.run(
+                mode=QueueExecutionMode.drain, max_concurrent_tasks=20, dequeue_timeout=timedelta(milliseconds=20)
+            )
+
+    return run_jobs
