@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import concurrent.futures
 import contextvars
-import threading
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
@@ -14,6 +13,7 @@ from typing import Any
 from sqlalchemy.pool import PoolProxiedConnection
 from sqlalchemy.util import await_only
 
+from app_framework._internal.daemon_threads import DaemonThread
 from app_framework.boot.units.functions import call_in_thread
 from app_framework.outbox.limits import SharedLimits
 from app_framework.sql.connection_guard import GUARD, cut_connection
@@ -95,8 +95,7 @@ class Attempt:
             with suppress(RuntimeError):  # the event loop is closed
                 self._loop.call_soon_threadsafe(ended.set_result, None)
 
-        variables = contextvars.copy_context()
-        threading.Thread(target=variables.run, args=[run], name=f"listener {self._name}", daemon=True).start()
+        DaemonThread(partial(contextvars.copy_context().run, run), f"listener {self._name}").start()
         try:
             await asyncio.shield(ended)
         except asyncio.CancelledError:

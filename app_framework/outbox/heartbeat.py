@@ -21,6 +21,7 @@ from typing import Any
 import sqlalchemy as sa
 from typing_extensions import override
 
+from app_framework._internal.daemon_threads import DaemonThread
 from app_framework.outbox.clock import DatabaseClock
 from app_framework.outbox.tables import processes
 from app_framework.sql.database import SqlDatabase
@@ -84,7 +85,7 @@ class Heartbeat:
                 loop.set_default_executor(_SameThread())
                 loop.run_until_complete(self._run(first))
 
-        self._thread = threading.Thread(target=run, name="heartbeat", daemon=True)
+        self._thread = DaemonThread(run, "heartbeat", self._stopping.set)
         self._thread.start()
         try:
             await asyncio.to_thread(first.result)
