@@ -162,14 +162,18 @@ class Dispatcher:
     async def _take_over(self) -> None:
         """Retry orphans. Suspects run one at a time, so that one which crashes the process dies alone."""
         self._may_take_over, self._may_have_work = False, True
-        name, limits, take = self.target.name, self._limits, partial(self._sessions.commit, self._queue.take_over)
-        if claims := await take(name, self._count_free_places(), list(self.running), self.target.attempts):
+        limits, held = self._limits, list(self.running)
+
+        async def take(count: int, attempts: int | None) -> Sequence[Claim]:
+            return await self._sessions.commit(self._queue.take_over, self.target.name, count, held, attempts)
+
+        if claims := await take(self._count_free_places(), self.target.attempts):
             self._may_take_over = True
             self._start_workers(claims)
         elif not limits.has_suspect:
             limits.has_suspect = True
             try:
-                claims = await take(name, 1, list(self.running), None)
+                claims = await take(1, None)
             finally:
                 limits.has_suspect = bool(claims)
             for claim in claims:
@@ -235,7 +239,8 @@ class Dispatcher:
         self._next_claim_s = max(self._next_claim_s, loop_time_s() + seconds)
 
     async def _deliver(self, claim: Claim, worker: asyncio.Task[None], *, claims_next: bool) -> Claim | None:
-        target, following = self.target, None
+        target = self.target
+        following: Claim | None = None
         timeout_s, claimed_s = target.choose_timeout(claim), claim.claimed_until - self._queue.lease_s
 
         async def complete() -> None:

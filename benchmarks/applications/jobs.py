@@ -7,6 +7,7 @@ import time
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from datetime import timedelta
 from statistics import median
+from typing import Any
 
 import psutil
 import psycopg
@@ -187,7 +188,8 @@ async def _install_procrastinate(address: str, worker: Worker) -> Callable[[], A
 
     async def run_jobs() -> None:
         async with app.open_async():
-            await task.batch_defer_async(*({"number": number} for number in range(JOBS)))
+            jobs: list[dict[str, Any]] = [{"number": number} for number in range(JOBS)]
+            await task.batch_defer_async(*jobs)
             await app.run_worker_async(
                 concurrency=4, wait=False, delete_jobs="successful", install_signal_handlers=False
             )
