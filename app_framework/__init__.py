@@ -53,9 +53,10 @@ if TYPE_CHECKING:
         runner,
         scheduled,
     )
+    from app_framework.notebook.opening import open_cube
     from app_framework.web import Autowired
 
-_FROM_WEB = frozenset({"Autowired"})
+_OUTSIDE_BOOT = {"Autowired": ".web", "open_cube": ".notebook.opening"}
 
 __all__ = [
     "Application",
@@ -93,6 +94,7 @@ __all__ = [
     "on_property",
     "on_resource",
     "on_single_candidate",
+    "open_cube",
     "runner",
     "scheduled",
 ]
@@ -105,7 +107,7 @@ if not TYPE_CHECKING:
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
         from importlib import import_module
 
-        package = import_module(".web" if name in _FROM_WEB else ".boot", __name__)
+        package = import_module(_OUTSIDE_BOOT.get(name, ".boot"), __name__)
         value: object = getattr(package, name)
         globals()[name] = value
         return value

@@ -1,14 +1,15 @@
-"""Messages of `af open`: the decisions about the cube of the files, or the reason why the files cannot be read."""
+"""The node of `af open`: its configuration, the decisions about its cube, and why its files cannot be read."""
 
 from __future__ import annotations
 
 import logging
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+from app_framework._internal import yaml_text
 from app_framework.boot import FailureAnalysis, configuration, failure_analyzer
 from app_framework.cli.file_settings import options_in, with_options
 from app_framework.cli.output import description_list
@@ -21,6 +22,7 @@ from app_framework.inference.application import InferredApplication
 from app_framework.inference.data_files import OpenedTables
 from app_framework.inference.profile import TableProfile
 from app_framework.inference.roles import IN_DOUBT
+from app_framework.inference.saved_application import FILE, declaration
 
 _LOADING = re.compile(r"table '[^']*' cannot be loaded: ")
 LISTED_MAX = 30
@@ -28,7 +30,23 @@ LISTED_MAX = 30
 WARNINGS_MAX = 20
 
 
-def explaining_configuration(opened: OpenedTables) -> type:
+def write_configuration(
+    tables: Sequence[Table], folder: Path, port: int, views: Path, references: Sequence[str] = ()
+) -> Path:
+    """Write the configuration of the node into its temporary folder, and return the file. It logs only warnings."""
+    declared = {"references": [*references]} if references else {}
+    document: dict[str, object] = {
+        "app": {"name": tables[0].name, "data-dir": str(folder / "data")},
+        "server": {"port": port},
+        "studio": {"views-file": str(views)},
+        "logging": {"level": {"root": "warn"}},
+        "database": {"tables": {table.name: declaration(table) for table in tables}, **declared},
+    }
+    (folder / FILE).write_text(yaml_text.configuration(document, {}), encoding="utf-8")
+    return folder / FILE
+
+
+def explaining_configuration(opened: OpenedTables, advice: str = "Fix the files.") -> type:
     """Return a configuration that explains files that cannot be read, for users who have none of their own."""
 
     @configuration
@@ -42,7 +60,7 @@ def explaining_configuration(opened: OpenedTables) -> type:
             tables = [str(problem.path[2]) if len(problem.path) > 2 else "" for problem in error.problems]
             choices = (options_in(reason, _scope(opened, table)) for reason, table in zip(reasons, tables, strict=True))
             actions = dict.fromkeys(f"Specify how to read them: {' or '.join(each)}" for each in choices if each)
-            return FailureAnalysis("\n".join(reasons), "\n".join(actions) or "Fix the files.")
+            return FailureAnalysis("\n".join(reasons), "\n".join(actions) or advice)
 
     return OpenedFiles
 
@@ -72,12 +90,13 @@ def _scope(opened: OpenedTables, table: str) -> str:
     return opened.first_files.get(table, "") if len(opened.tables) > 1 else ""
 
 
-def summary(application: InferredApplication, warnings: Iterable[str] = ()) -> str:
-    """Return a line for each decision worth knowing."""
+def summary(application: InferredApplication, warnings: Iterable[str] = (), *, for_python: bool = False) -> str:
+    """Return a line for each decision worth knowing. For Python, fields have the names that queries use."""
     tables = sorted(application.tables, key=lambda table: table.name != application.cube.name)
     lines = [_size(table, application.profiles[table.name]) for table in tables]
-    lines.append(description_list([(head, _listed(items)) for head, items in _decisions(application)]))
-    if told := [*_unused_tables(application), *_drop_settled(application, warnings)]:
+    decisions = _decisions(application, for_python=for_python)
+    lines.append(description_list([(head, _listed(items)) for head, items in decisions]))
+    if told := [*_unused_tables(application, for_python=for_python), *_drop_settled(application, warnings)]:
         # Not wrapped, so that options can be copied.
         lines += ["", *(f"warning: {text}" for text in told[:WARNINGS_MAX])]
         lines += [f"and {len(told) - WARNINGS_MAX:,} more warnings"] * (len(told) > WARNINGS_MAX)
@@ -98,31 +117,40 @@ def _listed(items: list[str]) -> str:
     return ", ".join(items[:LISTED_MAX]) + f" and {len(items) - LISTED_MAX:,} more" * (len(items) > LISTED_MAX)
 
 
-def _unused_tables(application: InferredApplication) -> Iterator[str]:
+def _unused_tables(application: InferredApplication, *, for_python: bool) -> Iterator[str]:
     """Yield a warning about the tables that the cube does not reach."""
     reached = {application.cube.name}
     known = [each.reference for each in application.references]
     while new := {each.target for each in known if each.source in reached} - reached:
         reached |= new
+    advice = "Open their files separately to see them"
+    if for_python:
+        reached |= {name for name, profile in application.profiles.items() if profile.rows == 1}  # parameters
+        advice = "Join them with `references`, or read them with a `lookup`"
     if unused := [table.name for table in application.tables if table.name not in reached]:
         yield (
             f"the rows of {_listed(unused)} are not in the cube, because {application.cube.name} has other columns and"
-            " does not refer to them. Open their files separately to see them"
+            f" does not refer to them. {advice}"
         )
 
 
 def _size(table: Table, profile: TableProfile) -> str:
     """Return the size of a table in one line."""
     files = len(table.source.files) if table.source else 1
-    return f"{table.name}: {profile.rows:,} rows, {len(profile.columns)} columns{f', {files} files' * (files > 1)}"
+    rows = "1 row" if profile.rows == 1 else f"{profile.rows:,} rows"
+    return f"{table.name}: {rows}, {len(profile.columns)} columns{f', {files} files' * (files > 1)}"
 
 
-def _decisions(application: InferredApplication) -> Iterator[tuple[str, list[str]]]:
+def _decisions(application: InferredApplication, *, for_python: bool) -> Iterator[tuple[str, list[str]]]:
     cube = application.cube
-    if cube.dimensions:
+    measures = {name: name if for_python else body["caption"] for name, body in cube.measures.items()}
+    if cube.dimensions and for_python:
+        hierarchies = (each for dimension in cube.definition.dimensions for each in dimension.hierarchies)
+        yield "levels", [" > ".join(level.name for level in each.levels) for each in hierarchies]
+    elif cube.dimensions:
         yield "levels", [_levels(name, dimension) for name, dimension in cube.dimensions.items()]
-    yield "measures", [measure["caption"] for measure in cube.measures.values()]
-    if unclear := [cube.measures[path[1]]["caption"] for path, why in cube.reasons.items() if why == IN_DOUBT]:
+    yield "measures", [*measures.values()]
+    if unclear := [measures[path[1]] for path, why in cube.reasons.items() if why == IN_DOUBT]:
         yield "in doubt", [f"{_listed(unclear)}: not summed, because nothing shows that the values are amounts"]
     base = next(table for table in application.tables if table.name == cube.name)
     is_checked = base.source is not None and format_of_files(base.source.format) != "parquet"  # as texts
@@ -134,7 +162,8 @@ def _decisions(application: InferredApplication) -> Iterator[tuple[str, list[str
         yield "check", odd
     for file, (chosen, *others) in _sheets(application.tables):
         if others:
-            yield "sheets", [f"{chosen} of {file}; others with --set sheet=NAME: {', '.join(others)}"]
+            option = "settings='sheet=NAME'" if for_python else "--set sheet=NAME"
+            yield "sheets", [f"{chosen} of {file}; others with {option}: {', '.join(others)}"]
     if cube.omitted:
         yield "left out", [f"{' '.join(name.split())} ({reason})" for name, reason in cube.omitted.items()]
 

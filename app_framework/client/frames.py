@@ -156,7 +156,7 @@ def pivot(frame: pandas.DataFrame, levels: Sequence[str], count: int) -> pandas.
     kept = [name for name in frame.index.names if name not in levels]
     places = {key: place for place, key in enumerate(zip(_members(frame, kept), _members(frame, levels), strict=True))}
     first = [key for key, place in places.items() if place < count]
-    rows, columns = _in_order(first), _in_order((column, row) for row, column in first)
+    rows, columns = order_keys(first), order_keys((column, row) for row, column in first)
     found: dict[Key, Any] = {}
     for measure in frame.columns:
         values = frame[measure].reset_index(drop=True)
@@ -180,13 +180,13 @@ def _members(frame: pandas.DataFrame, levels: Sequence[str]) -> list[Key]:
     return [*zip(*lists, strict=True)]
 
 
-def _in_order(pairs: Iterable[tuple[Key, Key]]) -> list[Key]:
+def order_keys(pairs: Iterable[tuple[Key, Key]]) -> list[Key]:
     """Return the first keys of the pairs in an order that holds within each second key.
 
     An answer has the order of the model, but a group may lack members that another one has. If the groups are in
     different orders, because the query sorts by a measure, the order is that of the first appearance.
 
-    >>> _in_order([((2,), ("a",)), ((3,), ("a",)), ((1,), ("b",)), ((2,), ("b",))])
+    >>> order_keys([((2,), ("a",)), ((3,), ("a",)), ((1,), ("b",)), ((2,), ("b",))])
     [(1,), (2,), (3,)]
     """
     groups: dict[Key, list[Key]] = {}

@@ -26,12 +26,28 @@ class InferredApplication:
     cube: InferredCube
 
 
-async def infer_application(database: Database, tables: Sequence[Table]) -> InferredApplication:
-    """Return the application for the loaded tables of a database, which gets the references between them."""
+async def infer_application(
+    database: Database, tables: Sequence[Table], levels: Mapping[str, Sequence[str]] | None = None
+) -> InferredApplication:
+    """Return the application for the loaded tables of a database, which gets the references between them.
+
+    Args:
+        database: the database. The references that it has already are kept.
+        tables: the declarations of its tables.
+        levels: by table, the columns that are levels whatever their values are. Keys and referring columns always are.
+    """
+    declared = [*database.references]
+
+    def find_roles(reader: Reader, table: Table) -> TableRoles:
+        referring = (name for each in declared if each.source == table.name for name in each.source_columns)
+        roles = TableRoles.of(reader, profile_table(reader, database.tables[table.name]))
+        if roles.profile.rows == 1 and len(tables) > 1:  # parameters, to whose key no other table refers
+            return roles
+        return roles.with_levels({*table.key, *referring, *(levels or {}).get(table.name, ())})
 
     def infer(reader: Reader) -> InferredApplication:
-        roles = [TableRoles.of(reader, profile_table(reader, database.tables[table.name])) for table in tables]
-        references = find_references(reader, roles)
+        roles = [find_roles(reader, table) for table in tables]
+        references = find_references(reader, roles, declared)
         base = base_table(roles, references)
         profiles = {each.profile.name: each.profile for each in roles}
         referred = referred_tables(base, roles, references)
@@ -40,6 +56,6 @@ async def infer_application(database: Database, tables: Sequence[Table]) -> Infe
         return InferredApplication(tables, profiles, references, cube)
 
     application = await database.submit_job(infer, INFERENCE_S_MAX).wait()
-    if application.references:
-        await database.add_references([each.reference for each in application.references]).wait()
+    if found := [each.reference for each in application.references if each.reference not in declared]:
+        await database.add_references(found).wait()
     return application

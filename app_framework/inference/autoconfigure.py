@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 
@@ -25,6 +25,13 @@ class LoadedFiles:
 
     database: Database
     tables: list[Table]
+
+
+@dataclass(frozen=True, slots=True)
+class LevelColumns:
+    """The columns that are levels whatever their values are."""
+
+    by_table: Mapping[str, Sequence[str]]
 
 
 @configuration
@@ -53,10 +60,12 @@ class InferenceConfiguration:
         return loaded_files.database
 
     @bean
-    async def inferred_application(self, loaded_files: LoadedFiles) -> InferredApplication:
+    async def inferred_application(self, loaded_files: LoadedFiles, levels: LevelColumns | None) -> InferredApplication:
         """The tables and the cube."""
         with progress("Finding levels and measures"):
-            return await infer_application(loaded_files.database, loaded_files.tables)
+            return await infer_application(
+                loaded_files.database, loaded_files.tables, levels.by_table if levels else None
+            )
 
     @bean
     def inferred_cube(self, inferred_application: InferredApplication) -> CubeDefinition:

@@ -36,7 +36,7 @@ class FieldSettings:
 def list_fields(cube: InferredCube) -> dict[Path, FieldSettings]:
     """Return the fields of a cube as it was inferred, by their places in its document."""
     return {
-        path: FieldSettings(body.get("caption", path[-1]), aggregation=min(body.keys() & {"sum", "avg"}, default=None))
+        path: FieldSettings(body.get("caption", path[-1]), body.get("visible", True), _find_aggregation(body))
         for path, body in _walk_fields(cube)
     }
 
@@ -59,9 +59,9 @@ def correct_cube(inferred: InferredCube, fields: Mapping[Path, FieldSettings]) -
         if wanted.aggregation != before[path].aggregation:
             body = _aggregate(cube, path[-1], str(before[path].aggregation), wanted)  # noqa: PLW2901
             cube.reasons[path] = REASON
-        if not wanted.visible:
-            for each in _list_hierarchies(body).values():
-                each["visible"] = False
+        if not wanted.visible or not before[path].visible:
+            for each in list_hierarchies(body).values():
+                each["visible"] = wanted.visible
     if not any(each.visible for path, each in fields.items() if path[0] == "measures"):
         raise CorrectionError("At least one measure must stay visible.")
     # Pages begin with the first date, which should not be a hidden one.
@@ -70,11 +70,17 @@ def correct_cube(inferred: InferredCube, fields: Mapping[Path, FieldSettings]) -
     return lead_with_amount(replace(cube, dimensions=dimensions))
 
 
+def _find_aggregation(body: Mapping[str, Any]) -> str | None:
+    """Return the aggregation of a plain sum or mean. Another one would drop the further settings of other measures."""
+    kinds = body.keys() - {"caption", "format", "visible"}
+    return kinds.pop() if kinds in ({"sum"}, {"avg"}) else None
+
+
 def _walk_fields(cube: InferredCube) -> Iterator[tuple[Path, dict[str, Any]]]:
     """Yield the declaration of each field with its place. A date and a tree are one field each."""
     yield from ((("measures", name), body) for name, body in cube.measures.items())
     for name, dimension in cube.dimensions.items():
-        hierarchies = _list_hierarchies(dimension).values()
+        hierarchies = list_hierarchies(dimension).values()
         if any("date" in each or "tree" in each for each in hierarchies):
             yield ("dimensions", name), dimension
         else:
@@ -83,7 +89,7 @@ def _walk_fields(cube: InferredCube) -> Iterator[tuple[Path, dict[str, Any]]]:
             )
 
 
-def _list_hierarchies(body: dict[str, Any]) -> dict[str, dict[str, Any]]:
+def list_hierarchies(body: dict[str, Any]) -> dict[str, dict[str, Any]]:
     """Return the hierarchies of a dimension by name, or else the declaration itself."""
     return dict(body.get("hierarchies", {"": body}))
 
@@ -105,14 +111,14 @@ def _rename_headings(cube: InferredCube, path: Path, before: str, after: str) ->
     """Rename the dimension and the hierarchies that are named after a field."""
     if path[0] == "dimensions":
         dimension = cube.dimensions[path[1]]
-        for name, body in [(path[1], dimension), *_list_hierarchies(dimension).items()]:
+        for name, body in [(path[1], dimension), *list_hierarchies(dimension).items()]:
             if name in (before, f"{before} by month"):
                 body["caption"] = after + name.removeprefix(before)
 
 
 def _aggregate(cube: InferredCube, name: str, before: str, wanted: FieldSettings) -> dict[str, Any]:
     """Give a measure another aggregation, and return its new declaration."""
-    column, pattern = cube.measures[name][before], cube.measures[name]["format"]
+    column, pattern = cube.measures[name][before], cube.measures[name].get("format", "")
     body: dict[str, Any] = {str(wanted.aggregation): column}
     if wanted.aggregation == "closing":
         taken = {each.casefold() for each in (*cube.measures, *(level.name for level in cube.definition.levels))}

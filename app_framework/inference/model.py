@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import date
 from typing import Any
@@ -68,11 +68,24 @@ class TableRoles:
 
     profile: TableProfile
     roles: Mapping[str, ColumnRole]
+    whole_dates: Sequence[ColumnRole] = ()  # the dates that are levels under their own names, beside their parts
 
     @classmethod
     def of(cls, reader: Reader, profile: TableProfile) -> TableRoles:
         """Return a table with its roles."""
         return cls(profile, find_roles(reader, profile))
+
+    def with_levels(self, columns: Collection[str]) -> TableRoles:
+        """Return the table with some columns as levels, also if they look like amounts or numbers of rows."""
+        chosen = {
+            each.column.name: ColumnRole(
+                each.column, Use.ID if each.column.distinct <= ID_MEMBERS_MAX else Use.LEVEL, "a key or an index"
+            )
+            for each in self.having(Use.OMITTED, Use.SUM, Use.MEAN, Use.ID)
+            if each.column.name in columns and each.column.kind != "other"
+        }
+        dates = [replace(each, role=Use.ID) for each in self.having(Use.DATE) if each.column.name in columns]
+        return replace(self, roles={**self.roles, **chosen}, whole_dates=dates)
 
     def having(self, *roles: Use) -> list[ColumnRole]:
         """Return the columns with some roles, in the order of the table."""
@@ -104,6 +117,9 @@ def infer_cube(reader: Reader, base: TableRoles, referred: Sequence[ReferredTabl
     hierarchies = find_hierarchies(reader, base.profile, _levels(base))
     periods = list(builder.periods()) or list(builder.referred_dates(referred))[:1]
     dimensions = [*periods, *map(builder.levels, hierarchies), *map(builder.referred, referred)]
+    dimensions += (
+        replace(builder.levels((each,)), caption=f"{_caption(each.column)} values") for each in base.whole_dates
+    )
     opening = _opening(dimensions)
     dimensions.sort(key=lambda each: (each is not opening, _ORDER.index(each.role)))
     cube = builder.cube
@@ -113,7 +129,11 @@ def infer_cube(reader: Reader, base: TableRoles, referred: Sequence[ReferredTabl
             cube.dimensions[name] = dimension.document
             cube.reasons.update({("dimensions", name, *path): reason for path, reason in dimension.reasons.items()})
     builder.add_measures()
-    cube.omitted.update({each.column.name: each.reason for each in base.having(Use.OMITTED)})
+    for each in base.having(Use.OMITTED):
+        if each.column.type.family == "array" and each.column.type.element.family == "float":
+            builder.add_vector(each.column)
+        else:
+            cube.omitted[each.column.name] = each.reason
     return lead_with_amount(cube)
 
 
@@ -311,7 +331,12 @@ class _Builder:
                 document = {"count_distinct": column_text(column.name), "caption": text, "format": "#,##0"}
                 self._measure(self._name(f"distinct_{column.name}"), document, each.reason)
 
-    def _measure(self, name: str, document: dict[str, str], reason: str) -> None:
+    def add_vector(self, column: ColumnProfile) -> None:
+        """Add the sum of a column of vectors. It is hidden, because people look at its statistics."""
+        document = {"sum": column_text(column.name), "caption": _caption(column), "visible": False}
+        self._measure(self._name(column.name), document, "vectors, summed element by element")
+
+    def _measure(self, name: str, document: dict[str, Any], reason: str) -> None:
         self.cube.measures[name] = document
         self.cube.reasons["measures", name] = reason
 

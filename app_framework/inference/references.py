@@ -35,22 +35,27 @@ class FoundReference:
     """A reference, with the share of the values that it finds."""
 
     reference: Reference
-    found: float
+    found: float | None  # None if the user has declared it
 
     @property
     def reason(self) -> str:
         """The reason for it."""
-        return f"{self.found:.0%} of the values are found"
+        return "declared" if self.found is None else f"{self.found:.0%} of the values are found"
 
 
-def find_references(reader: Reader, tables: Sequence[TableRoles]) -> list[FoundReference]:
-    """Return the references between tables. They form no circle."""
+def find_references(
+    reader: Reader, tables: Sequence[TableRoles], declared: Sequence[Reference] = ()
+) -> list[FoundReference]:
+    """Return the declared references, and those that are found between other pairs of tables. They form no circle."""
+    given = [FoundReference(each, None) for each in declared]
+    joined = {(each.source, each.target) for each in declared}
     found: list[FoundReference] = []
     for source in sorted(tables, key=lambda table: -table.profile.rows):
         for target in tables:
-            if source is not target and not _leads(found, target.profile.name, source.profile.name):
+            start, goal = source.profile.name, target.profile.name
+            if start != goal and (start, goal) not in joined and not _leads([*given, *found], goal, start):
                 found += _between(reader, source, target)
-    return _named(found)
+    return [*given, *_named(found)]
 
 
 def base_table(tables: Sequence[TableRoles], references: Iterable[FoundReference]) -> TableRoles:

@@ -43,7 +43,7 @@ def add_model_routes(router: APIRouter, context: ApplicationContext, views_file:
                 raise HTTPException(404, f"Cube {cube!r} is not that of opened files.")
             from app_framework.studio.opened_model import OpenedModel
 
-            models[cube] = OpenedModel(application)
+            models[cube] = next(iter(context.all(OpenedModel)), None) or OpenedModel(application)
         return models[cube]
 
     @router.get(CUBES_PAGE + "/{cube}/columns")
@@ -68,16 +68,17 @@ def add_model_routes(router: APIRouter, context: ApplicationContext, views_file:
     @router.post(CUBES_PAGE + "/{cube}/application")
     async def save(cube: str, wanted: JsonBody[ApplicationToSave], manager: Autowired[Manager]) -> Response:
         """Save the cube of opened files as an application in a folder, and return the file."""
-        application = find_model(cube).application
-        from app_framework.inference.saved_application import folder_below, save_application
+        model = find_model(cube)
+        from app_framework.inference.saved_application import folder_below
 
         folder = folder_below(context.environment.directory, wanted.folder)
         file = await asyncio.to_thread(
-            lambda: save_application(
-                wanted.extend(application, manager), folder, overwrite=wanted.overwrite, views=views_file
+            lambda: model.save(
+                wanted.extend(model.application, manager), folder, overwrite=wanted.overwrite, views=views_file
             )
         )
-        return json_page({"file": str(file), "folder": str(file.parent)})
+        warning = {"warning": text} if (text := model.describe_unsaved()) else {}
+        return json_page({"file": str(file), "folder": str(file.parent), **warning})
 
 
 def _describe_columns(model: CubeModel) -> Iterator[dict[str, object]]:

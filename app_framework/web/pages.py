@@ -38,6 +38,8 @@ HEADERS = {
     "Referrer-Policy": "same-origin",
     "Cache-Control": "no-store",
 }
+PAGE_VALUES = "app_framework.page_values"
+"""The key in the scope of a request under which middleware gives further values to the template."""
 _PREFIX = re.compile(r"(/[A-Za-z0-9._~-]+)+")
 
 
@@ -77,6 +79,7 @@ class HtmlPage(Response):
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if "node" not in self._values:
             self._values = {**self._values, "node": scope["app"].state.describe_node()}
+        self._values = {**self._values, **scope.get(PAGE_VALUES, {})}
         self.render_below(path_prefix(scope))
         await super().__call__(scope, receive, send)
 

@@ -57,7 +57,7 @@ def command(
     FILE is a file such as CSV, JSON, Parquet or Excel, a folder, a pattern or an address. Levels, hierarchies and
     measures are inferred from the data. Nothing is written next to the files unless you use --save.
     """
-    from app_framework.cli.opened_files import collected_warnings
+    from app_framework.cli.opened_files import collected_warnings, write_configuration
     from app_framework.database.files.errors import FileRefusedError
     from app_framework.inference.data_files import open_tables
 
@@ -74,8 +74,7 @@ def command(
     tables = opened.tables
     sizes = _sizes(tables)
     with TemporaryDirectory(prefix="af-open-") as folder, collected_warnings(opened) as warnings:
-        config = Path(folder) / "application.yml"
-        config.write_text(_configuration(tables, Path(folder), port, _find_views(files)), encoding="utf-8")
+        config = write_configuration(tables, Path(folder), _free_port() if port is None else port, _find_views(files))
         run_in_foreground(
             Selection(settings=options, config=config, debug=debug),
             ready_file,
@@ -92,23 +91,6 @@ def _application(opened: OpenedTables) -> Application:
     from app_framework.inference.autoconfigure import InferenceConfiguration
 
     return Application("application", [InferenceConfiguration, explaining_configuration(opened)])
-
-
-def _configuration(tables: list[Table], folder: Path, port: int | None, views: Path) -> str:
-    """Return the configuration of the node. Its data folder is temporary, and its log has warnings only."""
-    from app_framework._internal.yaml_text import configuration
-    from app_framework.inference.saved_application import declaration
-
-    return configuration(
-        {
-            "app": {"name": tables[0].name, "data-dir": str(folder / "data")},
-            "server": {"port": _free_port() if port is None else port},
-            "studio": {"views-file": str(views)},
-            "logging": {"level": {"root": "warn"}},
-            "database": {"tables": {table.name: declaration(table) for table in tables}},
-        },
-        {},
-    )
 
 
 def _find_views(files: Iterable[str]) -> Path:

@@ -80,7 +80,7 @@ export const editModel = async (cube, layout, name = "") => {
     const items = lines.filter(({ field }) => field.path[0] === key).map(({ element }) => element);
     return items.length ? [!named.length && el("h3", {}, heading), el("ul", {}, items)] : [];
   });
-  const about = el("p", {}, "Clear a box to hide the field. Changes apply to all pages until af open stops. Save as application keeps them.");
+  const about = el("p", {}, "Clear a box to hide the field. Changes apply to all pages while this cube is open. Save as application keeps them.");
   openForm(named.length ? "Edit field" : "Edit model", [about, el("div", { class: "model-fields" }, groups)], "Apply", async () => {
     const changed = lines.filter(({ read }) => Object.keys(read()).length);
     if (!changed.length) return;

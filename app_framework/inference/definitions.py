@@ -1,0 +1,95 @@
+"""Measures and levels that Python code adds to an inferred cube, or puts in the place of inferred ones."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from copy import deepcopy
+from typing import Any
+
+from app_framework.inference.corrections import CorrectionError, list_hierarchies
+from app_framework.inference.model import InferredCube
+from app_framework.olap.builder.row_formulas import split_formulas
+
+REASON = "defined in Python"
+EXPRESSION_CHARS_MAX = 100_000
+
+Definitions = Mapping[str, Mapping[str, Any]]
+_TOKEN = re.compile(r"""'[^']*'|(?i:\bAS\s+\w+|\bINTERVAL\s+\S+\s+\w+)|(?:"[^"]*"|[\w.])+(?:\s*\()?""")
+"""Texts, types, units, paths and calls are matched as a whole, so that no part of them is taken for a level."""
+
+
+def define_fields(inferred: InferredCube, definitions: Definitions) -> InferredCube:
+    """Return a cube with some definitions. Those with an `expression` are levels, as in a query.
+
+    Raises:
+        CorrectionError: one would replace a part of a date or a tree.
+    """
+    cube = deepcopy(inferred)
+    known = {level.name: level.text for level in inferred.definition.levels}
+    defined = {name: str(body["expression"]) for name, body in definitions.items() if "expression" in body}
+    for name, part in split_formulas(definitions).items():
+        if name != part.owner and (name in known or name in inferred.measures):
+            raise CorrectionError(f"The formula of {part.owner!r} needs the name {name!r}. Call it something else.")
+        body, levels = dict(part.declaration), _find_levels(cube, name) if name in known else None
+        if name in defined:
+            cube.measures.pop(name, None)
+            levels = _add_dimension(cube, name) if levels is None else levels
+            levels[name] = body | {"expression": _expand_levels((name,), defined, known)}
+        else:
+            if levels is not None:
+                del levels[name]
+            cube.measures[name], cube.reasons["measures", name] = body, REASON
+    _drop_empty_dimensions(cube)
+    return cube
+
+
+def _find_levels(cube: InferredCube, name: str) -> dict[str, Any]:
+    """Return the levels of the hierarchy that has a level."""
+    for dimension in cube.dimensions.values():
+        for hierarchy in list_hierarchies(dimension).values():
+            if not hierarchy.keys() & {"date", "tree"} and name in hierarchy["levels"]:
+                levels: dict[str, Any] = hierarchy["levels"]
+                return levels
+    raise CorrectionError(f"{name!r} is a part of a date or a tree, and cannot be replaced. Choose another name.")
+
+
+def _add_dimension(cube: InferredCube, name: str) -> dict[str, Any]:
+    """Add a dimension, and return its levels."""
+    while name.casefold() in map(str.casefold, cube.dimensions):
+        name += "_"
+    levels: dict[str, Any] = {}
+    cube.dimensions[name], cube.reasons["dimensions", name] = {"levels": levels}, REASON
+    return levels
+
+
+def _expand_levels(chain: tuple[str, ...], defined: Mapping[str, str], inferred: Mapping[str, str]) -> str:
+    """Return the expression of the last level of a chain over columns, because a model's levels read no other levels.
+
+    Within its own definition, a name keeps its earlier meaning.
+
+    >>> _expand_levels(("decade",), {"decade": "year // 10 || ' year'"}, {"year": "year(day)"})
+    "(year(day)) // 10 || ' year'"
+    """
+
+    def expand(token: re.Match[str]) -> str:
+        name = token[0].strip('"')
+        if name in defined and name not in chain:
+            return f"({_expand_levels((*chain, name), defined, inferred)})"
+        return f"({inferred[name]})" if inferred.get(name) and inferred[name].strip('"') != name else token[0]
+
+    text = _TOKEN.sub(expand, defined[chain[-1]])
+    if len(text) > EXPRESSION_CHARS_MAX:
+        raise CorrectionError(
+            f"With the levels that it reads, {chain[0]!r} exceeds {EXPRESSION_CHARS_MAX:,} characters."
+        )
+    return text
+
+
+def _drop_empty_dimensions(cube: InferredCube) -> None:
+    for name, dimension in [*cube.dimensions.items()]:
+        kept = {key: each for key, each in list_hierarchies(dimension).items() if each["levels"]}
+        if not kept:
+            del cube.dimensions[name]
+        elif "hierarchies" in dimension:
+            dimension["hierarchies"] = kept

@@ -1,0 +1,169 @@
+"""The cube that `open_cube` returns, and the nodes of such cubes that are open in this process."""
+
+from __future__ import annotations
+
+import concurrent.futures.thread  # noqa: F401 - its exit hook has to be older than ours, so that it runs later
+import os
+import threading
+import warnings
+import weakref
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, NoReturn, Self
+
+from app_framework.client import Cube
+from app_framework.client.query_document import Names, Where, json_value, names
+from app_framework.errors import UserError
+from app_framework.inference.saved_application import ApplicationExistsError
+from app_framework.notebook.inputs import Inputs
+from app_framework.notebook.node import NotebookNode
+from app_framework.notebook.pivot import CELLS_MAX, Pivot, tabulate, write_layout
+from app_framework.olap.http.section import cube_url
+
+_open: dict[NotebookNode, weakref.ref[OpenedCube]] = {}
+
+
+class OpenedCube(Cube):
+    """The client's `Cube`, with a model that can be changed, shown and saved. `open_cube` returns it.
+
+    Attributes:
+        url: the address of its node.
+    """
+
+    def __init__(self, inputs: Inputs) -> None:
+        self._node = node = NotebookNode(inputs)
+        super().__init__(node.client, node.model.application.cube.name)
+        self.url = node.url
+        earlier, _open[node] = dict(_open), weakref.ref(self)
+        # A notebook keeps the outputs of its cells, so it cannot be left to the garbage collector to close a cube.
+        for other, reference in earlier.items():
+            if (cube := reference()) is None:
+                _close_node(other)
+            elif other.identity == node.identity:
+                cube._close("was closed when its table was opened again. To keep both, give data frames other names")
+        print(node.summary)  # noqa: T201 - the names that the next cell needs
+
+    def define(self, /, **fields: str | Mapping[str, Any]) -> None:
+        """Add or replace measures and levels, all or none of them. Open pivot tables follow.
+
+            cube.define(revenue="sum(price * units)", side={"expression": "sign(units)"})
+
+        Args:
+            **fields: a formula, a measure as in `application.yml`, or a level with an ``expression`` over columns and
+                other levels.
+
+        Raises:
+            UserError: if a definition has a mistake, or would break another one.
+        """
+        for name, field in fields.items():
+            if not isinstance(field, str | Mapping):
+                raise UserError(f'{name}={field!r} is not a definition. Write a formula, such as {name}="sum(amount)".')
+        bodies = {name: {"formula": each} if isinstance(each, str) else each for name, each in fields.items()}
+        self._node.run(self._node.model.define(json_value(bodies), self._node.manager))
+
+    def pivot(
+        self,
+        measures: Names = (),
+        levels: Names = (),
+        columns: Names = (),
+        *,
+        where: Where | None = None,
+        branch: str | None = None,
+        height: int = 520,
+    ) -> Pivot:
+        """Return the Studio's pivot table, for the last line of a cell.
+
+        Where the browser cannot reach the node, as in a saved notebook, it shows the current numbers as a plain table.
+
+        Args:
+            measures: the values; by default those with which the Studio begins.
+            levels: the levels of the rows.
+            columns: the levels of the columns.
+            where: filters, as for `query`.
+            branch: the branch to show instead of master.
+            height: the height in pixels.
+
+        Raises:
+            ProblemError: if the cube refuses the query.
+        """
+        page = cube_url(self.name)
+        values, down, across = names(measures), names(levels), names(columns)
+        if not values:
+            first = self._node.client.get_json(f"{page}?format=json")["first"]
+            values, down = first["values"], down if down or across else first["rows"]
+        answer = self.query(values, [*down, *across], where=where, branch=branch, limit=CELLS_MAX + 1)
+        short = {full: full.rpartition(".")[2] for full in self.levels}  # the page knows levels by these names
+        layout = write_layout(
+            {
+                "rows": [short.get(name, name) for name in down],
+                "columns": [short.get(name, name) for name in across],
+                "values": values,
+                "where": {short.get(name, name): json_value(each) for name, each in (where or {}).items()},
+                "branch": branch,
+            }
+        )
+        framed = f"{self.url}{page}?{self._node.pages.frame_query}#{layout}"
+        return Pivot(f"{self.url}{page}#{layout}", framed, int(height), tabulate(answer, len(down), len(across)))
+
+    def save(self, folder: str | os.PathLike[str], *, overwrite: bool = False) -> Path:
+        """Write an application that `af run` starts in a folder, and return its `application.yml`.
+
+        It has the model, and the current rows of the data frames and of all tables that were written to. Other files
+        stay where they are. Branches are not saved, and a warning names them.
+
+        Raises:
+            UserError: if one of the files exists, and `overwrite` is false.
+        """
+        model = self._node.model
+        try:
+            file = model.save(model.application, Path(folder).expanduser(), overwrite=overwrite, views=self._node.views)
+        except ApplicationExistsError as error:
+            error.add_note("Choose another folder, or pass overwrite=True.")
+            raise
+        if unsaved := model.describe_unsaved():
+            warnings.warn(unsaved, stacklevel=2)
+        return file
+
+    def close(self) -> None:
+        """Stop the node, and discard everything that was not saved. The end of the process does this, too."""
+        self._close("is closed. Call open_cube again")
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def _close(self, reason: str) -> None:
+        node = self._node
+        closed: Any = _Closed(self.url, f"The cube {self.name!r} {reason}.")
+        self._node = self._access = self._twin = closed
+        _close_node(node)
+
+
+class _Closed:
+    """Takes the place of a closed node, which frees its memory. Another node may get its port, so nothing is sent."""
+
+    def __init__(self, place: str, message: str) -> None:
+        self.place = place
+        self._message = message
+
+    def link_studio(self, _: str) -> str:
+        return ""
+
+    def __getattr__(self, name: str) -> NoReturn:
+        raise AttributeError(name) if name.startswith("__") else UserError(self._message)
+
+
+def _close_node(node: NotebookNode) -> None:
+    if _open.pop(node, None) is not None:
+        node.close()
+
+
+def _close_all() -> None:
+    for node in [*_open]:
+        _close_node(node)
+
+
+# Unlike `atexit`, this runs while thread pools still accept the work of a stop.
+threading._register_atexit(_close_all)  # type: ignore[attr-defined]
