@@ -23,6 +23,7 @@ LAYERS: tuple[tuple[str, ...], ...] = (
     ("engines", "outbox", "tables", "verify"),
     ("login", "mcp", "sql_endpoint", "studio"),
     ("cli", "testing"),
+    ("notebook",),
 )
 """The packages, the lowest layer first. A package imports only the packages that MAY_IMPORT lists for it."""
 
@@ -69,6 +70,7 @@ MAY_IMPORT: dict[str, tuple[str, ...]] = {
         "studio",
         "web",
     ),
+    "notebook": ("cli", "client", "database", "inference", "olap", "studio", "web"),
     "testing": (*DOMAIN, "client", "outbox", "sql", "verify", "web"),
 }
 """The imports that each package may have, beside ROOTS. CONNECTING_FILES and BUILT_ON_BOOT may also import `boot`."""
@@ -79,7 +81,19 @@ HTTP_MAY_IMPORT = ("boot", "security", "web")
 UPWARD = {"database.http": "olap", "backup.http": "cluster", "backup.storage": "database"}
 """The only imports of a higher layer: for rows and filters, for requests to other nodes, and for buckets."""
 
-BUILT_ON_BOOT = ("messaging.typed", "sql", "outbox", "web", "login", "mcp", "sql_endpoint", "studio", "cli", "testing")
+BUILT_ON_BOOT = (
+    "messaging.typed",
+    "sql",
+    "outbox",
+    "web",
+    "login",
+    "mcp",
+    "sql_endpoint",
+    "studio",
+    "cli",
+    "testing",
+    "notebook",
+)
 """Packages of which every module may import `boot`."""
 
 ALONE = ("client",)
@@ -123,7 +137,7 @@ LIBRARY_HOMES: dict[str, tuple[str, ...]] = {
     "deltalake": ("database.lakes.delta",),
     "dependency_injector": ("boot.container", "boot.injector"),
     "duckdb": ("database.engine.duckdb", "sql_endpoint"),
-    "fastapi": ("web", "*.http", "login", "mcp", "sql_endpoint", "studio"),
+    "fastapi": ("web", "*.http", "login", "mcp", "notebook", "sql_endpoint", "studio"),
     "httpx": (
         "testing",
         "client",
@@ -139,6 +153,7 @@ LIBRARY_HOMES: dict[str, tuple[str, ...]] = {
     "pandas": ("client.frames",),
     "polars": ("client.frames",),
     "pyarrow": (
+        "notebook",
         "backup.storage",
         "database.files.remote",
         "database.lakes",
@@ -166,7 +181,7 @@ LIBRARY_HOMES: dict[str, tuple[str, ...]] = {
     "pyiceberg": ("database.lakes.iceberg",),
     "pytest": ("testing.pytest_plugin", "testing.pytest_shrinking"),
     "sqlglot": ("engines",),
-    "starlette": ("web", "*.http", "login", "mcp", "sql_endpoint", "studio"),
+    "starlette": ("web", "*.http", "login", "mcp", "notebook", "sql_endpoint", "studio"),
     "typing_extensions": ("*",),
     "yaml": ("boot.config.yaml_source", "cli.file_settings"),
 }
@@ -198,7 +213,7 @@ def imports_against_the_order() -> Iterator[str]:
 def may_import(module: Module, target: str, when: When = "at once") -> bool:
     """Return whether a module may import a package."""
     if module.package in {"", "__main__"}:
-        return target in {*ROOTS, "boot", "web", "cli"}
+        return target in {*ROOTS, "boot", "web", "cli", "notebook"}
     if target == module.package:
         return True
     if target == "":
