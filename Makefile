@@ -82,7 +82,7 @@ check: $(READY) check-javascript ## check style, types, import layers and import
 check-javascript: $(READY) $(JAVASCRIPT) ## lint the scripts of the pages and check their types; needs npm
 	@$(BIN)/python -m tests.javascript.check
 
-acceptance: $(READY) .make/spark ## run every scenario on real processes (more than an hour)
+acceptance: $(READY) .make/spark .make/jupyter ## run every scenario on real processes (more than an hour)
 	@failed=0; \
 	$(BIN)/python -m pytest tests/acceptance $(ARGS) || failed=1; \
 	$(BIN)/python -m pytest -m "(acceptance or hypothesis or $(PROCESSES)) and not soak" --hypothesis-profile acceptance \
@@ -173,6 +173,11 @@ $(PEERS): $(READY)
 .make/spark: | $(READY)
 	@echo "installing Spark for tests and benchmarks of cubes over it (once, 450 MB)" >&2
 	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --target $@ "pyspark[connect]==4.3.0" \
+		|| { rm -rf $@; echo "it could not be installed" >&2; }
+
+.make/jupyter: | $(READY)
+	@echo "installing JupyterLab for the test of notebooks (once)" >&2
+	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --target $@ "jupyterlab==4.7.0" \
 		|| { rm -rf $@; echo "it could not be installed" >&2; }
 
 $(JAVASCRIPT):

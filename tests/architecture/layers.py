@@ -117,7 +117,7 @@ SUB_PACKAGES: dict[str, tuple[str, ...]] = {
     "documents": ("model", "storage", "search", "placement", "replication", "transactions", "tasks", "backup", "http"),
     "olap": (
         *("model", "calendars", "planner", "optimizer", "execution"),
-        *("builder", "access", "aggregates", "continuous", "partial", "http"),
+        *("builder", "access", "aggregates", "scenarios", "continuous", "partial", "http"),
     ),
     "sql_endpoint": ("syntax", "typing", "limits", "catalogue", "translation", "protocol"),
     "testing": ("simulation", "clusters"),

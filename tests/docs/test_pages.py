@@ -55,6 +55,7 @@ def marked(page: Path) -> object:
     return pytest.param(page, marks=[pytest.mark.acceptance] if takes_long else marks)
 
 
+@pytest.mark.filterwarnings("ignore:Only master was saved")  # the tutorial about notebooks announces it
 @pytest.mark.parametrize("page", [*map(marked, pages())], ids=lambda page: page.relative_to(ROOT).as_posix())
 def test_every_block_of(page: Path, open_page: PageFactory) -> None:
     """What the page shows happens, from top to bottom, and its nodes end well."""
