@@ -75,6 +75,7 @@ socket.create_connection(("127.0.0.1", port)).sendall(b"another program")
 connect_to_parent(port).sendall(b"child")
 """
     monkeypatch.setattr(sockets, "sys", Mock(platform="win32"))
+    monkeypatch.setattr(subprocess, "CREATE_NEW_PROCESS_GROUP", 0, raising=False)
     for code, expected in ((program + "import time; time.sleep(60)", b"child"), ("", b"")):
         child, connection = sockets.start_connected(lambda port, code=code: [sys.executable, "-c", code, str(port)])
         with child, connection:

@@ -36,7 +36,11 @@ def start_connected(command: Callable[[int], Sequence[str]]) -> tuple[subprocess
     if sys.platform == "win32":  # sockets are not inherited reliably
         token = os.urandom(16).hex()
         with socket.create_server(("127.0.0.1", 0)) as server:
-            process = subprocess.Popen(command(server.getsockname()[1]), env=os.environ | {_TOKEN: token})  # noqa: S603
+            process = subprocess.Popen(  # noqa: S603
+                command(server.getsockname()[1]),
+                env=os.environ | {_TOKEN: token},
+                creationflags=subprocess.CREATE_NEW_PROCESS_GROUP,  # Ctrl+C during its start would print a traceback
+            )
             return process, _accept_child(server, process, token.encode())
     else:
         ours, theirs = socket.socketpair()
