@@ -225,13 +225,13 @@ class Cube:
 
     @cached_property
     def tiles(self) -> Tiles:
-        """An empty collection. `Tiles` says why."""
+        """Always empty, and kept for older programs. Use `aggregates`."""
         return Tiles(self.aggregates.advance)
 
     @property
     @deprecated("Cube.aggregates")
     def flat(self) -> FlatFacts:
-        """No flat facts. `FlatFacts` says why."""
+        """A placeholder for older programs. Use `aggregates`."""
         return FlatFacts(self.aggregates.advance)
 
     @cached_property

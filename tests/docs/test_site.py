@@ -29,6 +29,48 @@ QUESTIONS = {
     "deploy to Kubernetes": "kubernetes",
     "How can I connect Excel or Power BI?": "connect-your-tools",
     "DistributionTestHelper": "#app_framework.testing.DistributionTestHelper",
+    "insert rows": "change-data",
+    "environment variables": "profiles-and-secrets",
+    "CORS": "configure-the-web-server",
+    "cron": "run-jobs",
+    "year over year": "reference/measures|measure-recipes",
+    "dependency injection": "concepts/components",
+    "authentication": "secure-a-node",
+    "health check": "run-in-production",
+    "logging": "run-in-production",
+    "websocket": "continuous-queries",
+    "docker": "run-in-docker",
+    "mock": "develop-and-test",
+    "upsert": "change-data|query-from-a-component",
+    "pagination": "reference/queries",
+    "troubleshooting": "troubleshooting",
+    "query cube from component": "query-from-a-component",
+    "TTL": "keyed-tables",
+    "distributed lock": "keyed-tables",
+    "autocomplete yaml": "profiles-and-secrets",
+    "cache": "call-other-services",
+    # Topics of FastAPI's manual
+    "handling errors": "configure-the-web-server",
+    "middleware": "configure-the-web-server",
+    "SQL databases": "use-a-relational-database",
+    "background tasks": "run-jobs",
+    "static files": "bring-a-fastapi",
+    "lifespan events": "bring-a-fastapi",
+    "behind a proxy": "configure-the-web-server",
+    "JWT tokens": "your-own-users",
+    "server workers": "run-in-production",
+    "debugging": "troubleshooting",
+    # Topics of Spring Boot's manual
+    "externalized configuration": "profiles-and-secrets",
+    "profiles": "profiles-and-secrets",
+    "graceful shutdown": "run-in-production",
+    "calling REST services": "call-other-services",
+    "creating your own auto-configuration": "write-a-starter",
+    "OAuth2": "company-account",
+    "SSL": "configure-the-web-server",
+    "metrics": "run-in-production",
+    "tracing": "run-in-production",
+    "container images": "run-in-docker",
 }
 
 
@@ -70,7 +112,8 @@ def test_everyday_questions_have_their_page_among_the_first_three(site: Path, ch
         page.goto((site / "index.html").as_uri())
         page.get_by_placeholder("Search").fill(question)
         page.keyboard.press("Enter")
-        links = [page.locator("ul.search a").nth(place).get_attribute("href") for place in range(3)]
+        page.locator(".search-summary").filter(has_text=re.compile("finished|did not match")).wait_for()
+        links = [link.get_attribute("href") for link in page.locator("ul.search a").all()[:3]]
         if not any(re.search(wanted, link) for link in links):
             missed[question] = links
     assert missed == {}
