@@ -42,7 +42,7 @@ def write_configuration(
         "logging": {"level": {"root": "warn"}},
         "database": {"tables": {table.name: declaration(table) for table in tables}, **declared},
     }
-    (folder / FILE).write_text(yaml_text.configuration(document, {}), encoding="utf-8")
+    (folder / FILE).write_text(yaml_text.configuration(document, {}), encoding="utf-8", newline="\n")
     return folder / FILE
 
 

@@ -78,7 +78,7 @@ def save_application(
             raise ApplicationExistsError(file if file.exists() else folder / VIEWS_FILE)
         text += configuration({"studio": {"views-file": VIEWS_FILE}}, {})
     try:
-        with file.open("w" if overwrite else "x", encoding="utf-8") as opened:
+        with file.open("w" if overwrite else "x", encoding="utf-8", newline="\n") as opened:
             opened.write(text)
     except FileExistsError:
         raise ApplicationExistsError(file) from None

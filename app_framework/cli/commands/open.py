@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shlex
 import sys
 from collections.abc import Iterable, Mapping
 from pathlib import Path
@@ -13,6 +12,7 @@ from typing import TYPE_CHECKING
 import click
 
 from app_framework._internal.progress import progress
+from app_framework._internal.system.terminal import HAS_OWN_DESKTOP, join_command
 from app_framework.cli.failures import CommandError
 from app_framework.cli.file_settings import SET, read_settings
 from app_framework.cli.foreground import READY_FILE, run_in_foreground
@@ -136,7 +136,7 @@ def _announce_when_ready(
         lines = [summary(application, warnings)]
         if save is not None:
             file = save_application(application, save, overwrite=overwrite, views=context[StudioProperties].views_file)
-            lines += ["", f"Saved as {file}. Start it with: cd {shlex.quote(str(save))} && af run"]
+            lines += ["", f"Saved as {file}. Start it with: cd {join_command([str(save)])} && af run"]
         if changed := [file for file, size in _sizes(application.tables).items() if size != sizes.get(file)]:
             lines += ["", f"{', '.join(changed)} changed while it was read. Open it again to see all of it."]
         url = context.addresses.get("management", context.addresses["http"]) + overview_url(application.cube.name)
@@ -156,7 +156,7 @@ def _sizes(tables: Iterable[Table]) -> dict[str, tuple[int, int]]:
 
 def _has_display() -> bool:
     names = ("DISPLAY", "WAYLAND_DISPLAY", "BROWSER")
-    return sys.platform in ("darwin", "win32") or any(os.environ.get(name) for name in names)
+    return HAS_OWN_DESKTOP or any(os.environ.get(name) for name in names)
 
 
 def _open_browser(url: str) -> None:
