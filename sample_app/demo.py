@@ -3,7 +3,7 @@
     python -m sample_app.demo --server.port=0
 
 Each node has the flights of one airport, and each answers queries about all three. Ctrl+C and SIGTERM end the nodes and
-then the demo.
+then the demo. The nodes log only warnings and errors, unless you pass --logging.level.root=INFO.
 """
 
 from __future__ import annotations
@@ -80,7 +80,7 @@ class DemoNode:
     def start(self) -> None:
         """Start the node. Only the demo receives a Ctrl+C, and passes it on once."""
         command = [str(AF), *self.command[1:], "--ready-file", str(self.ready_file)]
-        environment = {**os.environ, "AIRPORT": self.airport}
+        environment = {"APP_LOGGING_LEVEL_ROOT": "WARNING", **os.environ, "AIRPORT": self.airport}
         self.process = ChildProcess(command, env=environment)
 
     @property
@@ -107,6 +107,7 @@ class Demo:
 
         Return the exit code of a node that failed, or 0, also for a killed node.
         """
+        print("Starting three nodes and loading their flights ...", flush=True)
         with ExitStack() as stack:
             stack.callback(self.stop)
             for node in self.nodes:
@@ -138,10 +139,13 @@ class Demo:
         If a node ends before that, it has printed the reason. The other nodes are then stopped, and the result is
         False.
         """
-        while not all(node.ready_file.exists() for node in self.nodes):
-            if self._one_ended():
-                return False
-            time.sleep(LOOK_AGAIN_S)
+        for node in self.nodes:
+            while not node.ready_file.exists():
+                if self._one_ended():
+                    return False
+                time.sleep(LOOK_AGAIN_S)
+            print(f"  {node.name} is ready", flush=True)
+        print("Waiting until the cluster can survive the loss of a node ...", flush=True)
         until_s = time.monotonic() + ANSWER_S
         silent = list(self.nodes)
         while silent or not survives_one_death(self.nodes[0].url):

@@ -30,12 +30,12 @@ class Demo:
         printed: its output up to the last line of the next steps, which is the address of the Studio.
     """
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, *arguments: str) -> None:
         self._mark = uuid.uuid4().hex
         self._log = folder / "demo.log"  # a pipe that nobody reads would stop the nodes when it is full
         with self._log.open("w") as log:
             self.process = subprocess.Popen(
-                [str(AF.with_name("python")), "-m", "sample_app.demo", "--server.port=0"],
+                [str(AF.with_name("python")), "-m", "sample_app.demo", "--server.port=0", *arguments],
                 cwd=ROOT,
                 env=clean_environ(**{MARK: self._mark}),
                 start_new_session=True,  # as the group of processes that a terminal sends a Ctrl+C to
@@ -70,9 +70,9 @@ class Demo:
 
 
 @contextmanager
-def running_demo(folder: Path) -> Iterator[Demo]:
+def running_demo(folder: Path, *arguments: str) -> Iterator[Demo]:
     """Run the demo until its last line, and end what is left of it afterwards."""
-    demo = Demo(folder)
+    demo = Demo(folder, *arguments)
     try:
         yield demo
     finally:
@@ -96,6 +96,8 @@ def test_the_demo_answers_over_three_nodes_and_names_the_one_that_is_killed(tmp_
     with running_demo(tmp_path) as demo:
         nodes = demo.nodes()
         assert [*nodes] == ["ewr", "jfk", "lga"]
+        assert re.findall(r"(\w+) is ready", demo.printed) == [*nodes]
+        assert " INFO " not in demo.log()
         assert httpx.get(re.findall(r"Studio +(\S+)", demo.printed)[0]).status_code == httpx.codes.OK
 
         def flights(url: str) -> httpx.Response:
@@ -117,7 +119,7 @@ def test_the_demo_answers_over_three_nodes_and_names_the_one_that_is_killed(tmp_
 @pytest.mark.acceptance
 def test_the_demo_leaves_nothing_behind_when_it_is_killed(tmp_path: Path) -> None:
     """Its nodes end with it, whatever ended the demo."""
-    with running_demo(tmp_path) as demo:
+    with running_demo(tmp_path, "--logging.level.root=INFO") as demo:
         demo.process.kill()
         until(lambda: not demo.processes(), "no process is left", demo.log)
         assert demo.log().count("nyc-ops has stopped") == 3

@@ -165,16 +165,16 @@ class LeaderDuties:
                 word = "witness-" if kind == "witness" else ""
                 name = f"{node}-{word}{registry.servers_named + 1}"
                 await self._command("server_add", reason, name=name, node=node, kind=kind)
-                _logger.info("%s gets the voting server %s: %s", node, name, reason)
+                _logger.info("adding a %s on node %s (NATS server %s): %s", kind, node, name, reason)
             case StartVoter(server=server):
                 await self._start(server, registry)
             case ScaleStore(replicas=replicas):
                 await self._session.backend.scale(replicas)
-                _logger.info("the decisions get %d copies", replicas)
+                _logger.info("replicating the cluster state to %d servers", replicas)
                 _reached("scaling")
             case MoveStoreLeader(server=name):
                 await self._session.backend.move_leader(name)
-                _logger.info("the voting server %s, which is beside the leader, is asked to lead the decisions", name)
+                _logger.info("moving the primary copy of the cluster state to the leader's NATS server %s", name)
             case EvacuateVoter(server=name):
                 await self._evacuate(name)
             case RemoveVoter(server=name, node=node):
@@ -184,10 +184,10 @@ class LeaderDuties:
                 _reached("removed")
             case ForgetVoter(server=name, reason=reason):
                 await self._command("server_remove", reason, name=name)
-                _logger.info("the voting server %s is removed: %s", name, reason)
+                _logger.info("removed NATS server %s from the quorum: %s", name, reason)
             case Wait(reason=reason) if reason != self._waiting:
                 self._waiting = reason
-                _logger.info("the voting servers stay as they are for now: %s", reason)
+                _logger.info("waiting before the next change to the quorum: %s", reason)
 
     async def _evacuate(self, name: str) -> None:
         """Request the evacuation of a server once, and again only after a while.
@@ -216,7 +216,7 @@ class LeaderDuties:
                 kind=server.kind,
                 route=str(answer["route"]),
             )
-            _logger.info("the voting server %s runs", server.name)
+            _logger.info("started NATS server %s", server.name)
 
     async def _command(self, type_: CommandType, reason: str, **args: Any) -> None:
         await self._session.log.execute(Command(secrets.token_hex(8), type_, args, reason))

@@ -452,5 +452,5 @@ class ClusterSession:
             self._snapshot_due.set()
         else:
             if self._snapshot_failed:
-                _logger.info("the copy of the decisions is written again")
+                _logger.info("the local copy of the cluster state can be saved again")
             self._snapshot_failed = False

@@ -80,7 +80,7 @@ class StoreMigration:
                 await store.close()
         session.use_place(backend.quorum_place)
         me = session.me.identity
-        _logger.info("the decisions of cluster %r are on voting servers now: three machines may vote", me.cluster_id)
+        _logger.info("cluster %r has three nodes for a quorum; moved its state from SQLite to NATS", me.cluster_id)
         await session.log.note("move_store", me.name, "three machines may vote now")
 
     async def _decide_servers(self) -> tuple[OwnServer, OwnServer]:

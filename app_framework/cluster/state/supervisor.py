@@ -78,7 +78,7 @@ def supervise(
         changes, reasons = _changes(registry, member, reports.get(member.id), watching_since_s, now_s, rules)
         if voting is not None and member.votes != (member.id in voting):
             changes["votes"] = member.id in voting
-            reasons.append("its server votes now" if member.id in voting else "no server of it votes now")
+            reasons.append("it joined the quorum" if member.id in voting else "it left the quorum")
         if changes:
             proposals.append(Proposal("cluster_update_node", member.id, ", ".join(reasons), changes))
     return tuple(proposals)

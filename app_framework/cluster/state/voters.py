@@ -11,7 +11,7 @@ server leaves only when the group is complete without it.
 >>> servers = (VoteServer("a-1", "a"), VoteServer("a-w2", "a", "witness"))
 >>> registry = Registry("Cluster", "c", members=members, servers=servers)
 >>> next_step(registry, Observation({"a-1": True, "a-w2": True}, {"a-1": True, "a-w2": True}, replicas=2))
-AddVoter(node='b', kind='voter', reason='3 machines may vote')
+AddVoter(node='b', kind='voter', reason='3 nodes are eligible to vote')
 """
 
 from __future__ import annotations
@@ -143,7 +143,7 @@ def next_step(registry: Registry, seen: Observation, voters_max: int = VOTERS_MA
         return Wait(f"{' and '.join(behind)} {'is' if len(behind) == 1 else 'are'} not current")
     newcomer = next((each for each in wanted if each.id not in voters), None)
     if newcomer is not None:
-        return AddVoter(newcomer.id, "voter", f"{len(wanted)} machines may vote")
+        return AddVoter(newcomer.id, "voter", f"{len(wanted)} nodes are eligible to vote")
     if len(wanted) < 3 and witness is None:
         beside = registry.lease.node or wanted[0].id
         return AddVoter(beside, "witness", f"{len(wanted)} voting machines need a witness to keep a majority")
@@ -163,7 +163,7 @@ def _copies(registry: Registry, seen: Observation, target: list[str]) -> Step:
     if seen.replicas < replicas:
         return ScaleStore(replicas)
     if len(current) + len(extra) < replicas:
-        return Wait("a copy of the decisions is not current yet")
+        return Wait("a replica of the cluster state is catching up")
     if seen.replicas > replicas:
         return ScaleStore(replicas)
     # Servers without a copy leave first, so that no copy moves to a server that leaves next.

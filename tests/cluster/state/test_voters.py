@@ -152,7 +152,7 @@ def test_the_store_is_led_beside_the_leader_of_the_cluster() -> None:
     assert next_step(servers.registry, replace(seen, leader="b-3")) == MoveStoreLeader("a-1")
     assert next_step(servers.registry, replace(seen, leader="a-1")) == VotersComplete()
     behind = replace(seen, leader="b-3", group={**seen.group, "a-1": False})
-    assert next_step(servers.registry, behind) == Wait("a copy of the decisions is not current yet")
+    assert next_step(servers.registry, behind) == Wait("a replica of the cluster state is catching up")
 
 
 def test_a_node_that_is_down_keeps_its_vote_and_stops_every_change() -> None:
