@@ -15,7 +15,7 @@ from sphinx.search.en import SearchEnglish
 SATURATION = 3.0
 HEADING, TITLE = 4, 12
 """How many occurrences a word in a heading or in the title of a page counts for."""
-SHARES = {"reference/python/": 0.6, "reference/": 0.9, "decisions/|internals/|project/|index$|.*upgrade$": 0.5}
+SHARES = {"decisions/|internals/|project/|index$|.*upgrade": 0.5, "reference/python/": 0.6, "reference/": 0.9}
 """Guides come first."""
 
 _stem = cache(SearchEnglish({}).stem)
