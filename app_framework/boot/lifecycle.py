@@ -8,8 +8,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import math
-import signal
-import threading
 import time
 from abc import ABC, abstractmethod
 from collections.abc import AsyncGenerator, Awaitable, Callable, Generator, Iterable, Iterator
@@ -20,7 +18,7 @@ from logging import getLogger
 from types import FrameType
 from typing import Any
 
-from app_framework._internal.system.signals import interrupt_after
+from app_framework._internal.system.signals import cancel_interruption, interrupt_after
 from app_framework.boot.container import ComponentStore
 from app_framework.boot.definition import Definition, FactoryKind
 from app_framework.boot.management.health import error_text
@@ -70,8 +68,7 @@ def uncounted_time() -> Iterator[None]:
     runner, bound = counting
     began_s, until_s = time.monotonic(), bound.when()
     bound.reschedule(None)
-    if threading.current_thread() is threading.main_thread() and hasattr(signal, "setitimer"):
-        signal.setitimer(signal.ITIMER_REAL, 0)
+    cancel_interruption()
     try:
         yield
     finally:

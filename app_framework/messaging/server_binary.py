@@ -48,7 +48,7 @@ def find_binary(configured: Path | None = None) -> Path:
         NatsBinaryMissingError: when there is none, or the configured one cannot be run.
     """
     if configured is not None:
-        found = shutil.which(configured.expanduser())
+        found = shutil.which(str(configured.expanduser()))
         if found is None:
             raise NatsBinaryMissingError(configured)
         return Path(found)

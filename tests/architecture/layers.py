@@ -177,7 +177,7 @@ LIBRARY_HOMES: dict[str, tuple[str, ...]] = {
         "backup.positions",
         "client.documents.models",
     ),
-    "pydantic_core": ("boot", "client.access.json_answer", "web"),
+    "pydantic_core": ("boot", "client.access.json_answer", "messaging.typed.round_trip", "web"),
     "pyiceberg": ("database.lakes.iceberg",),
     "pytest": ("testing.pytest_plugin", "testing.pytest_shrinking"),
     "sqlglot": ("engines",),

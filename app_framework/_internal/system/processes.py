@@ -14,8 +14,6 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-from app_framework.errors import FrameworkError
-
 if sys.platform == "win32":
     from app_framework._internal.system import windows
 
@@ -84,7 +82,7 @@ class ChildProcess(subprocess.Popen[bytes]):
 
     def _send_unix_signal(self, name: str, effect: str) -> None:
         if not hasattr(signal, name):
-            raise FrameworkError(f"a process cannot be {effect} on Windows, which has no {name}. Use WSL for this")
+            raise NotImplementedError(f"a process cannot be {effect} on Windows, which has no {name}. Use WSL for this")
         self.send_signal(getattr(signal, name))
 
     def _watch(self, held: ExitStack) -> None:

@@ -51,8 +51,7 @@ def interrupt_after(delay_s: float, interrupt: Callable[[FrameType | None], obje
     Nothing happens on Windows, outside the main thread, or while other code uses the timer.
     """
     with ExitStack() as stack:
-        is_usable = hasattr(signal, "setitimer") and threading.current_thread() is threading.main_thread()
-        if sys.platform != "win32" and is_usable and not signal.getitimer(signal.ITIMER_REAL)[0]:
+        if sys.platform != "win32" and _has_timer() and not signal.getitimer(signal.ITIMER_REAL)[0]:
 
             def handle(_: int, frame: FrameType | None) -> None:
                 interrupt(frame)
@@ -62,3 +61,13 @@ def interrupt_after(delay_s: float, interrupt: Callable[[FrameType | None], obje
             stack.callback(signal.setitimer, signal.ITIMER_REAL, 0)
             signal.setitimer(signal.ITIMER_REAL, delay_s)
         yield
+
+
+def cancel_interruption() -> None:
+    """Let the rest of the current block of `interrupt_after` take any time."""
+    if sys.platform != "win32" and _has_timer():
+        signal.setitimer(signal.ITIMER_REAL, 0)
+
+
+def _has_timer() -> bool:
+    return hasattr(signal, "setitimer") and threading.current_thread() is threading.main_thread()

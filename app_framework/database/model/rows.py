@@ -21,7 +21,7 @@ class ArrowStream(Protocol):
         """Return the stream as a capsule."""
 
 
-class ArrowTable(Protocol):
+class ArrowTable(ArrowStream, Protocol):
     """The part of `pyarrow.Table` that modules without pyarrow need."""
 
     @property

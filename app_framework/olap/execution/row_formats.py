@@ -78,11 +78,11 @@ def read_rows(file: IO[bytes], row_format: RowFormat, table: TableSchema, limit:
     if row_format == "csv":
         return Insert(table.name, _csv_rows(file, table), texts=True)
     if row_format in ("json", "ndjson"):
-        read = _json_rows if row_format == "json" else _ndjson_rows
+        read_json = _json_rows if row_format == "json" else _ndjson_rows
         if isinstance(file, io.BytesIO) and len(content := file.getvalue()) <= SMALL_BYTES:
             with suppress(RowFormatError):  # the commit raises it, as for a large file
-                return Insert(table.name, [*read(io.BytesIO(content[file.tell() :]))])
-        return Insert(table.name, read(file))
+                return Insert(table.name, [*read_json(io.BytesIO(content[file.tell() :]))])
+        return Insert(table.name, read_json(file))
     from app_framework.olap.execution import arrow
 
     try:
