@@ -4,6 +4,8 @@
 SHELL := /bin/sh
 PYTHON ?= python3
 ARGS ?=
+MINUTES = 30
+SEED = $(shell $(PYTHON) -c 'import random; print(random.randrange(10**8))')
 # PYTHON=python3.14 gets an environment of its own, unless .venv is missing or has that version.
 VERSION_OF = $(shell $(1) -c 'import sys; print("%d.%d" % sys.version_info[:2])' 2>/dev/null)
 ENV := .venv
@@ -91,8 +93,13 @@ acceptance: $(READY) .make/spark .make/jupyter ## run every scenario on real pro
 	$(MAKE) test-windows ARGS= || failed=1; \
 	exit $$failed
 
-soak: $(READY) ## run the property tests and the soak tests on seeds by the thousand
+soak: $(READY) ## run the property tests and the soak tests on fresh seeds for MINUTES=30; MINUTES=all takes hours
+ifeq ($(MINUTES),all)
 	@$(BIN)/python -m pytest -m "soak or hypothesis" --hypothesis-profile soak -n auto $(ARGS)
+else
+	@seed=$(SEED); $(BIN)/python -m pytest -m "soak or hypothesis" --hypothesis-profile soak-budget --hypothesis-seed=$$seed \
+		--soak-minutes=$(MINUTES) --soak-seed=$$seed -n auto --maxschedchunk 1 $(ARGS)
+endif
 
 peers: $(PEERS) ## install the engines that some tests and the benchmarks need
 

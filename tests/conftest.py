@@ -36,12 +36,15 @@ if TYPE_CHECKING:
 PLUGIN = "app_framework.testing.pytest_plugin"
 
 # The `test` starter's entry point brings our plugin; where that starter is not installed we do.
-pytest_plugins = ["pytester"] if PLUGIN in sys.modules else ["pytester", PLUGIN]
+pytest_plugins = ["pytester", "tests.soak_budget", *([] if PLUGIN in sys.modules else [PLUGIN])]
 
-# `make test` tries the same examples every time, `make soak` new ones by the thousand; no test is judged by its speed.
+# `make test` tries the same examples every time, `make soak` new ones; no test is judged by its speed.
 settings.register_profile("suite", deadline=None, derandomize=True)
 settings.register_profile("acceptance", deadline=None, derandomize=True, max_examples=300)
-settings.register_profile("soak", deadline=None, max_examples=5000, suppress_health_check=list(HealthCheck))
+settings.register_profile(
+    "soak", deadline=None, derandomize=False, max_examples=5000, suppress_health_check=list(HealthCheck)
+)
+settings.register_profile("soak-budget", settings.get_profile("soak"), max_examples=100)
 settings.load_profile("suite")
 
 # The first request to a node loads modules. On a busy machine this can take longer than the 5 s of httpx.

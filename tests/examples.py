@@ -11,7 +11,8 @@ from hypothesis import settings
 def examples(count: int, *, soak: int | None = None) -> int:
     """Return the number of examples of a property test.
 
-    `make test` tries `count`, `make acceptance` three times as many, and `make soak` 50 times as many, or `soak`.
+    `make test` tries `count`, and `make soak` as many new ones. `make acceptance` tries three times as many, and
+    `make soak MINUTES=all` 50 times as many, or `soak`.
     """
     return {"acceptance": 3 * count, "soak": soak or 50 * count}.get(settings.get_current_profile_name(), count)
 

@@ -39,9 +39,9 @@ def test_databases_survive_disks_that_return_to_earlier_states(tmp_path: Path, s
 
 @pytest.mark.soak
 @pytest.mark.parametrize("first", range(1_000, 3_000, 100))
-def test_databases_survive_thousands_of_bad_days(tmp_path: Path, first: int) -> None:
+def test_databases_survive_thousands_of_bad_days(tmp_path: Path, first: int, choose_seeds) -> None:
     """RA21."""
-    for seed in range(first, first + 100):
+    for seed in choose_seeds(first, first + 100):
         folder = tmp_path / str(seed)
         folder.mkdir()
         assert not ServiceSimulation(seed, folder, snapshots=seed % 2 == 0).run(), f"{seed = }"

@@ -36,10 +36,10 @@ def comparison() -> Iterator[Comparison]:
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("count", "seed"),
-    [(60, 1), pytest.param(10_000, None, marks=pytest.mark.soak, id="fresh seed")],
+    [(60, 1), pytest.param(10_000, 0, marks=pytest.mark.soak, id="fresh seed")],
 )
-def test_generated_statements_get_the_same_answers(comparison: Comparison, count: int, seed: int | None) -> None:
-    seed = seed or secrets.randbelow(1_000_000)
+def test_generated_statements_get_the_same_answers(comparison: Comparison, count: int, seed: int, choose_seeds) -> None:
+    seed, count = seed or secrets.randbelow(1_000_000), len(choose_seeds(count))
     report = Report.of(comparison.compare(generate(seed, number)) for number in range(count))
     summary = f"python -m tests.sql_endpoint.differential {count} {seed}\n{report.summarize()}"
     assert report.faults == 0, "\n".join([summary, *report.explain(comparison, FAULTS, 5)])

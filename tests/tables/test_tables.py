@@ -498,8 +498,8 @@ def test_histories_are_wrong_if_nobody_notices_an_earlier_disk(tmp_path: Path, m
 
 @pytest.mark.soak
 @pytest.mark.parametrize("first", range(0, 21_000, 200))
-def test_histories_of_a_partition_are_right_on_thousands_of_bad_days(tmp_path: Path, first: int) -> None:
-    for seed in range(first, first + 200):
+def test_histories_of_a_partition_are_right_on_thousands_of_bad_days(tmp_path: Path, first: int, choose_seeds) -> None:
+    for seed in choose_seeds(first, first + 200):
         folder = tmp_path / str(seed)
         folder.mkdir()
         run = TableSimulation(seed, folder, nodes=("ABC", "AB")[seed % 2], snapshots=seed % 3 == 0)

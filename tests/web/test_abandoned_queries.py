@@ -112,8 +112,9 @@ def test_a_request_ends_with_its_answer(node: ApplicationContext) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("runs", [100, pytest.param(20_000, marks=pytest.mark.soak)])
-def test_nothing_stays_of_queries_that_nobody_waits_for(node: ApplicationContext, runs: int) -> None:
+def test_nothing_stays_of_queries_that_nobody_waits_for(node: ApplicationContext, runs: int, choose_seeds) -> None:
     """Others are answered meanwhile, and sessions, streams and objects are as many as before."""
+    runs = len(choose_seeds(runs))
     chance = random.Random(7)
     abandon(node, WARM_UP, chance)
     until(lambda: left()[0] <= SESSIONS_MAX, "the sessions of the first queries have ended", lambda: f"{left()}")

@@ -475,9 +475,9 @@ def test_lossy_links_and_late_messages_do_not_make_two_leaders_of_one_term(tmp_p
 
 
 @pytest.mark.soak
-def test_the_same_for_a_thousand_seeds(tmp_path: Path) -> None:
+def test_the_same_for_a_thousand_seeds(tmp_path: Path, choose_seeds) -> None:
     """Where one fails, its seed is in the trace."""
-    for seed in range(1000):
+    for seed in choose_seeds(1000):
         lossy(tmp_path / str(seed), seed)
 
 

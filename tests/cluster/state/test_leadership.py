@@ -175,9 +175,9 @@ def test_ja4_whoever_is_paused_or_cut_off_there_is_one_leader_per_term_and_one_i
 
 @pytest.mark.soak
 @pytest.mark.parametrize("thousand", range(3))
-def test_ja4_the_same_for_thousands_of_seeds(thousand: int) -> None:
+def test_ja4_the_same_for_thousands_of_seeds(thousand: int, choose_seeds) -> None:
     """Where one fails, its seed is in the trace."""
-    for seed in range(1000 * thousand, 1000 * (thousand + 1)):
+    for seed in choose_seeds(1000 * thousand, 1000 * (thousand + 1)):
         simulate(seed)
 
 

@@ -236,9 +236,9 @@ def test_whatever_comes_and_goes_it_settles_and_a_majority_is_never_given_away(s
 
 
 @pytest.mark.soak
-def test_the_same_for_twenty_thousand_lives() -> None:
+def test_the_same_for_twenty_thousand_lives(choose_seeds) -> None:
     """Where one fails, its seed is in the trace."""
-    for seed in range(20_000):
+    for seed in choose_seeds(20_000):
         live_through(seed)
 
 

@@ -149,8 +149,8 @@ def test_replicas_agree_however_their_pages_arrive(tmp_path: Path, seed: int) ->
 
 @pytest.mark.soak
 @pytest.mark.parametrize("first", range(20, 1_020, 100))
-def test_replicas_agree_after_thousands_of_pages(tmp_path: Path, first: int) -> None:
-    for seed in range(first, first + 100):
+def test_replicas_agree_after_thousands_of_pages(tmp_path: Path, first: int, choose_seeds) -> None:
+    for seed in choose_seeds(first, first + 100):
         folder = tmp_path / str(seed)
         folder.mkdir()
         assert not ReplicaSimulation(seed, folder).run(), f"{seed = }"
@@ -164,9 +164,9 @@ def test_documents_survive_deletions_on_other_nodes(tmp_path: Path) -> None:
 
 @pytest.mark.soak
 @pytest.mark.parametrize("first", range(1_000, 2_000, 100))
-def test_documents_survive_thousands_of_deletions_on_other_nodes(tmp_path: Path, first: int) -> None:
+def test_documents_survive_thousands_of_deletions_on_other_nodes(tmp_path: Path, first: int, choose_seeds) -> None:
     """Half of the days have disks that return to earlier states."""
-    for seed in range(first, first + 100):
+    for seed in choose_seeds(first, first + 100):
         folder = tmp_path / str(seed)
         folder.mkdir()
         assert not DeletionsElsewhere(seed, folder, snapshots=seed % 2 == 0).run(), f"{seed = }"
