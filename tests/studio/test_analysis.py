@@ -377,12 +377,12 @@ def test_a_branch_is_chosen_and_kept_in_the_link(pivot: Pivot, url: str) -> None
     page.goto(f"{pivot.url}?branch=no-fairs#values=orders")
     pivot.shows(("Total", left))
     assert page.url == f"{pivot.url}#values=orders&branch=no-fairs"
-    expect(page.get_by_label("Branch")).to_have_value("no-fairs")
+    expect(page.get_by_label("Branch", exact=True)).to_have_value("no-fairs")
     pivot.table.locator("td").click()
     pivot.choose("Show rows")
     expect(page.get_by_test_id("rows").get_by_role("status")).to_contain_text(f"of {left} rows")
     page.keyboard.press("Escape")
-    page.get_by_label("Branch").select_option("Branch: master")
+    page.get_by_label("Branch", exact=True).select_option("Branch: master")
     pivot.shows(("Total", str(len(ORDERS))))
 
 
