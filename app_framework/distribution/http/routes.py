@@ -19,6 +19,7 @@ from app_framework.distribution import DataCube, Distribution, MaskReport, NotDi
 from app_framework.distribution.discovery.description import without_members
 from app_framework.distribution.http.write_routes import add_writes
 from app_framework.olap import Manager
+from app_framework.olap.query import NAME_CHARS_MAX
 from app_framework.web.autowired import Autowired
 from app_framework.web.encoding import dumps, loads_exact
 from app_framework.web.openapi import JSON, about, answers
@@ -60,7 +61,7 @@ class RollOver(_LevelBody):
 class AcceptedNode(RequestBody):
     """The node whose rows are right."""
 
-    node: str = Field(description="The node in the mark.")
+    node: str = Field(max_length=NAME_CHARS_MAX, description="The node in the mark.")
 
 
 class DataCubeState(TypedDict):
