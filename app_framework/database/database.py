@@ -693,10 +693,11 @@ class Database:
         if self._catalog is not None:
             with suppress(DatabaseError):
                 self._catalog.close()
-        if self._files is not None:
-            self._files.close()
-            self._files.engine.close()
-        self._engine.close()
+        with self._catalog_lock:  # another thread may be opening the reader
+            if self._files is not None:
+                self._files.close()
+                self._files.engine.close()
+            self._engine.close()
 
     def _file_reader(self) -> FileReader:
         with self._catalog_lock:

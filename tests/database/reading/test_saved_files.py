@@ -7,6 +7,8 @@ import gzip
 import io
 import json
 import sys
+import tempfile
+import threading
 import zipfile
 from collections.abc import Callable, Iterator
 from datetime import date
@@ -19,6 +21,7 @@ import pytest
 import xlsxwriter
 
 from app_framework.database import Condition, Database, Delete, InvalidRowsError, Source, Table
+from app_framework.database.engine.duckdb import Engine
 from app_framework.database.files.formats import format_of
 from app_framework.database.files.settings import RECOGNISED, FileSettings
 from app_framework.database.parsing.spreadsheet import write_sheet
@@ -244,3 +247,21 @@ def test_a_range_means_the_cells_of_the_sheet(cells: str, expected: list[list[ob
         width = len(expected[0])
         found = [[*row, *[""] * (width - len(row))] for row in csv.reader(file)]
     assert found == [[str(int(cell)) if isinstance(cell, float) else cell for cell in row] for row in expected]
+
+
+def test_a_reader_that_opens_during_the_close_leaves_no_folder(tmp_path: Path, monkeypatch) -> None:
+    (folders := tmp_path / "temporary").mkdir()
+    monkeypatch.setattr(tempfile, "tempdir", str(folders))
+    database, beside = Database.open(tables=[]), Engine.beside
+    closer = threading.Thread(target=database.close)
+
+    def open_during_close(engine, share):
+        opened = beside(engine, share)
+        closer.start()
+        closer.join(0.3)  # it ends in this time only if it does not wait for the reader
+        return opened
+
+    monkeypatch.setattr(Engine, "beside", open_during_close)
+    database._file_reader()
+    closer.join()
+    assert [*folders.iterdir()] == []
