@@ -97,8 +97,8 @@ def test_the_file_of_an_earlier_release_is_read(tmp_path: Path) -> None:
 def test_a_file_of_another_user_is_not_merged(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     cache = TopologyCache(tmp_path)
     cache.remember(NodeTopology("Cluster", 7, KNOWN.urls, aliases=("http://forged.example",)))
-    user = os.getuid()
-    monkeypatch.setattr(os, "getuid", lambda: user + 1)
+    user = os.geteuid()
+    monkeypatch.setattr(os, "geteuid", lambda: user + 1)
     cache.remember(KNOWN)
     monkeypatch.undo()
     assert cache.find("http://forged.example") is None
