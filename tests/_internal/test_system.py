@@ -22,7 +22,6 @@ from app_framework._internal.disk import replace_file
 from app_framework._internal.system import sockets
 from app_framework._internal.system.durability import set_synchronous
 from app_framework._internal.system.processes import ChildProcess, is_running
-from app_framework.errors import FrameworkError
 from app_framework.web.studio.assets import Assets
 
 KILLED_PARENT = """
@@ -62,7 +61,7 @@ def test_a_child_outlives_the_thread_that_started_it_and_leaves_no_guard() -> No
 
 def test_a_pause_is_refused_without_its_signal(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delattr(signal, "SIGSTOP")
-    with ChildProcess(["true"]) as child, pytest.raises(FrameworkError, match="cannot be paused on Windows"):
+    with ChildProcess(["true"]) as child, pytest.raises(NotImplementedError, match="cannot be paused on Windows"):
         child.pause()
 
 
