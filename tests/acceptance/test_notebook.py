@@ -22,7 +22,11 @@ from tests.docs.conftest import clean_environment
 from tests.docs.page import ROOT, blocks
 
 JUPYTER = ROOT / ".make" / "jupyter"
-pytestmark = [needs_chromium, pytest.mark.skipif(not JUPYTER.is_dir(), reason="needs JupyterLab: make .make/jupyter")]
+pytestmark = [
+    pytest.mark.acceptance,
+    needs_chromium,
+    pytest.mark.skipif(not JUPYTER.is_dir(), reason="needs JupyterLab: make .make/jupyter"),
+]
 OPTIONS = (
     "--allow-root --no-browser --ip=127.0.0.1 --port=0 --expose-app-in-browser --LabApp.news_url= "
     "--LabApp.extension_manager=readonly --LabApp.check_for_updates_class=jupyterlab.NeverCheckForUpdate"

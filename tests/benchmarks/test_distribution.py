@@ -46,7 +46,15 @@ def test_both_ways_of_a_large_partial_bring_all_of_it(ground: Ground, monkeypatc
 
 def test_distributed_cubes_are_measured_alone_when_they_are_named() -> None:
     chosen = program._parse_options(["--only", "distribution"]).only
-    assert chosen == ["distributed", "query-cubes", "partials", "late-node", "helper-tests"]
+    assert chosen == [
+        "distributed",
+        "query-cubes",
+        "placed-dashboard",
+        "placed-nodes",
+        "partials",
+        "late-node",
+        "helper-tests",
+    ]
 
 
 @pytest.mark.acceptance

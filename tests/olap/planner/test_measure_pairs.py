@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import math
 import random
+import statistics
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import date, timedelta
@@ -80,6 +81,10 @@ PNL = {"sum": "pnl"}, oracle.aggregation(lambda arrays: element_wise(total, arra
 
 def largest(found: list[Any]) -> Any:
     return max(found, default=None)
+
+
+def deviation(found: list[Any]) -> float | None:
+    return statistics.stdev(found) if len(found) > 1 else None
 
 
 def last_days(count: int) -> Callable[[date, date], bool]:
@@ -198,6 +203,7 @@ WORDS: dict[str, Word] = {
 }
 OVER_ARRAYS: dict[str, Word] = {
     "array_sum": lambda of: ({"array_sum": of}, oracle.formula(lambda array: within(total, array), of)),
+    "array_stddev": lambda of: ({"array_stddev": of}, oracle.formula(lambda array: within(deviation, array), of)),
     "array_avg": lambda of: ({"array_avg": of}, oracle.formula(lambda array: within(mean, array), of)),
     "array_min": lambda of: (
         {"array_min": of},
