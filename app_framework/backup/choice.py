@@ -81,7 +81,9 @@ def choose_installation(
     """
     address, found = repository.storage.address, list_installations(repository)
     if not found:
-        raise UnknownBackupError(f"There is no backup at {address}. Check the address, and that its disk is mounted")
+        raise UnknownBackupError(
+            f"There is no complete backup at {address}. Check the address, and that its disk is mounted"
+        )
     if wanted:
         for each in found:
             if each.id == wanted:

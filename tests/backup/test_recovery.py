@@ -122,7 +122,7 @@ def test_the_backups_of_a_new_machine_hide_nothing(backups: Path, tmp_path: Path
         assert read(http)[:3] == [2, 2, 2]
     assert run("backup", "check", str(backups)).count("can be restored") == 8
     assert "several installations" in refusal(tmp_path / "new", backups)
-    assert "There is no backup at" in refusal(tmp_path / "new", tmp_path / "unmounted")
+    assert "There is no complete backup at" in refusal(tmp_path / "new", tmp_path / "unmounted")
     assert "no backups of installation 'x'" in refusal(
         tmp_path / "new", backups, **{"backup.restore-installation": "x"}
     )
