@@ -137,7 +137,7 @@ def check_backups(connection: Connection, address: str | None, at: str | None, i
     repository, until = open_repository(address, "ADDRESS", connection), time_of(at)
     views, failed = _split_by_installation(repository, installation, until), 0
     if not views:
-        raise CommandError(f"There is no complete backup at {repository.storage.address}.", "Check the address.")
+        raise CommandError(f"There is no backup at {repository.storage.address}.", "Check the address.")
     for owner, view in views.items():
         if len(views) > 1:
             click.echo(f"Installation {owner}:")
