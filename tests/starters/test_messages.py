@@ -52,11 +52,6 @@ def test_durable_events_need_no_server(installer: Installer, tmp_path: Path) -> 
     installation.run(tmp_path, "af", "migrate")
     assert b"af_deliveries" in (tmp_path / "greeter.db").read_bytes()
     assert "hello ada" in installation.run(tmp_path, "af", "run", "main:app")
-    assert installation.run(tmp_path, "af", "messages", "--app", "main:app").split()[-5:] == [
-        "greeter",
-        "0",
-        "-",
-        "0",
-        "-",
-    ]
+    row = installation.run(tmp_path, "af", "messages", "--app", "main:app").splitlines()[-1]
+    assert row.split(maxsplit=6) == ["greeter", "0", "0", "0", "-", "0", "no running process delivers it"]
     assert "no dead letter" in installation.run(tmp_path, "af", "messages", "retry", "7", "--app", "main:app", code=1)
