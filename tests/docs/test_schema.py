@@ -31,7 +31,7 @@ def schema() -> dict[str, Any]:
 def list_configurations() -> Iterator[tuple[str, str]]:
     for page in [ROOT / "README.md", *(ROOT / "docs").rglob("*.md")]:
         for block in blocks(page):
-            if block.language == "yaml":
+            if block.language == "yaml" and block.file != "compose.yaml":
                 is_part = page.name in FRAGMENTS and block.file and "schemas:" not in block.text
                 text = FRAGMENTS[page.name] + indent(block.text, " " * 5) if is_part else block.text
                 yield f"{page.name}:{block.line}", text
