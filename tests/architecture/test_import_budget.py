@@ -145,7 +145,7 @@ def test_health_checks_of_a_node_without_own_routes_load_no_fastapi() -> None:
     assert {f"{PACKAGE}.{name}" for name in UNUSED_BY_A_SMALL_NODE} & loaded == set()
 
 
-WEB_START_MODULES_MAX = 200
+WEB_START_MODULES_MAX = 200  # the small modules of `_internal.system` are among them
 """Each of our modules adds about a millisecond to a start. Before raising this, run the benchmark `web-start`."""
 WEB_START_PACKAGES = {"_internal", "boot", "errors", "security", "web"}
 WEB_START_OTHERS = {

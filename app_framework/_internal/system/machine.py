@@ -21,7 +21,7 @@ NODE_BYTES = 256_000_000
 """The memory that a node needs beside its data, for code, connections and answers."""
 _ROOT = Path("/")
 _MACOS_OPEN_FILES = 10_240
-"""What every Mac permits, although it reports no limit."""
+"""The number that every Mac permits, although it reports no limit."""
 
 
 def data_memory_bytes() -> int:

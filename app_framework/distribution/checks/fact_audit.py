@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from app_framework.distribution.discovery.write_record import MissedWrites
 
 PAUSE_FACTOR = 10
-"""How much longer than a check is the pause before it is repeated without need."""
+"""The pause before a routine check, as a multiple of the time that the last one took."""
 
 
 @dataclass(slots=True)
