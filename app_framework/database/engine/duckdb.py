@@ -203,8 +203,15 @@ class Engine:
             _log.debug("the log of database %s is not written into its tables yet: %s", self.path, error)
 
     def close(self) -> None:
-        """Close the database and all its cursors."""
-        self._root.close()
+        """Stop the statements that other threads still run, and close the database and all its cursors."""
+        with self._lock:
+            cursors = tuple(self._cursors)
+            # DuckDB refuses to close a busy connection, and a cancelled task does not end its thread.
+            for end in (Cursor.interrupt, Cursor.close):
+                for cursor in cursors:
+                    with suppress(DatabaseError):
+                        end(cursor)
+            self._root.close()
 
     def _surround(self, sql: str) -> AbstractContextManager[None]:
         """Return the context in which a cursor runs a statement. Applications can send CHECKPOINT as a query."""

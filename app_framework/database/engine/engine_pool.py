@@ -199,9 +199,6 @@ class RecycledEngine(Engine):
         engine, self._engine = self._engine, None
         if engine is None:
             return
-        for cursor in tuple(self._cursors):
-            with suppress(DatabaseError):
-                cursor.close()
         super().close()
         self._spare.give_back(self, engine, is_empty=self._is_reusable and not self._failure and self._clear(engine))
 

@@ -6,8 +6,11 @@ import asyncio
 import threading
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+import pyarrow as pa
 import pytest
 
 from app_framework.database import (
@@ -166,3 +169,27 @@ def test_a_query_that_comes_while_the_database_closes_is_refused_with_the_reason
     with pytest.raises(ServiceUnavailableError):
         database.submit(ENDLESS).result()
     database.close()
+
+
+def test_closing_stops_a_thread_that_still_reads_a_source_and_frees_the_file(tmp_path: Path) -> None:
+    database = Database.open(tmp_path / "shop.duckdb")
+    cursor = database._file_reader().engine.cursor()  # as in the thread of a feed whose task was cancelled
+    cursor.limit_time(20)
+    running = threading.Event()
+
+    def read_batches():
+        running.set()
+        yield pa.record_batch({"id": [1]})
+
+    def read_source():
+        source = pa.RecordBatchReader.from_batches(pa.schema({"id": pa.int64()}), read_batches())
+        with cursor.registered("source", source):
+            cursor.rows("SELECT sum(id * range) FROM source, range(1000000000000)")
+
+    with ThreadPoolExecutor(1) as threads:
+        reading = threads.submit(read_source)
+        assert running.wait(20)
+        database.close()
+        assert reading.exception().kind == "interrupted"
+    with Database.open(tmp_path / "shop.duckdb") as again:
+        assert again.query("SELECT 1") == [(1,)]
