@@ -39,14 +39,14 @@ TIMEOUT_S = 300
 def main(arguments: Sequence[str], *, timeout_s: int | None = None) -> int:
     """Run the selected benchmarks, one after the other."""
     options = _parse_options(arguments)
-    machine, started = machine_facts(), time.monotonic()
+    machine, started = machine_facts(), time.perf_counter()
     tell = partial(_print_progress, started)
     page, sections = _open_page(options, machine), (*SECTIONS, ON_REQUEST)
     judge = Judge(page, is_elsewhere=page.recorded_on != name_processors(machine), accept=options.accept)
     benchmarks = {name: each for section in sections for name, each in section.benchmarks.items()}
 
     def run(name: str, benchmark: Comparison | Experiment) -> None:
-        begun = time.monotonic()
+        begun = time.perf_counter()
         try:
             with _limit_time(timeout_s):
                 measurement = _measure(benchmark, ground, options, tell)
@@ -54,19 +54,19 @@ def main(arguments: Sequence[str], *, timeout_s: int | None = None) -> int:
             tell(f"{name} failed:\n{traceback.format_exc()}")
             measurement = Measurement(errors=[repr(error)])
         judge.enter(name, measurement)
-        tell(f"{name} took {time.monotonic() - begun:.0f} s")
+        tell(f"{name} took {time.perf_counter() - begun:.0f} s")
         print("", *(measurement.errors or page.render_tables([name])), "", sep="\n", flush=True)
 
     with Ground(options.rows) as ground:
         for number, name in enumerate(options.only, start=1):
             tell(f"{name} ({number} of {len(options.only)})")
-            run(name, _shorten(benchmarks[name]) if time.monotonic() - started > LATE_AFTER_S else benchmarks[name])
+            run(name, _shorten(benchmarks[name]) if time.perf_counter() - started > LATE_AFTER_S else benchmarks[name])
         for attempt in range(2, ATTEMPTS + 1):  # at the end, when whatever kept the machine busy may be over
             for name in filter(judge.regressions.get, options.only):
                 tell(f"{name} is slower than its record (measurement {attempt} of {ATTEMPTS})")
                 run(name, benchmarks[name])
         if options.is_whole or not options.update or not page.origin:
-            when = f"on {datetime.now(UTC):%Y-%m-%d}, in {(time.monotonic() - started) / 60:.0f} minutes"
+            when = f"on {datetime.now(UTC):%Y-%m-%d}, in {(time.perf_counter() - started) / 60:.0f} minutes"
             page.origin = f"`make bench` wrote this page {when}. Fact tables have {options.rows:,} rows."
             page.machine = machine
         if not options.update:
@@ -141,7 +141,7 @@ def _limit_time(seconds: int | None) -> Iterator[None]:
 
 
 def _print_progress(started: float, text: str) -> None:
-    minutes, seconds = divmod(int(time.monotonic() - started), 60)
+    minutes, seconds = divmod(int(time.perf_counter() - started), 60)
     print(f"[{minutes:2}:{seconds:02}] {text}", file=sys.stderr, flush=True)
 
 

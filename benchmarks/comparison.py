@@ -164,7 +164,7 @@ def measure(
     """
     with ExitStack() as stack:
         cases = [case for opening in openings for case in stack.enter_context(opening())]
-        deadline = time.monotonic() + time_limit_s
+        deadline = time.perf_counter() + time_limit_s
         found: dict[tuple[str, str], list[float]] = {}
         lost: dict[str, str] = {}
         for number, _ in enumerate(_rounds(rounds, rounds_min, deadline), start=1):
@@ -186,11 +186,11 @@ def _rounds(count: int, least: int, deadline: float) -> Iterator[int]:
     """Count the rounds for which there is time, judged by the longest so far."""
     longest = 0.0
     for number in range(count):
-        started = time.monotonic()
+        started = time.perf_counter()
         if number >= least and started + longest > deadline:
             return
         yield number
-        longest = max(longest, time.monotonic() - started)
+        longest = max(longest, time.perf_counter() - started)
 
 
 def _shuffled(cases: Sequence[Case]) -> Iterator[tuple[Case, str, Side]]:
