@@ -179,12 +179,12 @@ $(PEERS): $(READY)
 # The client of its engine reads its own libraries after those of .venv.
 .make/spark: | $(READY)
 	@echo "installing Spark for tests and benchmarks of cubes over it (once, 450 MB)" >&2
-	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --target $@ "pyspark[connect]==4.3.0" \
+	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-warn-conflicts --target $@ "pyspark[connect]==4.3.0" \
 		|| { rm -rf $@; echo "it could not be installed" >&2; }
 
 .make/jupyter: | $(READY)
 	@echo "installing JupyterLab for the test of notebooks (once)" >&2
-	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --target $@ "jupyterlab==4.7.0" \
+	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-warn-conflicts --target $@ "jupyterlab==4.7.0" \
 		|| { rm -rf $@; echo "it could not be installed" >&2; }
 
 $(JAVASCRIPT):
