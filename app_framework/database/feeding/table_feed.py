@@ -25,6 +25,8 @@ POSITION = "position"
 """The item of the receipt that has the position of the feed."""
 RETRY_S = 1.0
 FAILURES_LOGGED = 3
+CLUSTER_START_S = 30.0
+"""The time after a start in which a source in the cluster may be missing without a warning. Health shows it at once."""
 FIRST_COPY_S = 5.0
 """The time that a start waits for the first copy of what tables follow. Queries answer 503 until it is complete."""
 
@@ -71,6 +73,8 @@ class TableFeed(ABC):
         self._completed = asyncio.Event()
         self._advanced = asyncio.Event()
         self._succeeded_s = database._clock.monotonic_s()
+        self._quiet_until_s = self._succeeded_s + (CLUSTER_START_S if self._is_pushed else 0)
+        self._is_logged = False
 
     @property
     @abstractmethod
@@ -133,6 +137,9 @@ class TableFeed(ABC):
         if isinstance(error, self.expected):
             if failures >= FAILURES_LOGGED and str(error) != self.state.trouble:
                 self._report_trouble(str(error))
+            is_starting = self._database._clock.monotonic_s() < self._quiet_until_s
+            if failures >= FAILURES_LOGGED and not (self._is_logged or is_starting):
+                self._is_logged = True
                 _logger.warning("table %r does not get changes of %s now: %s", self.table, self.followed, error)
         else:
             self._report_trouble(type(error).__name__)
@@ -142,7 +149,7 @@ class TableFeed(ABC):
         """Record why the table lacks changes, or with an empty text that it has them. Answers are marked meanwhile."""
         if not trouble or self._is_current:
             self._succeeded_s = self._database._clock.monotonic_s()
-        self.state.trouble = trouble
+        self.state.trouble, self._is_logged = trouble, False
         self._database._report_behind(self.table, is_behind=bool(trouble))
 
     @property
