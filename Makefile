@@ -51,7 +51,7 @@ run: $(DEMO) ## start one node of the sample application
 test: $(READY) ## run the default suite; with ARGS, also the selected tests of test-slow and test-processes
 	@$(BIN)/python -m pytest -m "$(USUAL)$(if $(ARGS),, and not slow and not $(PROCESSES))" --dist loadfile $(if $(ARGS),-n 2 $(ARGS),-n 3 $(BRIEF))
 
-test-slow: $(READY) ## run the tests that take seconds each, such as comparisons on generated data
+test-slow: $(READY) ## run the tests that are too slow for the default suite, such as comparisons on generated data
 	@$(BIN)/python -m pytest -m "$(USUAL) and slow and not $(PROCESSES)" -n 3 --dist loadfile $(ARGS)
 
 test-processes: $(READY) ## run the tests that need a browser, or nodes in processes of their own

@@ -97,6 +97,7 @@ def test_the_file_system_of_a_folder_is_that_of_the_nearest_mount(tmp_path: Path
     assert file_system(tmp_path, tmp_path / "without proc") == ""
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux has affinities")
 def test_a_process_that_may_use_one_processor_has_one_thread_for_queries() -> None:
     """DuckDB itself does not look at the affinity."""

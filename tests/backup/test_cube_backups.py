@@ -72,6 +72,7 @@ def test_masks_are_restored_into_another_running_cluster_and_hold_after_a_restar
     asyncio.run(asyncio.wait_for(scenario(), 300))
 
 
+@pytest.mark.slow
 def test_a_data_cube_that_joins_after_the_restore_has_the_masks_from_its_first_answer_on(tmp_path: Path) -> None:
     async def scenario() -> None:
         backup = await back_up(tmp_path)
@@ -88,6 +89,7 @@ def test_a_data_cube_that_joins_after_the_restore_has_the_masks_from_its_first_a
     asyncio.run(asyncio.wait_for(scenario(), 300))
 
 
+@pytest.mark.slow
 def test_a_restored_data_cube_is_stopped_if_it_was(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with node(tmp_path / "former") as context:
@@ -100,6 +102,7 @@ def test_a_restored_data_cube_is_stopped_if_it_was(tmp_path: Path) -> None:
     asyncio.run(asyncio.wait_for(scenario(), 300))
 
 
+@pytest.mark.slow
 def test_masks_that_exist_are_kept_and_named(tmp_path: Path) -> None:
     async def scenario() -> None:
         backup = await back_up(tmp_path)

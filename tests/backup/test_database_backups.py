@@ -193,6 +193,7 @@ def test_an_interrupted_backup_is_not_a_backup(nodes: DocumentCluster, tmp_path:
     assert "databases/Half: restored" in done(a, "restore", address)
 
 
+@pytest.mark.slow
 def test_mistakes_in_names_and_addresses_are_explained(nodes: DocumentCluster, tmp_path: Path) -> None:
     a = nodes["a"]
     nodes.create("Clear", "a")

@@ -73,6 +73,7 @@ def write(repository: BackupRepository, day: float, text: str, *, incremental: b
         return repository.finish(new, BackupContent({"day": day}, {"documents": 1}, is_incremental=incremental))
 
 
+@pytest.mark.slow
 def test_a_file_that_is_too_large_for_an_object_has_several(
     place: tuple[Path, BackupRepository], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

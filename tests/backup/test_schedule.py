@@ -127,6 +127,7 @@ def test_the_schedule_goes_on_after_an_unexpected_failure(tmp_path: Path, monkey
     simulate(main)
 
 
+@pytest.mark.slow
 def test_the_lag_counts_missed_backups_also_after_a_restart(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async def main() -> None:
         async with scheduled(tmp_path, "a") as (nodes, schedules):
@@ -155,6 +156,7 @@ def test_a_deleted_database_is_not_overdue(tmp_path: Path) -> None:
     simulate(main)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["databases", "tables"])
 def test_what_is_deleted_while_its_backup_is_tried_again_is_not_overdue(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kind: str

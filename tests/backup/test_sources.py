@@ -60,6 +60,7 @@ def test_full_and_incremental_backups_are_checked_and_restored(tmp_path):
     assert new.texts == {"day book": "abcde", "Überträge": "", "drafts": "kept"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["..", "a/b", ""])
 def test_a_name_that_is_not_one_folder_is_refused(tmp_path, name):
     with WEB.sources(Journals({name: "abc"})).run() as node:
@@ -74,6 +75,7 @@ def test_two_sources_of_one_kind_stop_the_start():
     assert "both back up the kind 'journals'" in WEB.sources(Journals(), Diaries()).fails().description
 
 
+@pytest.mark.slow
 def test_the_analytic_database_needs_no_documents(tmp_path):
     runner = ContextRunner(auto=[WebAutoConfiguration, DatabaseAutoConfiguration])
     with runner.properties({"server.port": 0, "database.tables.t.columns.x": "bigint"}).run() as node:

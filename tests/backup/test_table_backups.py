@@ -124,6 +124,7 @@ def test_a_backup_without_all_partitions_is_refused(tmp_path: Path) -> None:
     run_virtually(scenario)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("place", ["memory", "file"])
 def test_a_copy_of_the_analytic_database_has_one_version_with_branches_and_history(tmp_path: Path, place: str) -> None:
     tables = [Table("sales", columns={"id": "bigint", "city": "varchar"})]

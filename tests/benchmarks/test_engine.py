@@ -62,6 +62,7 @@ def test_polars_answers_every_question_as_our_cube_does(ground: Ground) -> None:
     assert (line.reference, line.absent) == ("Polars", "")
 
 
+@pytest.mark.slow
 def test_a_peer_that_answers_something_else_is_not_compared(ground: Ground, monkeypatch: pytest.MonkeyPatch) -> None:
     polars = open_peer("Polars", ground.files)
 
@@ -77,6 +78,7 @@ def test_a_peer_that_answers_something_else_is_not_compared(ground: Ground, monk
         pass
 
 
+@pytest.mark.slow
 def test_a_peer_that_is_not_installed_says_so(ground: Ground, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("benchmarks.suite.PEERS", {"Nobody": "benchmarks.peers.nobody:Nobody"})
     monkeypatch.setattr(peers, "PEERS", {"Nobody": "benchmarks.peers.nobody:Nobody"})

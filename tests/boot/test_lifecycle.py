@@ -270,6 +270,7 @@ async def model(rates: Rates) -> Model:
     return Model()
 
 
+@pytest.mark.slow
 def test_a_start_that_takes_too_long_names_what_was_slow() -> None:
     """Not the component after it, which only had no time left."""
     failure = ContextRunner(sources=[rates, model]).properties({"app.lifecycle.start-timeout": "1s"}).fails()
@@ -355,6 +356,7 @@ class Stuck(Lifecycle):
         await asyncio.Event().wait()
 
 
+@pytest.mark.slow
 def test_components_that_hang_share_the_time_of_the_stop(caplog: pytest.LogCaptureFixture) -> None:
     """Otherwise Kubernetes, which waits 30 s by default, would kill the process before the last one has closed."""
 

@@ -106,6 +106,7 @@ def advised_options(message: str, name: str) -> list[str]:
     return shlex.split(alternatives[name in SECOND_CHOICE]) if alternatives else []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", FILES)
 def test_the_settings_in_messages_lead_to_the_right_table(
     tmp_path: Path, name: str, caplog: pytest.LogCaptureFixture
@@ -127,6 +128,7 @@ def test_the_settings_in_messages_lead_to_the_right_table(
     pytest.fail(f"{source} still gives: {message}")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", sample(4, [*FILES]))
 def test_the_options_of_af_files_lead_to_a_configuration_with_the_right_table(af: Af, folder: Path, name: str) -> None:
     written(folder, name)
@@ -182,6 +184,7 @@ def test_codes_cause_no_warning(af: Af, folder: Path, values: list[str]) -> None
     assert "warning" not in done.stderr
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("options", "columns"),
     [

@@ -198,6 +198,7 @@ def test_the_shell_goes_on_with_another_node_and_says_so(af: Af, url: str, tmp_p
     assert done.stderr == f"{NOBODY} is not responding; switching to {url}\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("line", "said"),
     [

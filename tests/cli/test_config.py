@@ -136,6 +136,7 @@ def test_explain_takes_the_application_too(af: Af, shop: Path) -> None:
     ]  # fmt: skip
 
 
+@pytest.mark.slow
 def test_the_schema_covers_the_installed_starters(af: Af, folder: Path) -> None:
     """On standard output, or in a file whose folder is made."""
     schema = json.loads(af("config", "schema").stdout)
@@ -145,6 +146,7 @@ def test_the_schema_covers_the_installed_starters(af: Af, folder: Path) -> None:
     assert json.loads((folder / ".app" / "application.schema.json").read_text()) == schema
 
 
+@pytest.mark.slow
 def test_messages_suggest_the_main_module_without_importing_it(af: Af, folder: Path) -> None:
     assert "main:app" not in af("config", "check").output
     (folder / "main.py").write_text("raise SystemExit('imported')\n")

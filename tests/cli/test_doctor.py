@@ -75,6 +75,7 @@ def without_this_machine(text: str) -> str:
     return "\n".join(line for line in text.splitlines() if not line.startswith("warn  disk"))
 
 
+@pytest.mark.slow
 def test_a_wrong_configuration_is_a_failure_with_its_remedy(af: Af, folder: Path) -> None:
     (folder / "application.yml").write_text("server: {prot: 0}\n")
     done = af("doctor")
@@ -83,6 +84,7 @@ def test_a_wrong_configuration_is_a_failure_with_its_remedy(af: Af, folder: Path
     assert "→ Write 'port' instead of 'prot'" in done.stdout
 
 
+@pytest.mark.slow
 def test_a_port_in_use_names_its_owner(af: Af, folder: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         done = af("doctor", f"--server.port={taken.getsockname()[1]}")
@@ -130,6 +132,7 @@ def test_fa8_a_starter_that_cannot_be_imported_is_named(tmp_path: Path) -> None:
     assert found.message.startswith("acme-starter 1.0: its module 'acme.autoconfigure' cannot be imported")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("requirement", "message"),
     [
@@ -144,6 +147,7 @@ def test_a_library_that_is_missing_or_too_old_is_named(tmp_path: Path, requireme
     assert [each.message for each in found] == expected
 
 
+@pytest.mark.slow
 def test_an_extra_of_the_framework_is_followed(tmp_path: Path) -> None:
     """A starter needs `app-framework[nats]`, and that needs a library."""
     starter = distribution(tmp_path, "app-framework-starter-nats", requires=["app-framework[nats]>=0.1"])
@@ -187,6 +191,7 @@ def test_an_unknown_time_zone_is_told() -> None:
     assert time_zone_finding("").level is Severity.OK
 
 
+@pytest.mark.slow
 def test_without_a_starter_the_doctor_says_how_to_get_one(af: Af, installed: Callable[..., Path]) -> None:
     installed()
     assert install_command("app-framework-starter-server") in af("doctor").stdout

@@ -91,6 +91,7 @@ def test_mistakes_are_explained(af: Af, nodes: DocumentCluster, lines: list[str]
     assert "Traceback" not in done.stderr
 
 
+@pytest.mark.slow
 def test_values_of_entries_are_json_or_text(af: Af, nodes: DocumentCluster) -> None:
     """What `get` prints is what was written. JSON needs no quotes in a line, and quotes make text of it."""
     http = nodes["a"].http
@@ -117,6 +118,7 @@ def test_a_table_with_columns_takes_objects(af: Af, nodes: DocumentCluster) -> N
     assert run(af, nodes, *lines).splitlines()[1:] == ['{"price":1.50}', '{"price":2}']
 
 
+@pytest.mark.slow
 def test_an_entry_expires_after_seconds_or_at_a_time(af: Af, nodes: DocumentCluster) -> None:
     run(af, nodes, "put soon 1", "expire soon 3600", "put late 1", "expire late 2100-01-01T02:00:00+02:00")
     soon, late = (nodes["a"].http.get(f"/tables/entries/entries/{key}").json()["expires"] for key in ("soon", "late"))

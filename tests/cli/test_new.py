@@ -67,6 +67,7 @@ def test_it_says_what_it_wrote_and_the_next_commands(server: Af, folder: Path, g
     golden("new.txt", done.stdout + done.stderr)
 
 
+@pytest.mark.slow
 def test_editors_can_complete_the_file_from_the_first_minute(server: Af, folder: Path) -> None:
     """The schema is where the first line of application.yml says it is."""
     server("new", "corner-shop")
@@ -92,6 +93,7 @@ def test_with_only_http_the_project_has_no_cube(af: Af, folder: Path) -> None:
     assert "schemas" not in (folder / "hello" / "application.yml").read_text()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["null", "no", "yaml"])
 def test_every_name_is_that_of_the_application(server: Af, folder: Path, name: str) -> None:
     """Also a word that YAML would read as something else."""
@@ -113,6 +115,7 @@ def test_the_project_runs_and_answers(project: Path, environ: Environ) -> None:
     assert process.returncode == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["cubes", "sql-cubes", "sql-web", "web"])
 def test_the_dockerfile_follows_the_common_rules_for_images(folder: Path, kind: Kind) -> None:
     list(write_project(folder / "shop", "shop", kind))
@@ -126,6 +129,7 @@ def test_the_dockerfile_follows_the_common_rules_for_images(folder: Path, kind: 
     assert all("--no-cache-dir" in step for _, step in steps if "pip install" in step)
 
 
+@pytest.mark.slow
 def test_a_project_has_the_wheels_that_it_installs(server: Af, folder: Path) -> None:
     """The framework and the starters of nodes as they are installed here, wherever they came from."""
     server("new", "shop")

@@ -95,6 +95,7 @@ def test_a_saved_view_is_there_when_the_file_is_opened_again(
     assert json.loads((folder / "shop" / "views.json").read_text()) == [view]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("file", "content", "expected"),
     [
@@ -171,6 +172,7 @@ def test_a_text_among_numbers_is_told(folder: Path, opened: Callable[..., str]) 
     assert "measures  Fee, Rows" in told
 
 
+@pytest.mark.slow
 def test_numbers_with_exponents_get_a_type_and_codes_do_not(folder: Path, opened: Callable[..., str]) -> None:
     (folder / "milk.csv").write_text(
         "year,amount,units,lot,seat,farm_id,own\n"
@@ -190,6 +192,7 @@ def test_numbers_with_exponents_get_a_type_and_codes_do_not(folder: Path, opened
     assert told.count("'lot' is text because '12E3' may be a code") == 1
 
 
+@pytest.mark.slow
 def test_an_address_opens_and_a_file_that_changes_meanwhile_is_named(folder: Path, opened: Callable[..., str]) -> None:
     """The file gets another row while the node fetches the address."""
     sales = folder / "sales.csv"

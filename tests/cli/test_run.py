@@ -66,6 +66,7 @@ def test_a_start_that_fails_says_why_and_leaves_with_1(af: Af, folder: Path) -> 
     assert "Traceback" not in done.stderr
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("profiles", [("--profile", "eu,prod"), ("--profile", "eu", "--profile", "prod")])
 def test_profiles_repeat_and_take_commas(af: Af, folder: Path, profiles: tuple[str, ...]) -> None:
     assert "profiles: eu, prod" in af("config", "check", *profiles).stdout

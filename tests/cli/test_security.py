@@ -24,6 +24,7 @@ def _hashes_are_quick(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(PasswordHash.of.__func__, "__defaults__", (QUICK,))  # type: ignore[attr-defined]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("line", ["open sesame\n", "open sesame", "open sesame\r\n", "open sesame\nmore"])
 def test_a_password_is_read_from_standard_input(af: Af, line: str) -> None:
     """One line in, one line out, which goes into `security.users` as it is."""
@@ -46,6 +47,7 @@ def test_what_cannot_be_a_password_is_refused(af: Af, line: str, told: str) -> N
     assert f"That cannot be a password: {told}." in done.stderr
 
 
+@pytest.mark.slow
 def test_at_a_terminal_the_password_is_not_shown() -> None:
     """It is asked for twice, on standard error, so that the hash alone can go into a file."""
     ours, theirs = pty.openpty()
@@ -72,6 +74,7 @@ def test_a_secret_will_do_for_a_token_and_for_a_cluster(af: Af) -> None:
     assert all(each.isalnum() or each in "-_" for each in first)
 
 
+@pytest.mark.slow
 def test_cube_rules_are_explained(af: Af, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """To administrators, who see what the users of some groups see, also if the cube does not exist for themselves."""
     monkeypatch.setenv("AF_PASSWORD", "eve-pass-1234")

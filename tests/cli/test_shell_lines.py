@@ -44,6 +44,7 @@ def test_tags_without_a_key_are_refused() -> None:
         list(Entries(TABLE).tag([]))
 
 
+@pytest.mark.slow
 def test_the_shell_works_without_a_file_for_its_history(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """As in a container whose user has no home folder."""
     (tmp_path / "file").touch()

@@ -106,6 +106,7 @@ def test_an_answer_is_new_when_other_data_is_missing(client: Client, monkeypatch
         assert [next(follow).left_out, next(follow).left_out] == [{}, {"sales": 2}]
 
 
+@pytest.mark.slow
 def test_a_node_that_restarts_is_waited_for(
     till: ContextRunner, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
@@ -152,6 +153,7 @@ def test_a_node_that_cannot_answer_now_is_passed_over(
         serving.join()
 
 
+@pytest.mark.slow
 def test_the_command_writes_the_table_again(node: ApplicationContext, client: Client) -> None:
     """`af query --follow`, until Ctrl+C, which is no failure."""
     arguments = ["query", "till", "--by", "item", "--measure", "sold", "--follow", "--url", node.addresses["http"]]

@@ -137,6 +137,7 @@ def test_an_owner_that_does_not_answer_is_asked_once_and_the_others_go_on(
         assert transport.waited == 1
 
 
+@pytest.mark.slow
 def test_operations_return_what_was_there(client: Client) -> None:
     """QA6."""
     entries = client.tables["entries"]
@@ -178,6 +179,7 @@ def test_a_table_is_deleted_on_every_node(client: Client, nodes: DocumentCluster
     assert "There is no table 'prices'" in af("shell", "--url", nodes["a"].url, "-c", "delete table prices").stderr
 
 
+@pytest.mark.slow
 def test_coroutines_have_the_same_operations(client: Client) -> None:
     async def main() -> None:
         entries = client.tables.asynchronous["entries"]

@@ -39,6 +39,7 @@ def test_a_pivot_table_has_the_totals_of_pandas(sales: Cube, levels: list[str], 
     assert (found.to_dict(), [*found], [*found.index]) == (expected.to_dict(), [*expected], [*expected.index])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("levels", [*permutations(["year", "channel", "item"])][::2])
 def test_every_total_of_three_levels_is_computed_from_the_rows(sales: Cube, levels: tuple[str, ...]) -> None:
     where = {**KNOWN, "year": [2024, 2025]}
@@ -59,6 +60,7 @@ def test_totals_add_no_rows_to_an_answer_with_a_limit(client: Client) -> None:
     assert found[2024]["(all)"] == FACTS[FACTS.year == 2024].amount.sum()
 
 
+@pytest.mark.slow
 def test_an_answer_without_its_node_says_that_totals_are_missing(sales: Cube) -> None:
     answer = pickle.loads(pickle.dumps(sales.query("amount", ["channel", "year"], totals="all")))
     with pytest.warns(AnswerWarning, match="some totals of the pivot table are missing"):

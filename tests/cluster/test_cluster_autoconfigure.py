@@ -125,6 +125,7 @@ def test_a_cluster_uses_servers_of_a_company_that_ask_for_a_certificate(tmp_path
             assert (view.state, view.place) == ("LEADER", "jetstream")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("yaml", "address", "host"),
     [

@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 from datetime import UTC, datetime, timedelta
 
+import pytest
+
 from app_framework.boot.decorators import ScheduledMark
 from app_framework.boot.events import Events, Ready
 from app_framework.boot.schedule import Schedule
@@ -138,6 +140,7 @@ def test_a_task_that_is_due_while_the_cluster_cannot_decide_runs_later() -> None
     run(work())
 
 
+@pytest.mark.slow
 def test_a_node_that_repeats_an_interrupted_run_does_not_begin_the_next_one_beside_it() -> None:
     async def work() -> None:
         clock, events = LoopClock(asyncio.get_running_loop()), Events()

@@ -59,6 +59,7 @@ def test_equality_deletes_are_refused_by_name(tmp_path: Path) -> None:
         load(parquet=lake.path / "data/*/*.parquet")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mode", ["name", "id"])
 def test_mapped_columns_have_their_current_names(mode: str, tmp_path: Path) -> None:
     """The file was written before `a` and `b` exchanged their names, and before `c` was dropped and added again."""

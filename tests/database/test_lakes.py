@@ -188,6 +188,7 @@ def test_new_columns_arrive_with_a_restart_and_lost_ones_stop_the_table(lake: La
         assert node[Database].version == version
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_library", [True, False])
 def test_its_parquet_files_load_until_rows_are_deleted(
     lake: Lake, has_library: bool, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch

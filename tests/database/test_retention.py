@@ -53,6 +53,7 @@ def read_problem(context):
     return context[DatabaseHealth].health().details.get("reason", "")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "days"),
     [
@@ -86,6 +87,7 @@ def test_a_running_node_deletes_on_the_hour_and_waits_out_a_jump_of_the_clock(no
     asyncio.run(run())
 
 
+@pytest.mark.slow
 def test_a_confirmation_counts_for_its_date_and_a_restart_is_none(node, clock):
     with node(keep=KEEP).run() as context:
         add(context, "2025-03-10", "2025-03-20")
@@ -134,6 +136,7 @@ def test_a_referenced_table_is_refused(node):
     assert "cannot have `keep`" in node(keep=KEEP).yaml(more).fails().description
 
 
+@pytest.mark.slow
 def test_a_feed_deletes_its_own_files_by_the_day_of_their_commit(node, clock, tmp_path):
     (done := tmp_path / "in" / "done").mkdir(parents=True)
     (done / "other.csv").touch()

@@ -46,6 +46,7 @@ IN_2023_ONLY, IN_EACH_YEAR = {2023: (3, 30), 2024: (9, None)}, {2023: (3, 30), 2
 NOWHERE, IN_EACH_REGION = {"north": None, "south": None}, {"north": 10, "south": 20}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("replication", "by_product", "by_year", "in_2024"),
     [

@@ -466,6 +466,7 @@ def is_complete(masking: asyncio.Task[MaskReport]) -> bool:
     return masking.done() and not masking.cancelled() and masking.exception() is None and masking.result().complete
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", seeds(0))
 def test_rows_that_move_are_in_every_answer_or_there_is_none(seed: int, spare_engines: EnginePool) -> None:
     """AA6, AA9: in whichever order rows are copied, masked and deleted, and whoever dies meanwhile."""

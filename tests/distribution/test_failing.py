@@ -289,6 +289,7 @@ def test_another_application_is_a_leave_of_the_one_before(distribution: Distribu
     assert sorted(world.nodes) == ["b"]
 
 
+@pytest.mark.slow
 def test_what_is_too_large_to_travel_is_refused_before_it_has(spare_engines: EnginePool) -> None:
     """AA6: by the one who asked, whatever the data node sends."""
     with DistributionTestHelper(engines=spare_engines, limits=DistributionLimits(bytes_max=300_000)) as distribution:

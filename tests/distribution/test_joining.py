@@ -98,6 +98,7 @@ def test_members_may_change_places(
     assert world.nodes["a"].refused is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("times", sample(1, [10, 100]))
 def test_many_leaves_and_returns_leave_nothing_behind(
     distribution: DistributionTestHelper, b: DataNode, world: QueryNode, times: int

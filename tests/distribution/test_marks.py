@@ -40,6 +40,7 @@ def test_a_query_cube_can_refuse_instead_of_marking(distribution, shop):
     assert strict.query(["amount"], where={"region": "south"}).value == 10
 
 
+@pytest.mark.slow
 def test_masking_reports_a_row_that_came_after_the_copy(shop):
     a, b, world = shop
     a.add("sales", [sale(3, "south", 10)])
@@ -49,6 +50,7 @@ def test_masking_reports_a_row_that_came_after_the_copy(shop):
     assert b.mask("region", ["south"]).differing == ("south",)
 
 
+@pytest.mark.slow
 def test_a_correction_on_one_node_is_refused_also_if_filters_leave_that_node_out(shop):
     a, b, world = shop
     a.add("rates", rate(3))
@@ -76,6 +78,7 @@ def test_a_row_that_only_another_node_needs_is_not_deleted_silently(shop):
     assert reasons(world.query(["euros"])) == {("a", "differs"), ("b", "differs")}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("order", "local", "limit", "is_marked"),
     [(2, [], 9, False), (1, [], 9, True), (1, ["orders"], 9, False), (1, [], 0, False)],
@@ -122,6 +125,7 @@ def test_only_the_replicas_with_a_version_or_a_branch_answer_for_it(distribution
     assert query_as(world, {"region": "north"}, ["amount"]).value == 11
 
 
+@pytest.mark.slow
 def test_the_tables_of_a_node_that_is_refused_since_its_restart_are_compared(distribution, shop):
     a, _, world = shop
     open_shop(distribution, "c", sale(4, "west"))

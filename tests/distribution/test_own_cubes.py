@@ -28,6 +28,7 @@ def test_one_line_joins_the_fact_tables_of_each_node(distribution):
         assert (answer["rows"], answer["partial"]) == ([["tea", 10 - sold]], False)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("settings", "message"),
     [
@@ -41,6 +42,7 @@ def test_cubes_that_do_not_fit_stop_the_start(distribution, settings, message):
         distribution.cluster(Application("shop"), nodes={"a": settings})
 
 
+@pytest.mark.slow
 def test_a_node_without_facts_looks_up_in_its_own_table(distribution):
     facts = shop() | {"distribution": {"data-cubes": {"sales": {"application": "shop"}}}}
     measures = {"vat": {"lookup": "taxes.vat", "by": {"item": "item"}}}

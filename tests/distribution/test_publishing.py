@@ -123,6 +123,7 @@ def test_rows_that_come_are_all_that_is_read(held: Held, monkeypatch: pytest.Mon
     assert ("Bari",) in members(held.publisher.current)["City.City"]
 
 
+@pytest.mark.slow
 def test_only_the_difference_travels(held: Held) -> None:
     """AA14: to who knows an earlier version that is remembered; all of it to anybody else."""
     held.commit(Insert("sales", [{"item": f"i{n % 4}", "city": f"city {n}", "n": 1} for n in range(500)]))

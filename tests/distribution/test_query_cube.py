@@ -179,6 +179,7 @@ def test_what_an_application_does_not_know_repeats_or_not(
     assert answer.rows == [("Oslo", 3, rent[0]), ("Turku", 5, rent[1]), (None, 8, rent[2])]
 
 
+@pytest.mark.slow
 def test_a_slicing_hierarchy_is_read_at_the_first_member_of_all(distribution: DistributionTestHelper) -> None:
     """A9: not at the first one of each node; and that of the branch, or of the versions, that are read."""
     dimensions = {"Day": {"levels": ["day"], "slicing": True}}

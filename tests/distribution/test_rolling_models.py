@@ -115,6 +115,7 @@ def test_three_nodes_with_three_models_answer_what_they_share(
     assert "measure 'part' uses 'mean': measure 'mean' uses 'lines': measure" in str(world.error(["part"]))
 
 
+@pytest.mark.slow
 def test_a_changed_definition_stops_only_its_own_name(distribution: DistributionTestHelper) -> None:
     """No number mixes two definitions, also not through measures that use the name."""
     changed = {"units": {"sum": "units"}, "lines": {"count": "item"}, "twice": {"formula": "lines * 2"}}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+import pytest
 from hypothesis import given, strategies as st
 
 from app_framework.distribution.querying.routing import DistributingLevel, Holder, RoutedDataCube, Routing, RoutingTable
@@ -143,6 +144,7 @@ HOLDERS = st.lists(
 )
 
 
+@pytest.mark.slow
 @given(HOLDERS, FILTERS, st.sets(st.sampled_from("0123")), st.sets(st.sampled_from("0123")), st.integers(0, 9))
 def test_every_member_is_asked_once_or_missing(
     drawn: list[tuple[frozenset[object], frozenset[object], int | None]],

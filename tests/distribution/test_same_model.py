@@ -31,6 +31,7 @@ def as_floats(answer):
     return [None if value is None else float(value) for row in answer.rows for value in row]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kinds", [(int, Decimal), (int, float), (float, Decimal)])
 def test_whole_and_fractional_amounts_add_up(distribution, kinds):
     model = {"derive": False, "dimensions": {"R": ["region"]}, "measures": AMOUNTS}
@@ -75,6 +76,7 @@ AFTER_MERGE = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_own", [False, True])
 def test_lookups_and_python_measures_follow_the_merge(distribution, is_own):
     plain = {"references": [], "measures": {"amount": {"sum": "amount"}}}
@@ -107,6 +109,7 @@ def test_a_lookup_that_any_node_conceals_stays_absent(distribution):
     assert {each["name"] for each in world.discovery()["measures"]} == MODEL["measures"].keys()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("levels", "by", "is_sent"),
     [

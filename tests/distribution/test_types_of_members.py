@@ -76,6 +76,7 @@ WIDTHS: dict[tuple[str, str], tuple[list[Any], list[Any]]] = {
 """Pairs of types whose values can be equal, with members of both."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("pair", "applications"),
     sample(len(WIDTHS) + 2, [*((pair, "xy") for pair in WIDTHS), *((pair, "xx") for pair in WIDTHS)]),

@@ -149,6 +149,7 @@ def test_an_announcement_that_never_comes_refuses(
     assert "members of its newest version" in str(error)
 
 
+@pytest.mark.slow
 def test_other_nodes_may_commit_while_a_newer_version_is_awaited(
     distribution: DistributionTestHelper, a: DataNode, b: DataNode, world: QueryNode
 ) -> None:
@@ -166,6 +167,7 @@ def test_other_nodes_may_commit_while_a_newer_version_is_awaited(
     assert running.result().value == 34 + committed
 
 
+@pytest.mark.slow
 def test_members_of_a_branch_are_those_of_its_newest_version(
     distribution: DistributionTestHelper, a: DataNode, world: QueryNode
 ) -> None:

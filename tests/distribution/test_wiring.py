@@ -97,6 +97,7 @@ async def is_told(world: QueryCube, expected: object) -> bool:
     return found == expected
 
 
+@pytest.mark.slow
 def test_a_node_that_is_gone_is_missed_and_named(tmp_path: Path) -> None:
     """Its health says so, and is no reason to restart the node; a part is to be had, and says what is missing (AA6)."""
 
@@ -123,6 +124,7 @@ def test_a_node_that_is_gone_is_missed_and_named(tmp_path: Path) -> None:
     asyncio.run(scenario())
 
 
+@pytest.mark.slow
 def test_a_query_node_that_starts_again_misses_whom_it_missed(tmp_path: Path) -> None:
     """Without a cluster that stands in a file of its own; a leave is heard of all the same (AA6, AA7)."""
 
@@ -176,6 +178,7 @@ def test_cubes_of_code_take_part_like_those_of_the_yaml(tmp_path: Path) -> None:
     asyncio.run(scenario())
 
 
+@pytest.mark.slow
 def test_cubes_of_another_cluster_are_not_seen(tmp_path: Path) -> None:
     """The cluster of a cube is a namespace; the node's own, unless it names one (A5)."""
     text = """
@@ -226,6 +229,7 @@ def test_another_model_of_a_data_cube_is_known_without_a_restart(tmp_path: Path)
     asyncio.run(scenario())
 
 
+@pytest.mark.slow
 def test_cubes_take_part_as_soon_as_it_can_be_decided() -> None:
     """A node that starts without a majority goes on trying, and says so."""
 
@@ -261,6 +265,7 @@ def test_cubes_take_part_as_soon_as_it_can_be_decided() -> None:
     asyncio.run(scenario())
 
 
+@pytest.mark.slow
 def test_a_cube_that_cannot_take_part_later_says_why() -> None:
     """Trying again would not help, so the health is DOWN."""
 
@@ -287,6 +292,7 @@ def test_a_cube_that_cannot_take_part_later_says_why() -> None:
     asyncio.run(scenario())
 
 
+@pytest.mark.slow
 def test_a_data_cube_without_all_rows_waits_for_them(tmp_path: Path) -> None:
     """Its table may be copied for hours. A restart would begin again, so the health is not DOWN."""
 
@@ -305,6 +311,7 @@ def test_a_data_cube_without_all_rows_waits_for_them(tmp_path: Path) -> None:
     asyncio.run(scenario())
 
 
+@pytest.mark.slow
 def test_the_log_names_once_the_nodes_that_a_query_cube_requires_where_none_are_listed(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -324,6 +331,7 @@ def test_the_log_names_once_the_nodes_that_a_query_cube_requires_where_none_are_
         assert asyncio.run(scenario(listed)) == []
 
 
+@pytest.mark.slow
 def test_a_query_cube_knows_the_databases_from_which_its_rows_come(tmp_path: Path) -> None:
     """Rules for these documents also hold for the cube, although another node follows them."""
     documents = DATA_NODE.replace(

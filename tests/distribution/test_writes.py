@@ -34,6 +34,7 @@ def test_facts_reach_their_owner_and_corrections_every_holder(shop):
     assert world.add("sales", []).versions == {}
 
 
+@pytest.mark.slow
 def test_a_refused_write_changes_no_node(distribution, shop):
     a, b, world = shop
     before = a.version, b.version
@@ -83,6 +84,7 @@ def test_rows_without_a_key_go_to_one_node_at_a_time(distribution):
     assert world.query(["euros"], ["region"]).table == {"a": 2, "b": 6}
 
 
+@pytest.mark.slow
 def test_the_owner_follows_from_a_split_joined_table_and_all_types_arrive(distribution):
     values = {
         "day": date(2025, 1, 2),
@@ -103,6 +105,7 @@ def test_the_owner_follows_from_a_split_joined_table_and_all_types_arrive(distri
     assert [[*rows_of(each.database, "sales", "master")] for each in nodes] == [rows[::2], rows[1::2]]
 
 
+@pytest.mark.slow
 def test_a_query_waits_for_the_commits_of_its_node_and_those_that_it_names(distribution, shop):
     a, _, world = shop
     own = distribution.query_node("a", REGIONS, cube="world")

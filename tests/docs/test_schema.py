@@ -49,6 +49,7 @@ def test_every_configuration_of_the_manual_is_accepted(schema: dict[str, Any]) -
     assert not refused, "\n".join(refused)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("text", "is_valid"),
     [

@@ -109,6 +109,7 @@ async def test_a_database_that_cannot_be_tidied_does_not_stop_the_others(nodes: 
     assert tidied == ["Broken", "Spade"] * 2
 
 
+@pytest.mark.slow
 @virtually
 async def test_a_database_gives_space_back_after_large_deletions(nodes: Nodes) -> None:
     ids = [f"users/{number}" for number in range(1_000)]

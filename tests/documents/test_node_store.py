@@ -144,6 +144,7 @@ def test_a_component_that_starts_too_early_is_told_its_phase(tmp_path: Path) -> 
     assert "a phase above 910" in str(caught.value.__cause__)
 
 
+@pytest.mark.slow
 def test_an_application_may_bring_its_own_store(tmp_path: Path) -> None:
     """For example one of another cluster."""
 

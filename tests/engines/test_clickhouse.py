@@ -116,6 +116,7 @@ def test_rows_are_changed_in_the_engine_only(clickhouse: ApplicationContext) -> 
         clickhouse[Database].commit([Insert("airlines", [{"carrier": "ZZ", "name": "Zeppelin"}])])
 
 
+@pytest.mark.slow
 def test_a_key_that_is_there_twice_stops_answers(clickhouse: ApplicationContext, tables: Client) -> None:
     tables.command("INSERT INTO airlines SELECT * FROM airlines WHERE carrier = 'AA'")
     try:
@@ -127,6 +128,7 @@ def test_a_key_that_is_there_twice_stops_answers(clickhouse: ApplicationContext,
         tables.command(f"INSERT INTO airlines SELECT * FROM file('{file('airlines')[0]}')")
 
 
+@pytest.mark.slow
 def test_mistakes_are_explained_at_the_start(tables: Client) -> None:
     mixed = str(in_engine(ADDRESS, "flights").fails().analysis)
     assert "on this node and 'flights' in engine 'warehouse'. Put all its tables into one of them" in mixed
@@ -164,6 +166,7 @@ def test_a_number_is_proved_with_the_rows_of_the_engine(clickhouse: ApplicationC
     assert proof.rows > 0
 
 
+@pytest.mark.slow
 def test_a_model_that_the_engine_cannot_compute_is_refused_at_the_start(tables: Client) -> None:
     cube = "schemas.Ops.cubes.flights"
     changes = {
@@ -175,6 +178,7 @@ def test_a_model_that_the_engine_cannot_compute_is_refused_at_the_start(tables: 
     assert "measure 'p' uses `product`" in analysis
 
 
+@pytest.mark.slow
 def test_a_data_cube_over_an_engine_is_refused(tables: Client) -> None:
     settings = {"messaging.type": "in-memory", "distribution.data-cubes.flights.application": "flights"}
     more = [DistributionAutoConfiguration, MessagingAutoConfiguration]

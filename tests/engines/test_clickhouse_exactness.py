@@ -190,10 +190,12 @@ def assert_equal(both: list[ApplicationContext], **question: object) -> None:
         assert are_equal(one, other), (one, other)
 
 
+@pytest.mark.slow
 def test_special_numbers_are_compared_alike(both: list[ApplicationContext]) -> None:
     assert_equal(both, levels=["id", *(f"l{number}" for number in range(len(LEVELS)))], totals="grand")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("level", sample(2, ["l0", "l1", "l2", "l3", "l14", "l16"]))
 def test_equal_numbers_are_one_member(both: list[ApplicationContext], level: str) -> None:
     assert_equal(both, levels=[level], totals="grand")
@@ -201,6 +203,7 @@ def test_equal_numbers_are_one_member(both: list[ApplicationContext], level: str
         assert_equal(both, where={level: where})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("level", sample(1, ["group_", "y", "l0"]))
 def test_special_numbers_are_aggregated_alike(both: list[ApplicationContext], level: str) -> None:
     kinds = (
@@ -225,6 +228,7 @@ def test_special_numbers_are_aggregated_alike(both: list[ApplicationContext], le
     assert_equal(both, measures=[*define], define=define, levels=[level], totals="grand")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["cumulative", "closing"])
 def test_the_grand_total_is_there_without_an_aggregate(both: list[ApplicationContext], kind: str) -> None:
     define = {"m": {kind: "total", "level": "date"}}

@@ -158,12 +158,14 @@ def test_decimals_without_a_scale_are_calculated_beyond_int64(
     assert asked(clickhouse, **question) == asked(duckdb, **question)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("measure", ["large", "large * large", "id * 9223372036854775807"])
 def test_an_overflow_names_the_measure(clickhouse: ApplicationContext, measure: str) -> None:
     with pytest.raises(MeasureOverflowError, match="measure 's' cannot be computed"):
         asked(clickhouse, measures=["n", "s"], define={"s": {"sum": measure}})
 
 
+@pytest.mark.slow
 def test_questions_are_answered_at_the_same_time(duckdb: ApplicationContext, clickhouse: ApplicationContext) -> None:
     questions = [{"levels": [level], "where": {"level 3": {"above": n}}} for n in (0, 5) for level in [*LEVELS][::3]]
     with ThreadPoolExecutor(len(questions)) as pool:
@@ -189,6 +191,7 @@ def test_a_query_that_reads_too_many_rows_is_refused(file: Path) -> None:
         asked(context)
 
 
+@pytest.mark.slow
 def test_a_query_ends_with_its_time(file: Path) -> None:
     client = clickhouse_connect.get_client(dsn=ADDRESS)
     client.command("CREATE VIEW slow AS SELECT toInt64(number) AS id FROM numbers(1000000000000)")
@@ -197,6 +200,7 @@ def test_a_query_ends_with_its_time(file: Path) -> None:
     client.command("DROP VIEW slow")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", [kind for kind in AGGREGATIONS if kind != "approx_count_distinct"])
 def test_aggregations_over_all_types_are_equal(
     duckdb: ApplicationContext, clickhouse: ApplicationContext, kind: str
@@ -216,6 +220,7 @@ def test_aggregations_over_all_types_are_equal(
         assert are_equal(asked(duckdb, **question), found)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["closing", "cumulative", "shift"])
 def test_measures_along_dates_are_equal(duckdb: ApplicationContext, clickhouse: ApplicationContext, kind: str) -> None:
     question = {"define": {"m": {kind: "n", "level": "level 5"}}, "measures": ["m"], "levels": ["level 5"]}

@@ -118,6 +118,7 @@ def test_files_of_every_format_are_committed_one_by_one_in_order(shop: Shop) -> 
     shop.run(work)
 
 
+@pytest.mark.slow
 def test_a_file_that_returns_to_an_earlier_content_counts_if_the_table_has_a_key(shop: Shop) -> None:
     async def deliver(context: ApplicationContext, *lines: str) -> None:
         for line in lines:
@@ -137,6 +138,7 @@ def test_a_file_that_returns_to_an_earlier_content_counts_if_the_table_has_a_key
     shop.run(with_key, {"database.tables.sales.key": "id"})
 
 
+@pytest.mark.slow
 def test_a_bad_file_is_put_aside_with_its_problems_and_the_next_one_is_taken(shop: Shop) -> None:
     shop.put("1.csv", "id,itme\nx,tea\n")
     shop.put("2.csv", "id,item\n1,tea\nmany,cup\n")
@@ -161,6 +163,7 @@ def test_a_bad_file_is_put_aside_with_its_problems_and_the_next_one_is_taken(sho
     }
 
 
+@pytest.mark.slow
 def test_a_bad_row_is_left_out_where_that_is_asked_for(tmp_path: Path) -> None:
     shop = Shop(tmp_path, "on-error: reject")
     shop.put("1.csv", "id,item\n1,tea\nmany,cup\n")
@@ -176,6 +179,7 @@ def test_a_bad_row_is_left_out_where_that_is_asked_for(tmp_path: Path) -> None:
     assert json.loads(rejects.read_text())["values"] == {"id": "many", "item": "cup"}
 
 
+@pytest.mark.slow
 def test_a_file_that_comes_again_is_not_committed_again(shop: Shop) -> None:
     """The same name with the same content, also after a restart; with another content it is another file."""
 
@@ -196,6 +200,7 @@ def test_a_file_that_comes_again_is_not_committed_again(shop: Shop) -> None:
     assert shop.names("done") == ["1-2.csv", "1-3.csv", "1.csv"]
 
 
+@pytest.mark.slow
 def test_a_file_that_was_committed_and_not_moved_is_moved_only(shop: Shop) -> None:
     """As after a crash between the two."""
 
@@ -213,6 +218,7 @@ def test_a_file_that_was_committed_and_not_moved_is_moved_only(shop: Shop) -> No
     shop.run(again)
 
 
+@pytest.mark.slow
 def test_files_may_stay_where_they_are(tmp_path: Path) -> None:
     """Each is committed once, also by the next start; a bad one is told beside the others and stays too."""
     shop = Shop(tmp_path, "afterwards: keep")
@@ -359,6 +365,7 @@ def test_a_file_that_replaces_another_during_its_commit_is_committed_too(
     shop.run(work)
 
 
+@pytest.mark.slow
 def test_texts_in_json_are_recognised_as_in_the_source_of_a_table(shop: Shop) -> None:
     shop.put("1.json", '[{"id": "1", "item": "tea"}, {"id": "1,200", "item": "cup"}]')
 
@@ -369,6 +376,7 @@ def test_texts_in_json_are_recognised_as_in_the_source_of_a_table(shop: Shop) ->
     shop.run(work)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["1.json", "1.ndjson"])
 def test_a_file_with_an_impossible_number_does_not_hold_up_the_next_one(shop: Shop, name: str) -> None:
     async def work(context: ApplicationContext) -> None:

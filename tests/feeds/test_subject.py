@@ -230,6 +230,7 @@ def test_a_stop_commits_what_waits(held: Any) -> None:
     run(talk, "max-delay: 1h")
 
 
+@pytest.mark.slow
 def test_of_the_nodes_of_a_queue_group_one_takes_each_message() -> None:
     async def running() -> None:
         network = MemoryNetwork()
@@ -252,6 +253,7 @@ def database() -> Iterator[Database]:
         yield database
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(6), deadline=None)
 @example(messages=[[{"id": 0, "item": "a"}] * 2, [{"id": 0, "item": "b"}]])
 @given(messages=st.lists(st.lists(ROWS, max_size=3), max_size=5))

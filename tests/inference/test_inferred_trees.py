@@ -29,6 +29,7 @@ def test_texts_need_no_telling_name(infer: Infer) -> None:
     assert cube.dimensions["Category tree"] == {"tree": "categories", "key": "code", "parent": "part_of", "levels": 3}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "column", [{"grade": [1, 1, 2, 2, 3]}, {"manager": [2, 1, 4, 3, 1]}, {"parent": [7, 8, 9, 7, 1]}]
 )

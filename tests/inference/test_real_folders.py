@@ -109,6 +109,7 @@ def test_settings_that_came_later_do_not_make_stored_tables_look_changed() -> No
     assert str(FileSettings(flatten=True)) != str(FileSettings())
 
 
+@pytest.mark.slow
 def test_only_amounts_are_summed(infer: Infer) -> None:
     spread = [(row * 7919) % 5_003 * (row % 3) for row in range(300)]
     others = [

@@ -99,6 +99,7 @@ def test_a_foreign_or_late_answer_logs_nobody_in(node: ApplicationContext) -> No
         assert not any("session" in name for name in (*ours.cookies, *theirs.cookies))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("slash", sample(1, ["/", ""]))
 def test_programs_send_tokens_of_the_provider(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, slash: str) -> None:
     """Known keys are enough while the provider is away. A new key is found, and a removed one no longer accepted.
@@ -161,6 +162,7 @@ def signed_with_public_key(key: RSAKey, claims: dict[str, Any]) -> str:
     return f"{text}.{encoded(hmac.digest(key.as_pem(private=False), text.encode(), 'sha256'))}"
 
 
+@pytest.mark.slow
 def test_the_provider_ends_the_sessions_of_somebody_who_leaves(
     node: ApplicationContext, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:

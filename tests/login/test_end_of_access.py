@@ -153,6 +153,7 @@ def test_connections_end_when_their_token_expires(
         patched.setattr(login_watch, "time", type("Later", (), {"time": staticmethod(lambda: time.time() + 100)}))
 
 
+@pytest.mark.slow
 def test_a_waiting_read_ends_and_an_accepted_change_does_not(browser: httpx.Client, provider: FakeProvider) -> None:
     def headers() -> dict[str, str]:
         return {"authorization": f"Bearer {provider.access_token(exp=time.time() + 0.3)}", "accept": "*/*"}
@@ -193,6 +194,7 @@ def test_the_token_of_af_login_works_for_sql_until_the_logout(
     assert is_logged_in(browser)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("groups", [["sales"], GROUPS], ids=["one group", "200 groups"])
 def test_a_code_works_once_and_ends_with_the_session_at_the_provider(
     node: ApplicationContext, provider: FakeProvider, browser: httpx.Client, groups: list[str]
@@ -246,6 +248,7 @@ class Directory(Authenticator):
         return " ".join(self.groups)
 
 
+@pytest.mark.slow
 def test_access_ends_with_a_change_in_the_directory_of_the_application(tmp_path: Path) -> None:
     """But not while the directory is away."""
     started = ContextRunner([*test_sessions.AUTO, SqlEndpointAutoConfiguration]).yaml(test_sessions.MODEL)
@@ -281,6 +284,7 @@ def test_a_changed_user_ends_the_sessions_for_good(tmp_path: Path, change: dict[
             assert [client.get("/cubes", headers=each).status_code for each in sent] == expected
 
 
+@pytest.mark.slow
 def test_a_group_that_loses_its_role_loses_it_in_open_sessions(tmp_path: Path, provider: FakeProvider) -> None:
     with runner(tmp_path, provider).run() as node, new_browser(node.addresses["http"]) as browser:
         assert log_in(browser).status_code == 200

@@ -147,6 +147,7 @@ def test_a_failed_login_says_why(provider: FakeProvider, browser: httpx.Client, 
     assert (answer.status_code, reason in html.unescape(answer.text), "<b>" in answer.text) == (401, True, False)
 
 
+@pytest.mark.slow
 def test_each_tab_finishes_its_own_login_once(provider: FakeProvider, browser: httpx.Client) -> None:
     """Forgotten tabs do not fill the header that a proxy has to accept."""
 
@@ -207,6 +208,7 @@ VALUES = st.recursive(
 )
 
 
+@pytest.mark.slow
 @settings(max_examples=60, derandomize=True, deadline=None)
 @given(st.dictionaries(st.sampled_from(["alg", "kid", "crit", "b64", "jwk", "x5c", "typ", "jku"]), VALUES))
 def test_no_header_makes_an_unsigned_token_valid(header: dict[str, Any]) -> None:
@@ -238,6 +240,7 @@ def test_the_secret_is_not_sent_over_plain_http(tmp_path: Path, caplog: pytest.L
     assert "its token_endpoint is 'http://login.invalid/token', which has to be an https address" in caplog.text
 
 
+@pytest.mark.slow
 def test_many_groups_are_all_kept_outside_the_cookie(tmp_path: Path, provider: FakeProvider) -> None:
     """Also after a restart. A user with more than the node stores is told so."""
     provider.says.claims["groups"] = groups = [*GROUPS, *map(str, range(800))]
@@ -318,6 +321,7 @@ def test_only_verified_addresses_of_the_allowed_domains_log_in(
         assert mapping.principal(claims).name == "1"
 
 
+@pytest.mark.slow
 def test_a_role_for_everybody_needs_allowed_domains(
     tmp_path: Path, provider: FakeProvider, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -348,6 +352,7 @@ def test_without_an_audience_no_token_of_the_provider_opens_the_api(tmp_path: Pa
         assert [ask(browser, provider.access_token(aud=each)).status_code for each in (API, "shop", None)] == [401] * 3
 
 
+@pytest.mark.slow
 def test_a_provider_that_names_another_issuer_logs_nobody_in(tmp_path: Path) -> None:
     with fake_provider() as provider:
         provider.configuration = {"issuer": "https://other.example"}

@@ -88,6 +88,7 @@ def test_the_code_can_be_copied_from_a_browser_on_another_machine(node: Applicat
         assert outcome in result.output + str(result.exception)
 
 
+@pytest.mark.slow
 def test_a_wrong_address_is_said_at_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Before a browser opens: where nothing answers, at a node without users, and at another server."""
     opened: list[str] = []

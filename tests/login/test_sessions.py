@@ -127,6 +127,7 @@ def test_a_wrong_password_is_said_without_details(node: ApplicationContext, brow
     assert "Invalid username or password." in client.get(answer.headers["location"]).text
 
 
+@pytest.mark.slow
 def test_a_logout_ends_the_session_everywhere(tmp_path: Path, browsers: Browsers) -> None:
     """Also for a copy of the cookie, and after a restart."""
     with runner(tmp_path).run() as node:
@@ -161,6 +162,7 @@ def test_a_user_sees_and_ends_own_sessions(node: ApplicationContext, browsers: B
     assert ben.get("/cubes").status_code == 200
 
 
+@pytest.mark.slow
 def test_a_login_and_a_logout_need_no_majority(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, browsers: Browsers
 ) -> None:
@@ -206,6 +208,7 @@ def test_a_changed_or_outdated_cookie_is_no_login(node: ApplicationContext, brow
     assert sessions.principal(f"{name}={cookie}".encode()) is not None
 
 
+@pytest.mark.slow
 def test_a_session_ends_after_its_time(tmp_path: Path, browsers: Browsers) -> None:
     """And leaves the list of open sessions."""
     with runner(tmp_path, **{"security.session": "1s"}).run() as node:
@@ -268,6 +271,7 @@ def node_of_letters(tmp_path_factory: pytest.TempPathFactory, request: pytest.Fi
         yield node.addresses["http"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "password"), LETTERS)
 def test_names_and_passwords_have_any_letters(node_of_letters: str, name: str, password: str) -> None:
     """In the form and in the header of programs, plain or as a hash. A similar password is refused."""
@@ -279,6 +283,7 @@ def test_names_and_passwords_have_any_letters(node_of_letters: str, name: str, p
         assert httpx.get(f"{node_of_letters}/cubes", auth=(name, password)).status_code == 200
 
 
+@pytest.mark.slow
 def test_pages_of_the_application_have_the_same_login(tmp_path: Path, browsers: Browsers) -> None:
     """And their handlers know the user."""
     router = APIRouter()

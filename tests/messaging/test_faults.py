@@ -203,6 +203,7 @@ def test_a_producer_that_falls_silent_is_noticed_after_the_idle_time() -> None:
     run_virtually(day)
 
 
+@pytest.mark.slow
 def test_a_producer_without_data_lives_by_its_beats() -> None:
     async def day() -> None:
         network = MemoryNetwork()

@@ -55,6 +55,7 @@ def test_what_a_pattern_matches_begins_with_its_literal_words(pattern: str, subj
         assert not prefix or f"{subject}.".startswith(f"{prefix}.")
 
 
+@pytest.mark.slow
 @given(st.dictionaries(st.text("ABC-", min_size=1), st.text()))
 def test_headers_are_measured_as_they_are_written(headers: dict[str, str]) -> None:
     wire = "NATS/1.0\r\n" + "".join(f"{name}: {value}\r\n" for name, value in headers.items()) + "\r\n"

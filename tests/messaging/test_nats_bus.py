@@ -246,6 +246,7 @@ class Desk:
         self.open -= 1
 
 
+@pytest.mark.slow
 def test_an_attempt_to_come_back_that_fails_leaves_no_connection_open(server: NatsServer) -> None:
     """Each would cost a descriptor while a server hangs, or somebody else has its port."""
 
@@ -263,6 +264,7 @@ def test_an_attempt_to_come_back_that_fails_leaves_no_connection_open(server: Na
     asyncio.run(talk())
 
 
+@pytest.mark.slow
 def test_a_connection_that_is_not_wanted_any_more_is_not_left_open() -> None:
     """Wherever the wait for it ends; nats-py may connect all the same."""
 

@@ -120,6 +120,7 @@ def test_an_unexpected_end_is_told_on_any_thread(tmp_path: Path) -> None:
     asyncio.run(story())
 
 
+@pytest.mark.slow
 def test_a_parent_killed_with_9_leaves_no_orphan_and_no_lock(tmp_path: Path) -> None:
     program = (
         "import asyncio, sys\n"
@@ -202,6 +203,7 @@ def test_nobody_gets_in_with_wrong_credentials(tmp_path: Path) -> None:
     asyncio.run(story())
 
 
+@pytest.mark.slow
 def test_servers_with_routes_are_one_and_a_stranger_is_not_admitted(tmp_path: Path) -> None:
     """A message published at one arrives at the other; a server with another secret hears nothing."""
 
@@ -234,6 +236,7 @@ def test_servers_with_routes_are_one_and_a_stranger_is_not_admitted(tmp_path: Pa
     asyncio.run(story())
 
 
+@pytest.mark.slow
 def test_servers_meet_although_their_addresses_lead_nowhere_at_first(tmp_path: Path) -> None:
     """Two servers know each other only through a third one. The name of a new pod has its old address for a while."""
 

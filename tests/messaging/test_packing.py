@@ -9,6 +9,7 @@ from app_framework.messaging.packing import Packing
 from tests.messaging.conftest import Wire
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("packing", [Packing(ticket=b"\1", inline=b"\0"), Packing(ticket=b"ticket ")])
 def test_small_payloads_are_in_the_message_and_large_ones_are_downloaded(wire: Wire, packing: Packing) -> None:
     async def talk(a: Messenger, b: Messenger) -> None:

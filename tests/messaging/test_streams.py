@@ -183,6 +183,7 @@ def test_what_fails_midway_is_an_error_after_what_came(wire: Wire, direct: bool)
     wire.run(talk, direct=direct)
 
 
+@pytest.mark.slow
 @either_way
 def test_a_stream_has_one_deadline_for_all_of_it(wire: Wire, direct: bool) -> None:
     async def talk(a: Messenger, b: Messenger) -> None:

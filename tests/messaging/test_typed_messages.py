@@ -109,6 +109,7 @@ def test_listeners_hear_what_successful_requests_publish(shared_server: NatsServ
             context[Messages].request_sync(GetPrices(""), list[Decimal])
 
 
+@pytest.mark.slow
 def test_a_plain_nats_program_and_a_script_are_the_other_side(shared_server: NatsServer, tmp_path: Any) -> None:
     async def talk() -> None:
         login = shared_server.connection()
@@ -131,6 +132,7 @@ def test_a_plain_nats_program_and_a_script_are_the_other_side(shared_server: Nat
         script[Messages].publish(Sold(itemName="tea"))
 
 
+@pytest.mark.slow
 def test_a_listener_runs_on_one_node_or_on_all(distribution: DistributionTestHelper) -> None:
     nodes = distribution.cluster(app)
     tester = MessageTester(*(each.context for each in nodes))

@@ -164,6 +164,7 @@ def test_an_overflow_names_the_measure(
         assert len(ask(cube, measures=["n", "most"])) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("expression", "expected"),
     [
@@ -306,6 +307,7 @@ def test_a_slicing_hierarchy_may_say_its_default_and_refuses_totals(tmp_path: Pa
             ask(cube, measures=["s"], levels=["day"], totals="grand")
 
 
+@pytest.mark.slow
 def test_an_answer_that_is_too_large_is_refused_in_both_forms(flights: Cube, database: Database) -> None:
     small = Cube(flights.model, database, rows_max=10)
     with pytest.raises(TooLargeError):

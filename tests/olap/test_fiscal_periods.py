@@ -66,6 +66,7 @@ def count_between(first: str, last: str) -> int:
     return sum(first <= str(row["day"]) <= last for row in SALES)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("level", "words", "first", "last"), PERIODS)
 def test_a_fiscal_period_has_the_days_of_its_members(
     sales: CubeTester, level: str, words: str, first: str, last: str
@@ -101,6 +102,7 @@ def test_a_fiscal_period_that_the_calendar_lacks_is_refused(
         sales.cube.query_sync(CubeQuery(["n"], where={level: {"relative": words}}))
 
 
+@pytest.mark.slow
 def test_a_fiscal_period_follows_a_change_of_the_calendar_table() -> None:
     query = CubeQuery(["n"], where={"date": {"relative": "this fiscal year as of 2025-05-05"}})
     with CubeTester.of(TABLES, **MODEL) as sales:
@@ -109,6 +111,7 @@ def test_a_fiscal_period_follows_a_change_of_the_calendar_table() -> None:
         assert sales.cube.query_sync(query).periods[0]["to"] == "2026-02-01"
 
 
+@pytest.mark.slow
 def test_a_query_cube_counts_fiscal_periods(distribution: DistributionTestHelper) -> None:
     for shop in "NS":
         distribution.data_node(shop, {**TABLES, "sales": [row for row in SALES if row["shop"] == shop]}, **MODEL)

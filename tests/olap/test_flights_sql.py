@@ -107,6 +107,7 @@ def engine() -> duckdb.DuckDBPyConnection:
     return connection
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("question", QUESTIONS)
 def test_an_answer_is_what_sql_finds(database: Database, engine: duckdb.DuckDBPyConnection, question: str) -> None:
     query, sql = QUESTIONS[question]

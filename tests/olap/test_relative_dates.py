@@ -131,6 +131,7 @@ def ask(cube: Cube, level: str, words: object, **more: Any) -> Any:
     return cube.query_sync(CubeQuery(["n", "low", "high"], where={level: {"relative": words}}, **more))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("level", ["d", "t", "y", "dd", "ed", "w", "weeks", "cy", "cd", "mm", "tm"])
 def test_every_spelling_keeps_the_rows_of_the_days(cube: Cube, level: str) -> None:
     draw, by_months = random.Random(level), level in ("mm", "tm")

@@ -157,6 +157,7 @@ def build_pair(database: Database) -> tuple[Cube, Cube]:
     return Cube.of(SALES, database, rewrites=ALWAYS), Cube.of(SALES, database, rewrites=NEVER)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "document", "step"),
     [
@@ -264,6 +265,7 @@ def test_query_cubes_have_the_same_answers() -> None:
             assert_same(split, plain, {**document, "measures": exact or ["lines"]})
 
 
+@pytest.mark.slow
 def test_a_reference_is_complete_only_in_the_versions_in_which_every_row_has_a_match(shop: Database) -> None:
     rewritten, plain = build_pair(shop)
     stranger = {**make_sale(random.Random(0), 1000, has_match=True), "customer": 50, "units": 1, "price": "1.00"}
@@ -289,6 +291,7 @@ def test_a_reference_is_complete_only_in_the_versions_in_which_every_row_has_a_m
     assert not is_inner()
 
 
+@pytest.mark.slow
 def test_rows_of_a_merged_branch_are_checked_for_a_match(shop: Database) -> None:
     rewritten, plain = build_pair(shop)
     assert_same(rewritten, plain, {"levels": ["name"]})

@@ -47,6 +47,7 @@ def test_a_formula_over_rows_is_proved(cube: Cube) -> None:
     assert prove(cube, CubeQuery(["own"], define={"own": {"formula": "sum(price * units) - units"}}), {}).value == 219
 
 
+@pytest.mark.slow
 def test_generated_formulas_agree_with_sql(cube: Cube) -> None:
     choose = random.Random(1).choice
     values = [

@@ -103,6 +103,7 @@ def filtered(documents: Sequence[Mapping[str, Any]], **more: Any) -> list[dict[s
     return [{"where": WHERE, **each, **more} for each in documents]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("where", [{}, WHERE, {"kind": "tea", "id": {"to": 40}}, {"id": -1}])
 def test_queries_with_different_levels_and_measures_share_one_scan(shop: Database, scans: Any, where: Any) -> None:
     assert_as_alone(Cube.of(SALES, shop, rewrites=ALWAYS), filtered(DASHBOARD[:4], where=where))
@@ -122,6 +123,7 @@ def test_a_batch_is_split_by_filters_data_and_time_zone(shop: Database, scans: A
     assert scans() == [6] * 5
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rewrites", [EVERY, Rewrites()], ids=["always", "auto"])
 @pytest.mark.parametrize("kinds", ["tea", {"not": ["tea"]}, [None, *generated.FILLER, "cocoa"], "milk"])
 def test_lists_that_filter_each_other_share_one_scan(
@@ -159,6 +161,7 @@ def test_a_user_with_a_rule_shares_a_scan_of_the_readable_rows(shop: Database, s
     assert scans() == [6]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rewrites", [NEVER, Rewrites()], ids=["switched off", "small cube"])
 def test_queries_may_run_alone(shop: Database, scans: Any, rewrites: Rewrites) -> None:
     assert_as_alone(Cube.of(SALES, shop, rewrites=rewrites), filtered(DASHBOARD))
@@ -187,6 +190,7 @@ def test_aggregates_answer_what_they_cover_and_their_advisor_counts_the_rest(sho
     assert (scans(), described["aggregates"][0]["hits"], cube.advise().questions) == ([3], 1, 3)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("wrong", "error"),
     [
@@ -206,6 +210,7 @@ def test_an_error_belongs_to_one_query(shop: Database, wrong: dict[str, Any], er
     ]
 
 
+@pytest.mark.slow
 def test_a_cancelled_batch_stops_its_scan(shop: Database, monkeypatch: pytest.MonkeyPatch) -> None:
     begun, ended = threading.Event(), threading.Event()
 

@@ -59,6 +59,7 @@ def test_a_filter_on_a_node_includes_everything_below_it(same_books: CubeTester,
     assert same_books.query(["booked"], where=where).value == booked
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "where",
     [
@@ -91,6 +92,7 @@ def test_other_measures_read_a_signed_sum_as_it_is_shown(same_books: CubeTester)
     assert same_books.query(["result"], ["number_2"]).table == {40: 970, 60: 485, 80: 85}
 
 
+@pytest.mark.slow
 def test_measures_along_time_keep_the_signs(same_books: CubeTester) -> None:
     define = {
         "so_far": {"cumulative": "result", "level": "month"},
@@ -123,6 +125,7 @@ def test_a_name_that_is_no_node_is_refused(same_books: CubeTester, where: Any, n
         assert refused.value.problems[0].near[: len(near)] == near
 
 
+@pytest.mark.slow
 def test_nodes_are_looked_up_in_the_version_and_branch_of_the_query(books: CubeTester) -> None:
     def ask(node: str, **more: Any) -> object:
         return books.query(["result"], where={"Account": node}, **more).value
@@ -139,6 +142,7 @@ def test_nodes_are_looked_up_in_the_version_and_branch_of_the_query(books: CubeT
         ask("Rent")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("shape", "seed"),
     [
@@ -182,6 +186,7 @@ def tree_over(key: str, parent: str, rows: list[tuple[object, object]], **more: 
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("key", "parent", "rows"),
     [
@@ -233,6 +238,7 @@ def test_a_commit_that_breaks_the_tree_is_refused(same_books: CubeTester, rows: 
     assert by_node(same_books) == RESULTS
 
 
+@pytest.mark.slow
 def test_a_kept_tree_follows_commits_versions_and_branches(books: CubeTester) -> None:
     before = books.version
     with closing(Cube(books.cube.model, books.cube.database, rewrites=Rewrites({"kept-trees": "always"}))) as kept:
@@ -247,6 +253,7 @@ def test_a_kept_tree_follows_commits_versions_and_branches(books: CubeTester) ->
                 assert kept.query_sync(query).rows == books.cube.query_sync(query).rows
 
 
+@pytest.mark.slow
 def test_a_broken_branch_loses_no_rows_and_cannot_be_applied(books: CubeTester) -> None:
     books.add("postings", postings((999, "a", 1, 7)))
     books.create_branch("bad")
@@ -257,6 +264,7 @@ def test_a_broken_branch_loses_no_rows_and_cannot_be_applied(books: CubeTester) 
         books.fast_forward("bad")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("old", "new", "told"),
     [
@@ -297,6 +305,7 @@ def test_a_number_in_a_claim_selects_a_node(same_books: CubeTester, claim: str) 
     assert same_books.cube.readable(part).query_sync(CubeQuery(["booked"])).rows == [(545,)]
 
 
+@pytest.mark.slow
 def test_a_manager_sees_everything_below_her_node_and_no_other_names(books: CubeTester) -> None:
     hers = books.cube.readable(part_of("Number"))
     assert hers.query_sync(CubeQuery(["booked", "result"], LEVELS[:2])).rows == [("Profit", "Expenses", 545, 485)]

@@ -85,6 +85,7 @@ def test_only_committed_events_exist_and_each_has_its_effect_once(address: str) 
         assert trace in context[InvoicesInThread].trace
 
 
+@pytest.mark.slow
 def test_an_event_is_never_committed_apart_from_its_changes(address: str) -> None:
     async def mix(is_first: bool, messages: Autowired[Messages], session: Autowired[Session]) -> None:
         if is_first:
@@ -123,6 +124,7 @@ def test_methods_with_one_name_share_their_order(sqlite: str) -> None:
     assert heard == [OrderPlaced, OrderCancelled]
 
 
+@pytest.mark.slow
 def test_an_attempt_that_was_taken_over_rolls_back(address: str, caplog: pytest.LogCaptureFixture) -> None:
     begun, resumed = threading.Event(), threading.Event()
 
@@ -145,6 +147,7 @@ def test_an_attempt_that_was_taken_over_rolls_back(address: str, caplog: pytest.
     assert "has taken over" in caplog.text
 
 
+@pytest.mark.slow
 def test_events_of_a_script_and_of_a_stopped_node_are_delivered_at_the_next_start(address: str, tmp_path: Path) -> None:
     begun = threading.Event()
 
@@ -169,6 +172,7 @@ def test_events_of_a_script_and_of_a_stopped_node_are_delivered_at_the_next_star
     assert list_billed(address) == [1, 2]
 
 
+@pytest.mark.slow
 def test_a_test_that_is_rolled_back_delivers_while_it_waits(address: str) -> None:
     async def count(session: Autowired[AsyncSession]) -> int:
         return len((await session.execute(invoices.select())).all())
@@ -229,6 +233,7 @@ def test_other_nodes_deliver_the_events_of_a_killed_one(distribution: Distributi
     check_invoices(address, address)
 
 
+@pytest.mark.slow
 def test_the_span_of_a_listener_belongs_to_the_trace_of_its_publisher(
     sqlite: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:

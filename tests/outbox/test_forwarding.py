@@ -64,6 +64,7 @@ def test_a_stream_brings_events_of_other_programs_and_no_own_one_twice(sqlite: s
         assert list_billed(sqlite) == [1, 2]
 
 
+@pytest.mark.slow
 def test_events_feed_a_table_once(sqlite: str) -> None:
     with make_runner(sqlite).yaml(FEED).run() as shop, Client(shop) as client:
         tester = MessageTester(shop)

@@ -63,6 +63,7 @@ def test_a_dead_letter_holds_back_only_its_key_and_listener(address: str) -> Non
     assert list_billed(address) == [4, 3, 0, 1]
 
 
+@pytest.mark.slow
 def test_invalid_payloads_are_dead_at_once_and_renamed_listeners_are_reported(
     address: str, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -78,6 +79,7 @@ def test_invalid_payloads_are_dead_at_once_and_renamed_listeners_are_reported(
         assert client.post("/actuator/messages", json={"discard": "invoices"}).json() == {"discarded": 4}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", ["/**", "/actuator/**", "/actuator/*", "/actuator/messages/**"])
 def test_no_wildcard_opens_the_endpoint_and_nothing_opens_it_to_restricted_users(sqlite: str, path: str) -> None:
     settings = f"""
@@ -102,6 +104,7 @@ def test_no_wildcard_opens_the_endpoint_and_nothing_opens_it_to_restricted_users
             assert [each.status_code for each in answers] == ([200, 200, 404, 404] if is_allowed else [403] * 4)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_environment", [False, True])
 def test_migrations_leave_the_tables_alone(address: str, tmp_path: Path, has_environment: bool) -> None:
     folder = tmp_path / "migrations"
@@ -122,6 +125,7 @@ def test_migrations_leave_the_tables_alone(address: str, tmp_path: Path, has_env
     assert "af_" not in written
 
 
+@pytest.mark.slow
 def test_the_tables_come_with_the_first_listener_and_are_upgraded_once(
     sqlite: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -136,6 +140,7 @@ def test_the_tables_come_with_the_first_listener_and_are_upgraded_once(
     assert query(sqlite, "SELECT added FROM af_deliveries") == [None] * 4
 
 
+@pytest.mark.slow
 def test_a_dead_letter_shows_no_secret(sqlite: str, caplog: pytest.LogCaptureFixture) -> None:
     @message("codes.sent")
     class CodesSent(BaseModel):

@@ -58,6 +58,7 @@ def test_events_follow_the_changes_of_their_row_and_savepoints_in_plain_sql(serv
         assert (list_billed(address), query(address, "SELECT number FROM orders")) == ([2, 1], [1])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("around", [nullcontext, rolled_back])
 def test_delayed_events_join_the_end_of_their_key_and_reach_only_durable_listeners(address: str, around) -> None:
     durable, others = [], []

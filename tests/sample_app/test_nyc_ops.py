@@ -82,6 +82,7 @@ def test_a_measure_is_what_the_engine_says_by_month_and_in_total(
     assert [row[1] for row in answer] == pytest.approx([float(row[1]) for row in expected], rel=1e-9)
 
 
+@pytest.mark.slow
 def test_no_level_loses_a_flight(client: Client) -> None:
     """Flights without a plane, an airport or weather are counted under the missing member."""
     dimensions = client.get("/cubes/flights").json()["dimensions"]

@@ -121,6 +121,7 @@ def test_an_unknown_name_costs_what_a_known_one_does(monkeypatch: pytest.MonkeyP
         assert set(checks) <= costs
 
 
+@pytest.mark.slow
 def test_without_users_a_password_costs_something_too(monkeypatch: pytest.MonkeyPatch) -> None:
     """With tokens only, nobody learns that."""
     with counted(monkeypatch) as checks:

@@ -315,6 +315,7 @@ def test_a_connection_that_ends_before_the_commit_is_no_defect(server: str) -> N
         assert not isinstance(raised.value, UnreachableDatabaseError)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["request", "block"])
 def test_a_cancellation_waits_for_the_commit(server: str, kind: str) -> None:
     """Its row is there, and its mail is sent. What the caller does next is cancelled."""

@@ -360,6 +360,7 @@ def test_a_restart_does_not_postpone_the_comparison(source: Source, tmp_path: Pa
         assert (feed_of(context).last_agreement, len(full_reads)) == (agreed, 1)
 
 
+@pytest.mark.slow
 def test_a_table_that_is_rewritten_during_a_look_is_never_empty(
     source: Source, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -383,6 +384,7 @@ def test_a_table_that_is_rewritten_during_a_look_is_never_empty(
 # -- the catalogue -----------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("objects", "change"),
     sample(
@@ -535,6 +537,7 @@ FOUND_BY_RELEASE = (
 """The query with which nodes of that version look for four triggers, and take the key from the second argument."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shape", sample(1, ["partitioned", "plain"]))
 def test_a_start_upgrades_released_triggers_unless_it_may_not_migrate(source: Source, shape: str) -> None:
     source.run(SHAPES[shape], RELEASED)
@@ -549,6 +552,7 @@ def test_a_start_upgrades_released_triggers_unless_it_may_not_migrate(source: So
     assert source.run(FOUND_BY_RELEASE) == [(b"orders\0id\0",)] * 4
 
 
+@pytest.mark.slow
 def test_af_migrate_upgrades_released_triggers_before_it_migrates(source: Source, tmp_path: Path) -> None:
     source.run(PLAIN, RELEASED)
     (tmp_path / "one.py").write_text(

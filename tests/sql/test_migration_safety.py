@@ -156,6 +156,7 @@ def test_sessions_have_foreign_keys_after_a_migration_that_tolerates_earlier_orp
         assert one.exec_driver_sql("PRAGMA foreign_keys").scalar() == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("old", "value", "new"),
     [
@@ -186,6 +187,7 @@ def test_a_required_column_without_a_default_is_announced(each: Project) -> None
     assert each.sql("SELECT * FROM things") == [(1, 7)]
 
 
+@pytest.mark.slow
 def test_a_constraint_keeps_its_name_through_a_rename_on_both_databases(lite: Project, pg: Project) -> None:
     lite.add(
         "op.create_table('old', sa.Column('id', sa.Integer, primary_key=True), sa.Column('a', sa.Text, unique=True))"
@@ -220,6 +222,7 @@ def test_sessions_on_sqlite_find_the_models_of_a_schema(lite: Project) -> None:
         assert connection.execute(models.tables["shop.things"].select()).all() == []
 
 
+@pytest.mark.slow
 def test_partitions_and_other_schemas_are_left_alone(pg: Project) -> None:
     models = things(
         sa.Column("a", sa.Integer, sa.CheckConstraint("a > 0"), index=True), postgresql_partition_by="RANGE (id)"
@@ -371,6 +374,7 @@ def pooled(request: pytest.FixtureRequest, pg: Project) -> Iterator[Project]:
         yield Project(address, pg.folder)
 
 
+@pytest.mark.slow
 def test_the_lock_holds_to_the_end_and_no_longer_behind_pgbouncer(pooled: Project, pg: Project) -> None:
     """Also while a migration is outside of its transaction."""
     probe = (
@@ -385,6 +389,7 @@ def test_the_lock_holds_to_the_end_and_no_longer_behind_pgbouncer(pooled: Projec
     assert pg.sql("SELECT count(*) FROM pg_locks WHERE locktype = 'advisory'") == [(0,)]
 
 
+@pytest.mark.slow
 def test_each_database_gets_only_the_checks_and_indexes_that_are_meant_for_it(lite: Project, pg: Project) -> None:
     models = things(
         sa.Column("a", sa.Boolean(create_constraint=True, name="a_is_boolean")),

@@ -93,6 +93,7 @@ def test_a_model_without_a_migration_is_named(empty: str, tmp_path: Path) -> Non
             context.call(context[Migrations].downgrade("nonsense"))
 
 
+@pytest.mark.slow
 def test_a_start_can_refuse_a_database_that_lacks_migrations(empty: str, tmp_path: Path) -> None:
     write(empty, tmp_path / "migrations", models(), "orders")
     runs = runner(empty, tmp_path / "migrations")
@@ -118,6 +119,7 @@ def test_the_next_migration_needs_the_earlier_ones(sqlite_address: str, tmp_path
         context.call(context[Migrations].create("too early"))
 
 
+@pytest.mark.slow
 def test_the_statements_of_missing_migrations_can_be_read(empty: str, tmp_path: Path) -> None:
     write(empty, tmp_path / "migrations", models(), "orders")
     with runner(empty, tmp_path / "migrations").properties({"sql.migrate": "never"}).run() as context:
@@ -159,6 +161,7 @@ def upgrade():
 """
 
 
+@pytest.mark.slow
 def test_nodes_that_start_together_run_each_migration_once(empty: str, tmp_path: Path) -> None:
     """Also one that creates an index concurrently, which waits for all other transactions."""
     folder = tmp_path / "migrations"
@@ -180,6 +183,7 @@ def test_nodes_that_start_together_run_each_migration_once(empty: str, tmp_path:
     assert counts == [1, 1]
 
 
+@pytest.mark.slow
 def test_a_start_does_not_wait_for_ever_for_the_lock(server: str, tmp_path: Path) -> None:
     """Its process ends, although a thread was waiting."""
     folder = tmp_path / "migrations"
@@ -194,6 +198,7 @@ def test_a_start_does_not_wait_for_ever_for_the_lock(server: str, tmp_path: Path
     assert "sql_database" in failure.description
 
 
+@pytest.mark.slow
 def test_a_migration_that_fails_leaves_nothing(empty: str, tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     folder = tmp_path / "migrations"
     folder.mkdir()
@@ -208,6 +213,7 @@ def test_a_migration_that_fails_leaves_nothing(empty: str, tmp_path: Path, caplo
             assert tables(context) <= {"alembic_version"}
 
 
+@pytest.mark.slow
 def test_an_earlier_version_starts_on_a_later_database(
     sqlite_address: str, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:

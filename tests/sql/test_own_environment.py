@@ -86,6 +86,7 @@ def project(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Project]
         yield Project(tmp_path / "migrations", own, other)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("template", ["generic", "async"])
 def test_the_templates_of_alembic_work_and_leave_logging_alone(project: Project, template: str) -> None:
     project.write(template=template)
@@ -99,6 +100,7 @@ def test_the_templates_of_alembic_work_and_leave_logging_alone(project: Project,
     assert logging.getLogger().handlers == handlers
 
 
+@pytest.mark.slow
 def test_scripts_that_change_only_the_configured_database_run(project: Project) -> None:
     for script in (
         "migrate(GIVEN.replace('/own.db', '/migrations/../own.db'))",
@@ -131,6 +133,7 @@ def test_another_database_is_never_changed(project: Project) -> None:
         assert has_notes(project.other), script
 
 
+@pytest.mark.slow
 def test_a_script_that_migrates_nothing_reports_no_success(project: Project) -> None:
     for script in ("pass", "sys.exit(0)", "context.configure(url=GIVEN, as_sql=True); context.run_migrations()"):
         project.write(script)
@@ -143,6 +146,7 @@ def test_a_script_that_migrates_nothing_reports_no_success(project: Project) -> 
         project.call("downgrade", "base")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("project", ["postgresql"], indirect=True)
 def test_another_schema_has_to_be_named(project: Project) -> None:
     project.write("migrate(GIVEN, 'CREATE SCHEMA shop; SET search_path = shop')")

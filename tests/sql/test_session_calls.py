@@ -185,7 +185,8 @@ def compare(context: ApplicationContext, client: Client, seed: int) -> None:
     assert take_rows(context) == ([] if is_test else rows)
 
 
-@pytest.mark.parametrize("seeds", [range(25), pytest.param(range(25, 300), marks=pytest.mark.slow)], ids=str)
+@pytest.mark.slow
+@pytest.mark.parametrize("seeds", [range(25), pytest.param(range(25, 300), marks=pytest.mark.acceptance)], ids=str)
 def test_generated_calls_have_the_effect_of_a_plain_session(context: ApplicationContext, seeds: range) -> None:
     with Client(context) as client:
         for seed in seeds:

@@ -184,6 +184,7 @@ async def ask(context: ApplicationContext, method: str, path: str, times: int = 
     return [each.status_code for each in answers]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("method", "path"),
     [
@@ -197,6 +198,7 @@ def test_concurrent_increments_lose_none(context: ApplicationContext, method: st
     assert (value_of(context), sorted(context[Counter].mails)) == (10, list(range(1, 11)))
 
 
+@pytest.mark.slow
 def test_two_applications_with_one_file_lose_none(context: ApplicationContext, file: Path) -> None:
     with running(file) as other, ThreadPoolExecutor(2) as threads:
         statuses = threads.map(lambda each: each.call(ask(each, "POST", "async", 8)), (context, other))
@@ -265,6 +267,7 @@ def test_a_request_that_has_committed_something_is_not_repeated(context: Applica
     assert (answer.status_code, value_of(context)) == (503, 1)
 
 
+@pytest.mark.slow
 def test_a_writer_that_waits_too_long_answers_503_and_leaves_the_queue(tmp_path: Path) -> None:
     with running(tmp_path / "counter.db", **{"sql.pool-timeout": "100ms"}) as context, Client(context) as client:
         with transaction():

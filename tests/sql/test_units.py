@@ -268,6 +268,7 @@ def test_a_job_uses_the_running_application_or_opens_one() -> None:
     assert ask() == ["tea"]
 
 
+@pytest.mark.slow
 def test_exit_code_0_of_a_command_means_committed() -> None:
     assert execute("--shop.brand=green ", "restock", "tea:1").exit_code == 0
     assert execute("restock", "milk", "--code", "0").exit_code == 0
@@ -282,6 +283,7 @@ def test_a_terminated_command_rolls_back_and_closes_its_components() -> None:
     assert (execute("stopped").exit_code, ask(), happened) == (143, [], ["connected", "closed"])
 
 
+@pytest.mark.slow
 def test_mistakes_around_commands_are_explained() -> None:
     assert "restock" in execute().output
     assert "Add @app.unit" in execute("forgotten").output

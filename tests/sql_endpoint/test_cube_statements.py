@@ -267,6 +267,7 @@ def over_two_nodes(tables: Tables, _spare_engines: EnginePool) -> Iterator[Calla
         reader.close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("statement", sample(19, [*STATEMENTS[::3], *STATEMENTS[1::3], *STATEMENTS[2::3]]))
 def test_a_query_cube_answers_like_one_node(
     tables: Tables, over_two_nodes: Callable[[str], pa.Table], statement: str

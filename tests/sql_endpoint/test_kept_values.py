@@ -99,6 +99,7 @@ def test_a_date_of_jdbc_is_compared_with_times(address: str, level: str, day: st
         assert connection.execute(f"SELECT count(*) FROM sales WHERE {level} >= %s", [day]).fetchall() == [(count,)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("zone", "days", "last"),
     [

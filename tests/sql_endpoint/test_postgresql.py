@@ -53,6 +53,7 @@ def test_tools_read_the_same_catalogue(comparison: Comparison, name: str) -> Non
     assert (outcome.kind, outcome.detail) == (EQUAL, "")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("for_cubes", "for_postgresql", "kind"),
     [
@@ -78,6 +79,7 @@ def test_a_planted_difference_is_found_and_shrunk(
     assert str(comparison.shrink(outcome).statement) == f"SELECT {for_cubes} AS x, count(*) FROM sales"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("factor", ["1.19", "0.7", "1.077"])
 def test_equal_quotients_are_one_group(comparison: Comparison, factor: str) -> None:
     text = f"SELECT price * qty / nullif(price * qty * {factor}, 0), count(*) FROM sales GROUP BY 1"

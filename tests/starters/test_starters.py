@@ -132,6 +132,7 @@ def test_the_server_starter_activates_what_its_parts_do() -> None:
     assert server.extras == set(IN_SERVER)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", sample(2, ["server", "sql", *sorted({*NAMES} - {"server", "sql"})]))
 def test_a_starter_builds_into_a_wheel_of_metadata_only(name: str, tmp_path: Path) -> None:
     """Built without isolation, hence without a network; the wheel says what pyproject.toml says."""
@@ -145,6 +146,7 @@ def test_a_starter_builds_into_a_wheel_of_metadata_only(name: str, tmp_path: Pat
     assert entry_points(wheel) == starter(name)["entry-points"]
 
 
+@pytest.mark.slow
 def test_the_framework_builds_into_a_wheel_with_everything_it_serves(tmp_path: Path) -> None:
     """The package with its types, pages and assets; no tests, no data, and the licence."""
     wheel = build(ROOT, tmp_path)

@@ -6,6 +6,8 @@ import sqlite3
 from contextlib import closing
 from pathlib import Path
 
+import pytest
+
 from app_framework.tables.file import TableFile
 from app_framework.tables.partition import Row
 
@@ -39,6 +41,7 @@ def test_a_keyed_table_gives_space_back_after_large_deletions(tmp_path: Path) ->
     assert remove(path) < full / 2
 
 
+@pytest.mark.slow
 def test_a_file_of_an_earlier_version_gives_space_back_at_the_next_start(tmp_path: Path) -> None:
     path = tmp_path / "entries.db"
     full = fill(path)

@@ -118,6 +118,7 @@ def test_a_closing_balance_follows_every_calendar(tmp_path: Path, header: str, w
             assert client.get("/studio/cubes/sales/overview?format=json").json()["overview"]["measures"][0] == "balance"
 
 
+@pytest.mark.slow
 def test_every_field_can_be_renamed_and_hidden(client: httpx.Client) -> None:
     paths = [each["path"] for each in client.get(MODEL).json()["fields"] if each["caption"] != "Rows"]
     correct(client, CLOSING, *({"path": path, "caption": f"{path} #", "visible": False} for path in paths))
@@ -128,6 +129,7 @@ def test_every_field_can_be_renamed_and_hidden(client: httpx.Client) -> None:
         assert "belongs to a hidden field" in answer.text, column
 
 
+@pytest.mark.slow
 def test_a_refused_correction_changes_nothing(client: httpx.Client) -> None:
     before, price = client.get(MODEL).json(), ["measures", "avg_unit_price"]
     define = REVENUE | {"Size": {"ranges": "quantity", "width": 10}}

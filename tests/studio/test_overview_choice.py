@@ -64,6 +64,7 @@ def test_lists_of_cubes_do_not_describe_each_cube(runner: ContextRunner, monkeyp
         assert client.get("/studio/cubes").headers["location"] == "/studio/cubes/orders/overview"
 
 
+@pytest.mark.slow
 def test_browsers_on_other_machines_get_the_chart_library_compressed(runner: ContextRunner) -> None:
     with runner.properties({"server.allowed-hosts": ["shop.example"]}).run() as context:
         address = f"{context.addresses['http']}/assets/plotly.min.js"

@@ -148,6 +148,7 @@ def test_a_date_of_months_widens_fixed_days_and_marks_the_present_month(js: Eval
     assert (table["marked"], table["rows"]["2025/6"]) == (["2025", "2025/6"], [1_000, 3_100, None, None])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("cube", "rows", "days", "kind", "row", "lengths"),
     [

@@ -44,6 +44,7 @@ def test_a_folder_is_below_the_one_of_the_start(url: str, tmp_path: Path) -> Non
     )
 
 
+@pytest.mark.slow
 def test_a_view_in_the_file_is_replaced_only_by_somebody_who_has_seen_it(url: str) -> None:
     address, view = f"{url}/studio/views/file", {"cube": "sales", "name": "Mine", "layout": "#values=sales"}
     changes = [view, view | {"layout": "#a"}, view | {"layout": "#b", "before": view["layout"]}]
@@ -53,6 +54,7 @@ def test_a_view_in_the_file_is_replaced_only_by_somebody_who_has_seen_it(url: st
     assert httpx.get(address).json() == []
 
 
+@pytest.mark.slow
 def test_a_saved_application_has_the_formulas_ranges_and_views(url: str, tmp_path: Path) -> None:
     view = {"cube": "*", "name": "Board", "layout": "#show=sales/Mine"}
     httpx.post(f"{url}/studio/views/file", json=view).raise_for_status()

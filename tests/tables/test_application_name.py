@@ -6,6 +6,7 @@ from app_framework.testing import Client, ContextRunner
 from tests.tables.test_application_clock import YAML
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["My Shop", "Müller & Co.", "A>B*"])
 def test_tables_and_documents_work_with_a_name_that_is_no_subject(name):
     runner = ContextRunner().only("documents", "messaging", "web").yaml(YAML)

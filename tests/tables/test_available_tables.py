@@ -91,6 +91,7 @@ def test_conflicts_are_merged_by_a_strategy(tmp_path: Path) -> None:
     run_virtually(main)
 
 
+@pytest.mark.slow
 def test_a_consistent_table_refuses_on_the_side_without_a_majority_and_recovers(tmp_path: Path) -> None:
     """SA7, QA10: the minority refuses within five seconds, and nothing is lost."""
 

@@ -38,6 +38,7 @@ def files(nodes: Hive) -> list[str]:
     return sorted(str(each.relative_to(nodes.folder)) for each in nodes.folder.glob("**/*prices*"))
 
 
+@pytest.mark.slow
 @kinds
 def test_a_deleted_table_is_gone_everywhere_and_a_new_one_is_empty(tmp_path: Path, kind: dict[str, Any]) -> None:
     async def main() -> None:

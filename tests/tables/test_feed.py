@@ -101,6 +101,7 @@ def test_a_table_follows_a_new_table_with_the_name_of_a_deleted_one(tmp_path: Pa
     run_virtually(main)
 
 
+@pytest.mark.slow
 def test_a_feed_goes_on_where_it_stopped(tmp_path: Path) -> None:
     async def main() -> None:
         async with hive(tmp_path, "a", partitions=4) as nodes:

@@ -17,6 +17,7 @@ from tests.tables.hive import do, hive, simulate, value
 ENTRY, PAGE, WINDOW = 10_000, 20_000, 60_000
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("delay_s", [0, 2])
 def test_a_new_node_copies_large_entries_once_in_bounded_messages(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, delay_s: int

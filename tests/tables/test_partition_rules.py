@@ -457,6 +457,7 @@ def small_pages() -> Iterator[None]:
         yield
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rule", RULES)
 def test_a_story_ends_well_with_a_rule_and_badly_without_it(tmp_path: Path, rule: str) -> None:
     story, broken = RULES[rule]

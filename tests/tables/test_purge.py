@@ -26,6 +26,7 @@ POLICIES = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("settings", POLICIES)
 def test_a_purge_removes_all_entries_and_later_ones_stay(tmp_path: Path, settings: dict[str, Any]) -> None:
     """QA12."""
@@ -94,6 +95,7 @@ def test_a_purge_is_finished_by_another_one_after_a_node_has_died_in_the_middle(
     run_virtually(main)
 
 
+@pytest.mark.slow
 def test_cubes_see_a_purge_and_a_request_that_is_repeated_is_still_done_once(tmp_path: Path) -> None:
     async def main() -> None:
         async with hive(tmp_path, "a", partitions=1, purgeable=PURGEABLE) as nodes:

@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 
+import pytest
+
 from tests.tables.hive import Hive, hive, simulate
 
 
@@ -38,6 +40,7 @@ def test_idle_partitions_send_nothing_and_answer_without_a_pause(tmp_path: Path)
     simulate(main)
 
 
+@pytest.mark.slow
 def test_a_dead_node_is_replaced_without_any_request(tmp_path: Path) -> None:
     async def main() -> None:
         async with hive(tmp_path) as nodes:
@@ -48,6 +51,7 @@ def test_a_dead_node_is_replaced_without_any_request(tmp_path: Path) -> None:
     simulate(main)
 
 
+@pytest.mark.slow
 def test_a_lost_page_wakes_the_follower_before_it_counts_as_dead(tmp_path: Path) -> None:
     async def main() -> None:
         async with hive(tmp_path) as nodes:

@@ -40,6 +40,7 @@ def test_an_entry_that_one_node_takes_is_read_on_another(tmp_path: Path) -> None
     simulate(main)
 
 
+@pytest.mark.slow
 def test_the_death_of_a_node_loses_nothing(tmp_path: Path) -> None:
     """QA4, SA3: all keys are readable within five seconds, and a key is never reported as missing."""
 
@@ -105,6 +106,7 @@ def test_a_planned_stop_refuses_nothing_and_delays_nothing_for_long(tmp_path: Pa
     simulate(main)
 
 
+@pytest.mark.slow
 def test_a_node_with_the_only_complete_copy_does_not_stop_before_another_one_has_it(tmp_path: Path) -> None:
     async def main() -> None:
         async with hive(tmp_path) as nodes:
@@ -153,6 +155,7 @@ def test_other_nodes_go_on_without_one_whose_disk_is_full(tmp_path: Path, monkey
     simulate(main)
 
 
+@pytest.mark.slow
 def test_operations_outlast_an_owner_that_does_not_answer(tmp_path: Path) -> None:
     """They go to the next owner within their time limit, and a change with an id is made once."""
 
@@ -200,6 +203,7 @@ def test_without_copies_the_keys_of_a_dead_node_are_unavailable_and_not_missing(
     simulate(main)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("timeout_s", "waited_s"), [(None, 5.0), (1.23, 1.23), (0.1, 0.1), (0, 0.05)])
 def test_operations_wait_for_an_owner_as_long_as_they_may(tmp_path: Path, timeout_s: float, waited_s: float) -> None:
     """A short time limit still permits one attempt."""
@@ -254,6 +258,7 @@ async def owner_without_its_copy(nodes: Hive) -> str:
     return key
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("asked", ["a", "b"], ids=["the owner", "another node"])
 @pytest.mark.parametrize(
     ("operation", "request_id", "error", "waited_s"),
@@ -278,6 +283,7 @@ def test_an_owner_that_lacks_a_copy_says_in_time_whether_a_change_may_count(
     simulate(main)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("asked", ["a", "b"], ids=["the owner", "another node"])
 def test_a_change_with_an_id_outlasts_an_election_that_ends_in_its_last_second(tmp_path: Path, asked: str) -> None:
     async def main() -> None:
@@ -290,6 +296,7 @@ def test_a_change_with_an_id_outlasts_an_election_that_ends_in_its_last_second(t
     simulate(main)
 
 
+@pytest.mark.slow
 def test_a_node_that_is_added_gets_its_share_without_a_failed_read(tmp_path: Path) -> None:
     """QA5, SA10."""
 
@@ -360,6 +367,7 @@ def test_a_transaction_covers_one_partition(tmp_path: Path) -> None:
     simulate(main)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("settings", "sender"),
     [
@@ -403,6 +411,7 @@ def test_a_transaction_that_is_refused_after_some_changes_says_so_at_once(
     simulate(main)
 
 
+@pytest.mark.slow
 def test_tables_come_along_when_nodes_form_a_cluster(tmp_path: Path) -> None:
     """Both had a table `entries`. The second one gets another name, and no entry is lost."""
 
@@ -439,6 +448,7 @@ def test_tables_come_along_when_nodes_form_a_cluster(tmp_path: Path) -> None:
     simulate(main)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("nodes", ["ABC", "AB"])
 @pytest.mark.parametrize("seed", sample(6, [3, 12, 4, 9, 10, 17, *range(3), *range(5, 9), 11, *range(13, 17), 18, 19]))
 def test_histories_of_a_partition_are_right_on_bad_days(tmp_path: Path, seed: int, nodes: str) -> None:
@@ -457,6 +467,7 @@ class PlannedStops(TableSimulation):
         super().on_kill(node, node, until)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", sample(5, [14, *range(14), *range(15, 20)]))
 def test_histories_are_right_with_planned_stops(tmp_path: Path, seed: int) -> None:
     assert not PlannedStops(seed, tmp_path, nodes=("ABC", "AB")[seed % 2]).run()

@@ -188,6 +188,7 @@ def test_a_small_table_lives_in_the_consensus_store(tmp_path: Path) -> None:
     simulate(main)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("settings", [{"policy": "consensus", "storage": "disk"}, {"copies": 3}])
 def test_a_node_that_is_cut_off_answers_from_its_copy_if_that_is_permitted(
     tmp_path: Path, settings: dict[str, Any]

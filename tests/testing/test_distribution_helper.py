@@ -181,6 +181,7 @@ def test_a_query_node_that_starts_again_knows_who_must_answer(
     assert world.query(["count"]).value == 5
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", ["delay", "duplicate", "reorder"])
 def test_a_bad_network_changes_no_number(distribution: DistributionTestHelper, world: QueryNode, fault: str) -> None:
     getattr(distribution, fault)("a", 0.3)
@@ -280,6 +281,7 @@ def test_a_query_cube_may_stand_beside_data(distribution: DistributionTestHelper
     assert world.query(["count"]).value == 5
 
 
+@pytest.mark.slow
 def test_aa12_the_same_seed_does_the_same(spare_engines: EnginePool) -> None:
     """AA12: message by message, delays and losses included."""
 
@@ -327,6 +329,7 @@ def test_aa12_there_is_one_thread_and_no_socket(monkeypatch: pytest.MonkeyPatch)
         assert {*threading.enumerate()} <= before
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("duration_s", sample(1, [600, 3_600]))
 def test_hours_go_by_at_once(distribution: DistributionTestHelper, world: QueryNode, duration_s: int) -> None:
     distribution.advance(duration_s)
@@ -335,6 +338,7 @@ def test_hours_go_by_at_once(distribution: DistributionTestHelper, world: QueryN
     assert (world.asked.names, world.asked.round_trips) == ({"a", "b"}, 1)
 
 
+@pytest.mark.slow
 def test_aa12_a_failed_test_shows_seed_and_transcript(pytester: pytest.Pytester) -> None:
     """AA12: what is needed to see it again."""
     pytester.makepyfile(

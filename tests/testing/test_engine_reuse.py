@@ -58,6 +58,7 @@ def connections(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     return paths
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("open_database", [open_in_context, open_on_data_node])
 @pytest.mark.parametrize(
     "sql",

@@ -64,6 +64,7 @@ def test_a_name_cannot_leave_the_folder(files: GoldenFiles) -> None:
         files("../elsewhere.txt", "hello")
 
 
+@pytest.mark.slow
 def test_the_fixture_keeps_files_beside_the_test(pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch) -> None:
     """Without the file the test fails; `--rewrite` makes it; then the test passes."""
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")  # the starter may be installed, or not

@@ -106,6 +106,7 @@ def test_each_aggregation_is_verified_over_all_that_counts_as_numbers(kind: str)
     assert (report.answers > 0, report.not_checked) == (True, {})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("order", [["plan", "actual"], {"descending": True}, {"by": "-rank"}], ids=str)
 def test_the_default_of_a_slicing_hierarchy_is_its_first_member_in_order(order: object) -> None:
     rows = [{"version": "actual", "rank": 1, "v": 1}, {"version": "plan", "rank": 2, "v": 2}]
@@ -155,6 +156,7 @@ def test_a_broken_law_for_pairs_is_found(law: str, monkeypatch: pytest.MonkeyPat
         verify(cube, questions_max=100, seconds=600)
 
 
+@pytest.mark.slow
 def test_running_out_of_time_is_no_difference(calls: CubeTester, monkeypatch: pytest.MonkeyPatch) -> None:
     def run_out(*_: object) -> None:
         raise EngineError("", "Query exceeded maximum execution time", "interrupted")
@@ -179,6 +181,7 @@ def test_a_chain_of_references_is_verified() -> None:
         assert verify(cube, questions_max=3).answers == 3
 
 
+@pytest.mark.slow
 def test_the_smallest_question_is_shown(shop: Cube, monkeypatch: pytest.MonkeyPatch) -> None:
     mistake = MISTAKES["a lost null"]
     mistake.put(monkeypatch)

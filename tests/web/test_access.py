@@ -232,6 +232,7 @@ SPELLINGS: Mapping[str, Callable[[str], str]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", sample(1, [None, "ana", "wim"]))
 def test_a_refused_route_is_refused_in_every_spelling(node: ApplicationContext, name: str | None) -> None:
     """A router that takes a path for another one than the rules of access do would answer here."""

@@ -130,6 +130,7 @@ def test_what_goes_wrong_is_told_to_all_who_wait_and_tried_again_by_the_next() -
     run_virtually(talk)
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(st.integers(0, 9), st.integers(0, 3000)), max_size=40))
 def test_it_keeps_to_its_bound_and_forgets_what_was_asked_longest_ago(
     asked: list[tuple[int, int]],

@@ -40,6 +40,7 @@ def test_a_restore_without_proper_files_is_refused(nodes: DocumentCluster, files
     assert (refused.status_code, refused.json()["code"]) == (400, "INVALID_REQUEST")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("item", ["databases/Spade", "tables/prices"])
 def test_a_malformed_position_is_a_bad_request(nodes: DocumentCluster, item: str) -> None:
     http = nodes["a"].http

@@ -107,6 +107,7 @@ def test_a_closed_column_is_not_suggested(ask, cube):
     assert "budget" not in ask("ana", cube, "drillthrough", columns=["budgte"]).text
 
 
+@pytest.mark.slow
 def test_everything_that_the_model_uses_stays_readable(ask, cube):
     assert ask("ana", cube, "query", measures=["x"], define={"x": {"max": "weekly"}}).json()["rows"] == [[40]]
     assert "SELECT" in ask("ana", cube, "explain", measures=["hours"]).json()["sql"]

@@ -44,6 +44,7 @@ def test_a_value_is_written_with_the_index_that_was_read(client: httpx.Client) -
     assert client.get(f"{VALUES}/names/ada").status_code == 404
 
 
+@pytest.mark.slow
 def test_a_document_that_the_disk_refuses_comes_later(client: httpx.Client) -> None:
     """The transaction counts already. That holds on a node without a cluster, too."""
     full = DatabaseWriteError("Spade.db", "the disk is full")
@@ -75,6 +76,7 @@ def test_a_transaction_writes_everything_or_nothing(client: httpx.Client) -> Non
     assert client.get("/databases/Spade/docs/users/2").status_code == 404
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("body", "detail"),
     [

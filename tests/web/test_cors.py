@@ -94,6 +94,7 @@ def test_websockets_follow_the_same_rules(listening: ContextRunner) -> None:
                 pass
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("allowed", "origin", "answer"),
     [

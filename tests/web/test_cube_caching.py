@@ -83,6 +83,7 @@ def test_the_second_answer_is_the_first_one_to_the_letter(context: ApplicationCo
         assert (first.status_code, context[AnswerCache].misses <= 1, context[AnswerCache].hits) == (200, True, 1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("accept", ["application/json", "application/json; numbers=text", "text/csv", ARROW])
 def test_an_answer_outlives_commits_to_other_tables(context: ApplicationContext, accept: str) -> None:
     database, cache = context[Database], context[AnswerCache]
@@ -116,6 +117,7 @@ def test_a_mistake_is_told_each_time(context: ApplicationContext) -> None:
         assert len(context[AnswerCache]) == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("accept", ["application/json", "text/csv", XLSX])
 def test_an_answer_without_some_nodes_is_not_kept(
     context: ApplicationContext, monkeypatch: pytest.MonkeyPatch, accept: str

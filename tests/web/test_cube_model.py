@@ -102,6 +102,7 @@ def test_discovery_tells_what_people_see(client: Client) -> None:
     assert told == {"caption": "Turnover", "description": "Without tax", "folder": "Money", "format": "#,##0.00"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", ["/cubes", "/cubes/{cube}"])
 def test_the_api_documentation_describes_all_of_it(client: Client, path: str) -> None:
     """Every field of a discovery document is in its schema, and every one that is always there in the document."""

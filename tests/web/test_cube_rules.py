@@ -233,6 +233,7 @@ def basic(name: str) -> str:
     return "Basic " + b64encode(f"{name}:{name}-pass-1234".encode()).decode()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("rules", "sentence"),
     [
@@ -252,6 +253,7 @@ def test_mistakes_in_rules_are_refused_at_the_start(tmp_path: Path, rules: str, 
     assert sentence in runner.fails().description
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cube", ["sales", "world"])
 def test_a_proof_has_only_rows_that_the_user_may_read(
     node: ApplicationContext, cube: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -268,6 +270,7 @@ def test_a_proof_has_only_rows_that_the_user_may_read(
     assert (hidden.status_code, hidden.json()["code"]) == (400, "UNKNOWN_MEASURE")
 
 
+@pytest.mark.slow
 def test_rules_that_do_not_fit_or_differ_between_nodes_are_reported(tmp_path: Path) -> None:
     """In the health of the node. Each node applies its own rules, so they would be mixed silently."""
     network, store = MemoryNetwork(), {"app.data-dir": str(tmp_path / "store")}
@@ -335,6 +338,7 @@ def test_the_audit_log_has_who_reads_what_and_how_much(
     )
 
 
+@pytest.mark.slow
 def test_the_audit_log_is_kept_in_a_file_for_each_day(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     """Each read has one line, however long it is. Files are deleted when they are too old, also after a pause."""
     folder, day = tmp_path / "data" / "audit", timedelta(days=1)

@@ -308,6 +308,7 @@ def test_a_client_that_reads_nothing_is_closed(node: ApplicationContext) -> None
     assert (closed["code"], closed["reason"]) == (1013, "nothing was read for 0.05 s (server.streams.patience)")
 
 
+@pytest.mark.slow
 def test_what_a_client_does_not_read_does_not_outlive_it(till: ContextRunner) -> None:
     """More than the network takes waits to be sent: the connection is cut, and the node could stop at once."""
 

@@ -366,6 +366,7 @@ DOCUMENTS = st.recursive(
 )
 
 
+@pytest.mark.slow
 @given(QUERIES | DOCUMENTS, st.sampled_from(["application/json", "text/csv", ARROW]))
 @settings(max_examples=examples(60), suppress_health_check=[HealthCheck.too_slow])
 def test_no_question_makes_the_node_fail(client: Client, document: object, accept: str) -> None:

@@ -164,6 +164,7 @@ def test_a_name_that_may_exist_is_not_missing_while_the_cluster_cannot_tell(
     assert nodes["b"].http.get("/databases/Spade/topology").status_code == 200, "what the node knows"
 
 
+@pytest.mark.slow
 def test_the_reason_of_every_node_is_named(tmp_path: Path) -> None:
     """When none of them answers (503)."""
     with document_nodes(tmp_path, "a", "b") as nodes:
@@ -178,6 +179,7 @@ def test_the_reason_of_every_node_is_named(tmp_path: Path) -> None:
             assert refused.json()["members"] == {"a": {"url": gone, "reason": "nothing answers there"}}
 
 
+@pytest.mark.slow
 def test_a_certificate_that_is_refused_is_named(tmp_path: Path, listening: ContextRunner) -> None:
     """Its node lives, so nobody should look for a dead one."""
     settings = Certificates.made(tmp_path).settings
@@ -224,6 +226,7 @@ def test_a_copy_that_catches_up_lets_members_answer(nodes: DocumentCluster) -> N
         members["a"] = before
 
 
+@pytest.mark.slow
 def test_a_silent_node_is_left_out(nodes: DocumentCluster, monkeypatch: pytest.MonkeyPatch) -> None:
     """Reads and queries go to the next node. A write does not, because the silent one may have stored it."""
     monkeypatch.setattr(database_forwarder, "PATIENCE_S", 0.3)
@@ -268,6 +271,7 @@ def test_a_read_goes_to_a_second_node_only_with_its_whole_body(nodes: DocumentCl
         assert (answer.status_code, answer.json()["retryable"], [*answer.json()["members"]]) == (503, True, ["a"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("asked", ["a", "b"])
 def test_a_database_that_another_node_has_just_created_takes_a_document(
     tmp_path: Path, asked: str, monkeypatch: pytest.MonkeyPatch

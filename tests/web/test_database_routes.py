@@ -217,6 +217,7 @@ def test_a_media_type_that_is_not_read_is_415(client: Client) -> None:
     assert packed.status_code == 415
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "body", "content_type"),
     [
@@ -422,6 +423,7 @@ def test_an_unknown_branch_is_told_with_what_is_near(client: Client) -> None:
     client.delete("/database/branches/what-if")
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(30), suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(content_type=st.sampled_from(sorted(BODIES)), data=st.data())
 def test_a_body_that_was_damaged_on_the_way_never_fails_the_node(

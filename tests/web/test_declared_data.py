@@ -278,6 +278,7 @@ PRYING = (
 )
 
 
+@pytest.mark.slow
 def test_no_statement_does(node: ApplicationContext) -> None:
     assert READING.keys() == {word for word, use in STATEMENT_DATA.items() if use is DataUse.READS_CUBES}
     address, answers = node.addresses["postgresql"], {}
@@ -308,6 +309,7 @@ def run(connection: psycopg.Connection[Any], statement: str) -> str:
         return str(error)
 
 
+@pytest.mark.slow
 def test_no_tool_does(node: ApplicationContext) -> None:
     periods = {"from": {"year": {"to": 2023}}, "to": {"year": 2024}}
     values = {"level": "city", "text": "Bostn", "measure": "revenue", **periods}
@@ -410,6 +412,7 @@ def test_a_proof_has_the_members_of_levels_over_hidden_columns(node: Application
     assert rows.to_pylist() == [{"Segment.Segment.segment": "other", "revenue": 10}]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("base", "measure", "reached"),
     [

@@ -245,6 +245,7 @@ async def talk(context: ApplicationContext, path: str) -> list[str]:
     return list(JOURNAL)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("place", ["included router", "route class", "application"])
 def test_answers_and_events_are_those_of_the_solver(web: ContextRunner, solved: list[str], place: str) -> None:
     """Each request is sent twice. An override that nobody needs makes the solver do everything."""

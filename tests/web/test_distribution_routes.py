@@ -207,6 +207,7 @@ def test_the_actuator_shows_what_is_known_of_each_data_cube(client: Client) -> N
     }
 
 
+@pytest.mark.slow
 def test_what_is_distributed_changes_with_a_restart_only(tmp_path: Path) -> None:
     with running(tmp_path) as client:
         assert client.post("/actuator/cubes").json() == {"added": [], "changed": [], "removed": []}
@@ -217,6 +218,7 @@ def test_what_is_distributed_changes_with_a_restart_only(tmp_path: Path) -> None
         assert refused.json()["errors"][0]["field"] == "distribution.data-cubes"
 
 
+@pytest.mark.slow
 def test_a_query_cube_over_a_protected_cube_is_protected(tmp_path: Path) -> None:
     """Its numbers are those of the data cubes; a door of its own says otherwise."""
     ana = "ana", "ana-pass-1234"

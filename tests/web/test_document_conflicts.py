@@ -162,6 +162,7 @@ def test_the_latest_version_wins_and_the_other_one_stays_as_a_revision(nodes: Do
         assert (lost["document"], lost["flags"]) == ({"Name": "John"}, ["Conflicted"])
 
 
+@pytest.mark.slow
 def test_pages_of_revisions_are_parts_of_the_whole_list(nodes: DocumentCluster) -> None:
     """The version that has lost is listed once, although it is also a revision of the node that wrote it."""
     nodes.create("Paged", "a", "b", settings={"conflicts": {"default": "latest"}, "revisions": {"default": 10}})
@@ -173,6 +174,7 @@ def test_pages_of_revisions_are_parts_of_the_whole_list(nodes: DocumentCluster) 
         assert [each["document"]["Name"] for each in page.json()] == ["John", "Doe", "second", "first"][offset:][:limit]
 
 
+@pytest.mark.slow
 def test_the_studio_says_when_it_shows_only_the_newest_revisions(nodes: DocumentCluster) -> None:
     nodes.create("Revised", "a", settings={"revisions": {"default": 50}})
     http, counts = nodes["a"].http, []
@@ -215,6 +217,7 @@ def test_a_deletion_and_a_change_follow_the_strategy(nodes: DocumentCluster) -> 
     assert entry.json()["merged"] == {"n": 2}
 
 
+@pytest.mark.slow
 def test_large_versions_are_not_compared_on_a_page(nodes: DocumentCluster) -> None:
     """The page names their sizes, and the address where they are."""
     nodes.conflict("Manual", "large/1", {"text": "x" * 700_000}, {"text": "y" * 700_000})

@@ -157,6 +157,7 @@ def test_fields_of_the_metadata_are_answered(client: Client) -> None:
     assert (refused.status_code, "@etag" in refused.json()["detail"]) == (400, True)
 
 
+@pytest.mark.slow
 def test_a_slow_query_is_interrupted(client: Client) -> None:
     many = {"Lines": [{"a": number} for number in range(200_000)]}
     assert client.put("/databases/Spade/docs/big/1", content=json.dumps(many)).status_code == 201
@@ -207,6 +208,7 @@ def test_declared_indexes_are_listed(client: Client) -> None:
     assert (wrong.status_code, "indexes.Users" in wrong.json()["detail"]) == (400, True)
 
 
+@pytest.mark.slow
 def test_declared_databases_and_tables_are_there_before_the_first_request(tmp_path: Path) -> None:
     """One that cannot be created holds neither the start nor the others up."""
     settings = {

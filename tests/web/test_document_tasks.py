@@ -101,6 +101,7 @@ def test_subscriptions_are_ongoing_tasks_with_their_lag(nodes: DocumentCluster) 
     assert working["lastRun"].endswith("Z")
 
 
+@pytest.mark.slow
 def test_another_cluster_gets_documents_deletions_revisions_and_attachments(
     nodes: DocumentCluster, others: DocumentCluster
 ) -> None:
@@ -150,6 +151,7 @@ def test_two_databases_replicate_to_each_other_and_come_to_rest(
     assert [node.databases["Shop"].file.end for node in (a, c)] == [end + 5 for end in ends]
 
 
+@pytest.mark.slow
 def test_only_documents_of_the_query_are_sent(nodes: DocumentCluster) -> None:
     """The destination may be another database of the same cluster."""
     nodes.create("Shop", "a")
@@ -167,6 +169,7 @@ def test_only_documents_of_the_query_are_sent(nodes: DocumentCluster) -> None:
     until(lambda: read(a, "orders/9", "Large") == 404, "the deletion")
 
 
+@pytest.mark.slow
 def test_a_task_waits_for_its_destination_and_says_why(nodes: DocumentCluster, others: DocumentCluster) -> None:
     nodes.create("Shop", "a")
     a, c = nodes["a"], others["c"]
@@ -184,6 +187,7 @@ def test_a_task_waits_for_its_destination_and_says_why(nodes: DocumentCluster, o
     assert task(a, "offsite")["reason"] is None
 
 
+@pytest.mark.slow
 def test_a_webhook_gets_each_version_and_is_tried_again(nodes: DocumentCluster) -> None:
     nodes.create("Shop", "a")
     a = nodes["a"]
@@ -201,6 +205,7 @@ def test_a_webhook_gets_each_version_and_is_tried_again(nodes: DocumentCluster) 
         until(lambda: a.http.get(f"{SHOP}/tasks/billing").json()["documents"] == 6, "it is recorded")
 
 
+@pytest.mark.slow
 def test_each_request_to_a_webhook_has_all_its_attempts(nodes: DocumentCluster) -> None:
     nodes.create("Shop", "a")
     a = nodes["a"]
@@ -214,6 +219,7 @@ def test_each_request_to_a_webhook_has_all_its_attempts(nodes: DocumentCluster) 
         assert receiver.accepted == ["orders/0", "orders/1"]
 
 
+@pytest.mark.slow
 def test_a_refused_document_is_set_aside_and_can_be_sent_again(nodes: DocumentCluster) -> None:
     """The others arrive."""
     nodes.create("Shop", "a")
@@ -237,6 +243,7 @@ def test_a_refused_document_is_set_aside_and_can_be_sent_again(nodes: DocumentCl
         assert receiver.accepted.count("orders/2") == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("definition", "field"),
     [
@@ -332,6 +339,7 @@ def table_node(folder: Path, **settings: str) -> ContextRunner:
 ORDERS = {"collection": "Orders", "table": {"name": "orders", "fields": {"total": "Total"}}}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", [":memory:", "file"])
 def test_a_task_fills_a_table_until_it_is_deleted(tmp_path: Path, path: str) -> None:
     """Also after a restart, whose first query sees all documents, although the table is in memory."""
@@ -363,6 +371,7 @@ def test_a_task_fills_a_table_until_it_is_deleted(tmp_path: Path, path: str) -> 
         assert total(context) == 3
 
 
+@pytest.mark.slow
 def test_a_task_for_an_unsuitable_table_is_refused(tmp_path: Path) -> None:
     settings = {
         "database.tables.plain.columns.total": "bigint",

@@ -177,6 +177,7 @@ def test_numbers_are_texts_for_browsers_where_these_would_round(
         ]
 
 
+@pytest.mark.slow
 def test_the_python_client_keeps_decimals_whole(node: ApplicationContext, tmp_path: Path) -> None:
     """In filters, bounds and coordinates, and in what it is answered."""
     with Client(node.addresses["http"], cache=TopologyCache(tmp_path)) as client:

@@ -68,6 +68,7 @@ def test_requests_are_encrypted_and_links_say_so(
     assert "Exception" not in caplog.text
 
 
+@pytest.mark.slow
 def test_a_new_certificate_needs_no_restart(
     listening: ContextRunner, certificates: Certificates, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -94,6 +95,7 @@ def test_the_health_warns_of_a_certificate_that_expires(listening: ContextRunner
         assert client.get("/actuator/health/certificate").status_code == 503
 
 
+@pytest.mark.slow
 def test_clients_can_have_certificates(listening: ContextRunner, certificates: Certificates) -> None:
     certificates.sign("client")
     stranger = ssl.create_default_context(cafile=certificates.authority)
@@ -110,6 +112,7 @@ def test_clients_can_have_certificates(listening: ContextRunner, certificates: C
                     httpx.get(url, verify=stranger)
 
 
+@pytest.mark.slow
 def test_what_cannot_be_used_is_refused_at_the_start(listening: ContextRunner, certificates: Certificates) -> None:
     folder = certificates.folder
     (folder / "old.crt").write_text(EXPIRED)
@@ -144,6 +147,7 @@ def test_what_cannot_be_used_is_refused_at_the_start(listening: ContextRunner, c
     assert "client-auth" in listening.properties({**without, "server.ssl.client-auth": "need"}).fails().description
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", [APIRouter, FastAPI])
 def test_streams_and_idle_connections_do_not_hold_the_stop(
     listening: ContextRunner, certificates: Certificates, kind: type[APIRouter | FastAPI]
@@ -190,6 +194,7 @@ def test_streams_and_idle_connections_do_not_hold_the_stop(
     assert time.monotonic() - started_s < 5
 
 
+@pytest.mark.slow
 def test_a_slow_client_receives_all_of_a_large_answer(listening: ContextRunner, certificates: Certificates) -> None:
     """The end of a TLS connection does not wait for the client, but its data does."""
     router, size = APIRouter(), 30_000_000

@@ -187,6 +187,7 @@ def test_no_body_is_left_out(client: Client) -> None:
     assert [path for path in documented if not any(re.fullmatch(path, each) for each in tried)] == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("media_type", "body", "told"),
     [
@@ -238,6 +239,7 @@ def viewed() -> pa.Table:
 PARQUET, ARROW = "application/vnd.apache.parquet", "application/vnd.apache.arrow.stream"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("media_type", "make"),
     [
@@ -286,6 +288,7 @@ def test_of_many_problems_the_first_are_told(client: Client) -> None:
     assert problem["errors"][0]["near"] == ["lines"]
 
 
+@pytest.mark.slow
 def test_rejected_rows_are_bounded_as_refused_ones(client: Client) -> None:
     """Each row has other unknown columns, and all of them are kept for whoever looks for the reason."""
     rows = [{"id": i, f"n{i}": 1} for i in range(11_000)]

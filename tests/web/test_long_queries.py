@@ -67,6 +67,7 @@ def test_long_followed_queries_are_not_planned_on_the_event_loop(
     assert threads == {"long-definitions_0"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("filter_", [MANY["item"], {"not": MANY["item"]}, {"path": [MANY["item"]]}])
 def test_the_members_of_all_filters_together_are_bounded(filter_: object, address: str, threads: set[str]) -> None:
     query = {"measures": ["sold"], "any": [{"item": filter_}] * 21}

@@ -78,6 +78,7 @@ def test_a_file_that_was_changed_is_the_model_after_a_refresh(node: Client, file
     assert [str(change) for change in HEARD] == ["changed: shop"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("text", "told"),
     [

@@ -20,6 +20,7 @@ def test_a_mistyped_address_is_a_page_with_the_right_one(listening: ContextRunne
         assert 'href="/studio"' in client.get("/studi", headers=BROWSER).text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("accept", ["*/*", "application/json", "application/json, text/html"])
 def test_a_program_gets_the_problem(accept: str, listening: ContextRunner) -> None:
     with listening.run() as context, Client(context) as client:

@@ -121,6 +121,7 @@ def test_the_latest_data_is_what_the_user_may_see_now(http: httpx.Client) -> Non
     assert (latest(BOSS), latest(ANA)) == ("2025-03-20", "2025-03-10")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("words", "before", "after"), [("today", 12, 13), ("today as of latest data", 13, 1)])
 def test_a_followed_query_moves_on(
     http: httpx.Client, monkeypatch: pytest.MonkeyPatch, words: str, before: int, after: int

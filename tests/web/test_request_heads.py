@@ -97,6 +97,7 @@ def test_a_head_that_never_ends_is_given_up(hasty: ApplicationContext) -> None:
     assert send(hasty, b"") == (0, {})
 
 
+@pytest.mark.slow
 def test_what_is_no_request_is_refused_as_a_problem(node: ApplicationContext) -> None:
     status, problem = send(node, b"HELLO\r\n\r\n")
     assert (status, problem["code"]) == (400, "INVALID_REQUEST")
@@ -111,6 +112,7 @@ def test_a_request_has_one_host(node: ApplicationContext, hosts: bytes) -> None:
     assert "one Host header" in problem["detail"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("request_head", "rest"),
     [

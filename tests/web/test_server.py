@@ -222,6 +222,7 @@ async def _refused(url: str) -> bool:
             await asyncio.sleep(0.01)
 
 
+@pytest.mark.slow
 def test_streams_without_an_end_do_not_hold_the_stop(
     listening: ContextRunner, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -290,6 +291,7 @@ def test_a_socket_that_notices_the_stop_has_time_to_clean_up(
     assert saved == ["all"]
 
 
+@pytest.mark.slow
 def test_tasks_of_a_socket_end_with_its_client(listening: ContextRunner, caplog: pytest.LogCaptureFixture) -> None:
     """That is no error. If one of them goes on, the log says what held the stop."""
     router = APIRouter()
@@ -350,6 +352,7 @@ def test_a_request_that_outlasts_the_stop_is_told_so(
     assert warning.exc_info is None
 
 
+@pytest.mark.slow
 def test_a_request_that_never_ends_is_cut_at_the_bound(caplog: pytest.LogCaptureFixture) -> None:
     """The stop does not wait for ever, and waits until the cancelled request has unwound."""
     told: list[str] = []
@@ -378,6 +381,7 @@ def test_a_request_that_never_ends_is_cut_at_the_bound(caplog: pytest.LogCapture
     assert told == ["unwound", "stopped"]
 
 
+@pytest.mark.slow
 def test_a_refused_body_leaves_a_server_that_answers(listening: ContextRunner) -> None:
     """A body that is too large is not read to its end; the next request is served."""
     router = APIRouter()

@@ -38,6 +38,7 @@ def columns_of(text: str) -> tuple[list[str], set[str]]:
     return sorted(row[0] for row in rows), {row[1] for row in rows}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("path", "body"),
     [

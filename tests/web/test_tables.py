@@ -241,6 +241,7 @@ def test_the_page_shows_who_owns_which_partition(client: Client) -> None:
     assert page.count('title="Partition ') == 64
 
 
+@pytest.mark.slow
 def test_a_cube_counts_the_entries_of_a_keyed_table(tmp_path: Path) -> None:
     """The table is declared in YAML only, and a change is in the cube without a reload."""
     settings = {

@@ -71,6 +71,7 @@ def test_an_entry_is_written_and_not_shown(tmp_path: Path) -> None:
         assert wim.delete(f"{ENTRIES}/free").json()["value"] == 1
 
 
+@pytest.mark.slow
 def test_a_compare_exchange_value_is_written_and_not_shown(nodes: DocumentCluster, wim: httpx.Client) -> None:
     adm, path = nodes["a"].http, f"{VALUES}/pay/ana"
     index = adm.put(path, json={"value": SECRET}).json()["index"]
@@ -94,6 +95,7 @@ def test_a_transaction_needs_the_roles_of_its_values(wim: httpx.Client) -> None:
     assert wim.post(TRANSACTIONS, json={"compareExchange": [exchange]}).status_code == 403
 
 
+@pytest.mark.slow
 def test_a_document_in_conflict_is_not_shown(nodes: DocumentCluster, wim: httpx.Client) -> None:
     """A change of some fields is refused with all versions only if the sender may read them."""
     nodes.conflict("Spade", "pay/ana", {"Name": SECRET}, {"Name": "Doe"})

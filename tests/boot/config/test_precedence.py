@@ -181,6 +181,7 @@ def tree(values: Mapping[str, object]) -> ConfigValue:
     return from_python(values, Origin("test"))
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(40))
 @given(maps, maps, maps)
 def test_merging_is_associative_where_kinds_agree(a: dict[str, Any], b: dict[str, Any], c: dict[str, Any]) -> None:

@@ -164,6 +164,7 @@ def test_the_process_shows_its_own_numbers() -> None:
     assert {"process.uptime", "process.cpu.time", "python.gc.collections"} <= set(metrics.names)
 
 
+@pytest.mark.slow
 def test_recording_needs_no_library() -> None:
     """prometheus_client costs 0.1 s to import; only a scrape pays for it."""
     program = (

@@ -107,6 +107,7 @@ def test_an_exception_counts_as_down_with_its_class_and_message_but_no_secret() 
     assert report.details == {"error": "ConnectionError: refused for ****** at nats://me:******@host"}
 
 
+@pytest.mark.slow
 def test_an_indicator_that_hangs_is_down_and_is_not_asked_again_until_it_returns() -> None:
     """A blocked thread cannot be cancelled; a thread for each probe would fill the process."""
     hanging = Hanging()

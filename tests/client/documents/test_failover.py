@@ -227,6 +227,7 @@ def test_when_all_nodes_are_down_one_error_has_the_reason_of_each(
     assert load(store) == {"n": 1}
 
 
+@pytest.mark.slow
 def test_the_only_node_that_is_slow_gets_all_the_time(
     connect: Connect, network: Network, nodes: dict[str, DocumentNode]
 ) -> None:
@@ -378,6 +379,7 @@ def test_a_conflict_is_raised_with_its_versions_and_resolved_by_a_write(
             assert session.load(id_) == {"Name": "John Doe"}
 
 
+@pytest.mark.slow
 def test_credentials_are_sent_and_their_absence_is_explained(tmp_path: Path) -> None:
     """Those of the argument, and those in the URL."""
     properties = {

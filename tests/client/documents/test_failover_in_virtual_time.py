@@ -113,6 +113,7 @@ def timeline(luck: random.Random) -> Iterator[Sequence[State]]:
         yield states  # type: ignore[misc]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", sample(10, range(30)))
 def test_every_write_arrives_while_one_node_answers(tmp_path: Path, seed: int) -> None:
     """Whatever the others do, and within the time limit."""

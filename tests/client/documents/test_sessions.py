@@ -294,6 +294,7 @@ def test_every_id_leads_to_its_own_document(store: DocumentStore) -> None:
         assert session.load_many(ids) == {id_: {"n": id_} for id_ in ids}
 
 
+@pytest.mark.slow
 def test_a_condition_of_a_deletion_ends_with_it(store: DocumentStore) -> None:
     """The document was created again in the same session, so the condition says nothing about the new one."""
     with store.session() as session:

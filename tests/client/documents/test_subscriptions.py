@@ -144,6 +144,7 @@ def test_mistakes_are_refused(store: DocumentStore, nodes: DocumentCluster) -> N
     assert httpx.get(path).json() == []
 
 
+@pytest.mark.slow
 def test_a_loop_begins_when_the_cluster_can_decide_again(
     store: DocumentStore,
     nodes: DocumentCluster,

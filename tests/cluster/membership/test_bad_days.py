@@ -164,6 +164,7 @@ def test_a_folder_that_cannot_be_written_is_refused_with_what_to_do(tmp_path: Pa
 # -- clocks ------------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("minutes", [10, -10, 60 * 24 * 365])
 def test_clocks_that_are_off_change_nothing(minutes: int, tmp_path: Path) -> None:
     """Such a node joins, votes, and leads when it is its turn; its decisions carry its own time."""

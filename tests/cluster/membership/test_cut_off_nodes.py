@@ -139,6 +139,7 @@ def test_a_port_that_is_closed_for_messages_is_named(tmp_path: Path) -> None:
     run(tmp_path, scenario)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("restarts", [False, True])
 def test_whoever_has_the_only_copy_names_the_recovery(restarts: bool, tmp_path: Path) -> None:
     """The founder of two nodes lost its disk, and runs again with an empty folder."""
@@ -184,6 +185,7 @@ def test_one_new_disk_of_three_needs_a_deregistration(tmp_path: Path) -> None:
     run(tmp_path, scenario)
 
 
+@pytest.mark.slow
 def test_a_majority_of_new_disks_needs_a_recovery(tmp_path: Path) -> None:
     """One of them does not, because another node can bring the majority back."""
 

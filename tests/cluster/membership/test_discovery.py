@@ -26,6 +26,7 @@ def run(folder: Path, scenario: Callable[[World], Awaitable[None]]) -> None:
     run_virtually(within)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("delays_s", [(0, 0, 0), (9, 0, 0), (0, 3, 30), (40, 20, 0)])
 def test_of_three_new_nodes_exactly_one_founds_the_cluster(tmp_path: Path, delays_s: tuple[int, ...]) -> None:
     """In whatever order they start; nobody founds one before all of them answer."""

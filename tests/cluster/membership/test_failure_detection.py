@@ -83,6 +83,7 @@ def test_of_two_nodes_the_founder_has_to_be_started(tmp_path: Path) -> None:
     run(tmp_path, scenario)
 
 
+@pytest.mark.slow
 def test_one_of_three_that_starts_alone_knows_the_others(tmp_path: Path) -> None:
     """After a power cut the first node that is back says who is missing."""
 
@@ -100,6 +101,7 @@ def test_one_of_three_that_starts_alone_knows_the_others(tmp_path: Path) -> None
     run(tmp_path, scenario)
 
 
+@pytest.mark.slow
 def test_a_majority_that_elects_nobody_is_not_called_an_election_for_ever(tmp_path: Path) -> None:
     """The nodes hear each other, and their voting servers do not run."""
 

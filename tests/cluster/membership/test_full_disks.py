@@ -12,6 +12,7 @@ from tests.cluster.nodes import world
 from tests.examples import sample
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "full", sample(3, ["a", "c", "abc", "ab", "bc"]), ids=["leader", "follower", "all", "two", "followers"]
 )

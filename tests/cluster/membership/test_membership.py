@@ -117,6 +117,7 @@ def test_ja3_a_follower_forwards_to_the_leader_or_names_it(tmp_path: Path) -> No
     run(tmp_path, scenario)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(5))
 def test_ja4_a_killed_leader_is_followed_by_exactly_one_in_a_later_term(tmp_path: Path, seed: int) -> None:
     """And comes back as a follower, with what was decided meanwhile (J15, J16)."""
@@ -404,6 +405,7 @@ def test_a_peer_that_never_answers_does_not_hold_up_the_start_for_ever(tmp_path:
     run(tmp_path, scenario)
 
 
+@pytest.mark.slow
 def test_watchers_never_vote_and_later_nodes_watch_until_they_are_needed(tmp_path: Path) -> None:
     """One, three or five vote; four nodes have three voters (R72, R74, R75)."""
 
@@ -468,6 +470,7 @@ def test_of_two_voters_that_take_the_lead_at_once_the_second_follows_the_first(t
     run(tmp_path, scenario)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", sample(3, range(8)))
 def test_lossy_links_and_late_messages_do_not_make_two_leaders_of_one_term(tmp_path: Path, seed: int) -> None:
     """Nor do they keep the cluster from agreeing when they are mended."""

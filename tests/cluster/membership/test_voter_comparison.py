@@ -38,6 +38,7 @@ async def work(store: LocalConsensusStore, chance: random.Random, writes: int) -
         await change_record(store, f"k{chance.randrange(5)}", lambda _: value)  # noqa: B023
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(5))
 def test_only_a_copy_of_another_history_differs(seed: int) -> None:
     async def main() -> None:
@@ -76,6 +77,7 @@ def test_a_store_that_goes_back_again_has_lost_what_was_restored() -> None:
     asyncio.run(main())
 
 
+@pytest.mark.slow
 def test_the_third_node_restores_what_is_lost_and_keeps_what_has_changed_since(tmp_path: Path) -> None:
     async def main() -> None:
         async with world(tmp_path / "cluster") as nodes:

@@ -167,6 +167,7 @@ class Document:
     history: list[tuple[int, str]] = field(default_factory=list)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", sample(15, range(60)))
 def test_ja4_whoever_is_paused_or_cut_off_there_is_one_leader_per_term_and_one_in_the_end(seed: int) -> None:
     """Late messages, lost writes, pauses and splits: a term has one leader, and a calm minute has one too."""

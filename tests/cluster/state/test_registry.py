@@ -127,6 +127,7 @@ commands = st.one_of(
 )
 
 
+@pytest.mark.slow
 @given(st.lists(commands, max_size=12))
 def test_whatever_happens_it_survives_being_stored_and_its_numbers_never_go_back(steps: list[tuple[str, str]]) -> None:
     """Round trip, unique tags, and an epoch that only grows."""

@@ -73,6 +73,7 @@ def test_a_server_alone_keeps_one_copy(server: NatsCluster) -> None:
     run(server, use)
 
 
+@pytest.mark.slow
 def test_without_a_stream_nothing_is_decided(server: NatsCluster) -> None:
     """Every call says so, soon."""
 
@@ -85,6 +86,7 @@ def test_without_a_stream_nothing_is_decided(server: NatsCluster) -> None:
     run(server, use, replicas=0)
 
 
+@pytest.mark.slow
 def test_without_a_server_nothing_is_decided(server: NatsCluster) -> None:
     """Soon, and the store goes on when it is back."""
 
@@ -204,6 +206,7 @@ def test_a_lost_message_is_asked_for_again(server: NatsCluster, monkeypatch: pyt
     run(server, use)
 
 
+@pytest.mark.slow
 def test_a_deletion_is_forgotten_after_a_while(server: NatsCluster) -> None:
     """The entry can be created before and after, the stream does not grow with what is gone."""
 
@@ -226,6 +229,7 @@ def test_a_deletion_is_forgotten_after_a_while(server: NatsCluster) -> None:
     run(server, use, deletions_kept_s=1)
 
 
+@pytest.mark.slow
 def test_a_listing_tells_what_a_watch_has_missed(server: NatsCluster) -> None:
     """Here all trace of a deletion is gone before the watcher hears of it."""
 

@@ -173,6 +173,7 @@ def test_without_a_store_it_ends_by_itself() -> None:
     run_virtually(use)
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(15))
 @given(st.integers(0, 10**9))
 def test_there_are_never_two_holders(seed: int) -> None:

@@ -247,6 +247,7 @@ CALLS = st.lists(
 )
 
 
+@pytest.mark.slow
 @given(CALLS)
 def test_it_does_what_a_dictionary_with_revisions_does(calls: list[tuple[str, str, bool, str]]) -> None:
     """Any sequence of calls, with right and wrong revisions, repeated or not."""

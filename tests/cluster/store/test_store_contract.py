@@ -387,6 +387,7 @@ def test_reads_do_not_disturb_each_other(kind: StoreKind) -> None:
     run(kind, use)
 
 
+@pytest.mark.slow
 def test_of_several_writers_with_one_revision_one_wins(kind: StoreKind) -> None:
     """In every one of many races, over two connections."""
 

@@ -97,6 +97,7 @@ def test_a_checkpoint_that_fails_costs_no_commit_and_no_query(
             assert [column.name for column in database.describe("FROM sales")] == ["id", "note"]
 
 
+@pytest.mark.slow
 def test_an_open_stream_ends_when_the_database_is_opened_again(
     database: Database, caplog: pytest.LogCaptureFixture
 ) -> None:

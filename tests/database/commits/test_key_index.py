@@ -101,6 +101,7 @@ def test_a_change_sees_the_rows_of_earlier_changes_in_its_commit(tmp_path: Path)
         assert read_totals(database) == (ROWS - 1, 22)
 
 
+@pytest.mark.slow
 def test_keys_with_the_same_hash_stay_apart(tmp_path: Path) -> None:
     with open_sales(tmp_path, [TEXT], 200_000) as database:
         sql = "SELECT min(n), max(n) FROM sales GROUP BY hash(k0) >> 32 HAVING count(*) > 1"
@@ -130,6 +131,7 @@ def test_two_spellings_of_a_key_are_one_key(kind: str, one: object, same: object
         assert database.query("SELECT count(*) FROM t") == [(1,)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["RowId", "checkpoint", "held", "sought", "place"])
 def test_a_column_can_have_any_name(name: str) -> None:
     table = Table("t", columns={"id": "int", name: "int"}, key=["id", name])

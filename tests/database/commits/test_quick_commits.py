@@ -228,6 +228,7 @@ def test_versions_and_rows_are_there_again_with_the_next_life_of_a_file(tmp_path
         assert database.query('SELECT * EXCLUDE ("#from", "#to", "#id") FROM _app_framework."#keyed"') == [(2, "x")]
 
 
+@pytest.mark.slow
 def test_rows_keep_the_order_that_they_came_in() -> None:
     """Also where several threads put them in, of columns as of dicts, with a key and without."""
     numbers = list(range(300_000))

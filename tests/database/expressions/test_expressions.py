@@ -135,6 +135,7 @@ def test_a_column_with_the_name_of_a_keyword_is_named(parser: ExpressionParser, 
     assert str(caught.value).startswith(told)
 
 
+@pytest.mark.slow
 def test_every_keyword_can_be_the_name_of_a_column(database: Database, parser: ExpressionParser) -> None:
     """Whatever the engine makes of it without quotes, the expression is read or the column is named."""
     keywords = {str(word) for (word,) in database.query("SELECT DISTINCT keyword_name FROM duckdb_keywords()")}

@@ -89,6 +89,7 @@ class _Interrupted(_Quiet):
         self.close_connection = True
 
 
+@pytest.mark.slow
 def test_a_file_is_not_loaded_if_the_connection_ends_early(tmp_path: Path) -> None:
     """Otherwise the table would lack the last rows."""
     (tmp_path / "all.csv").touch()
@@ -97,6 +98,7 @@ def test_a_file_is_not_loaded_if_the_connection_ends_early(tmp_path: Path) -> No
         rows(f"{web}/all.csv", tmp_path)
 
 
+@pytest.mark.slow
 def test_an_address_needs_no_file_name(files: Path, tmp_path: Path) -> None:
     (files / "index.html").write_text("id,city\n6,Lienz\n")
     with serving(partial(_Quiet, directory=str(files))) as web:
@@ -134,6 +136,7 @@ def test_without_an_etag_the_content_tells_whether_a_file_has_changed(tmp_path: 
     assert len(requests) == 3
 
 
+@pytest.mark.slow
 def test_an_address_can_have_umlauts_and_a_password_that_only_its_server_gets(tmp_path: Path) -> None:
     requests = list[tuple[str, str]]()
     with serving(exporting(requests, lambda _: {"Content": "id\n1\n"})) as other:
@@ -145,6 +148,7 @@ def test_an_address_can_have_umlauts_and_a_password_that_only_its_server_gets(tm
     assert requests == [(first, "jörg:p/a@ß"), ("/next", "jörg:p/a@ß"), ("/last", "")]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("address", "reason"),
     [
@@ -195,6 +199,7 @@ def bucket(files: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
     server.wait()
 
 
+@pytest.mark.slow
 def test_files_of_a_bucket_are_found_by_a_pattern(bucket: str, tmp_path: Path) -> None:
     assert rows(f"s3://sales/region=*/*.csv{bucket}", tmp_path) == [(1, "Graz", "EU"), (2, "Reno", "US")]
     assert rows(f"s3://key:secret@sales/all.csv.gz{bucket}", tmp_path / "other") == [(3, "Linz")]
@@ -202,6 +207,7 @@ def test_files_of_a_bucket_are_found_by_a_pattern(bucket: str, tmp_path: Path) -
         rows(f"s3://sales/none.csv{bucket}", tmp_path / "third")
 
 
+@pytest.mark.slow
 def test_the_files_of_a_job_beside_its_rows_are_left_out(bucket: str, files: Path, tmp_path: Path) -> None:
     folder = files / "sales" / "Ausfuhr März"
     written = {"day=1/part-0": "id\n1\n", "day=2/_part-1": "id\n2\n", "_temporary/0/part-0": "id\n1\n"}
@@ -213,6 +219,7 @@ def test_the_files_of_a_job_beside_its_rows_are_left_out(bucket: str, files: Pat
         assert rows(address, tmp_path / str(number)) == [(1, 1), (2, 2)], address
 
 
+@pytest.mark.slow
 def test_no_refusal_shows_the_password_of_an_address(web: str, tmp_path: Path) -> None:
     address = f"{web.replace('//', '//ana:secret@')}/sales/all.csv.gz"
     for settings in (FileSettings(), FileSettings(delimiter=";")):

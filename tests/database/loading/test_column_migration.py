@@ -110,6 +110,7 @@ def test_a_refused_start_changes_no_column(start, caplog):
     assert "keeps column 'day'" in caplog.text
 
 
+@pytest.mark.slow
 def test_a_loaded_table_gets_an_empty_column_only_if_a_reload_would_lose_rows(start, tmp_path):
     (tmp_path / "t.csv").write_text("id,n\n1,2\n")
     source = Source.of(csv=tmp_path / "t.csv")

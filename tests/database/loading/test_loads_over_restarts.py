@@ -83,6 +83,7 @@ def test_files_that_have_changed_and_are_not_loaded_again_are_named(
     assert "--database.tables.sales.source.reload=on-start" in message
 
 
+@pytest.mark.slow
 def test_a_long_load_says_that_it_goes_on(
     tmp_path: Path, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -93,6 +94,7 @@ def test_a_long_load_says_that_it_goes_on(
     assert caplog.messages[0].startswith("table sales: loading ")
 
 
+@pytest.mark.slow
 def test_a_reload_keeps_the_types_of_the_table(tmp_path: Path) -> None:
     (tmp_path / "sales.csv").write_text("id,price\n1,2.5\n")
     opened(tmp_path).close()
@@ -110,6 +112,7 @@ def test_a_reload_keeps_the_types_of_the_table(tmp_path: Path) -> None:
         assert database.query("FROM sales") == [("A1", 2.0)]
 
 
+@pytest.mark.slow
 def test_tables_that_an_earlier_version_loaded_stay_and_are_named_once(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -49,6 +49,7 @@ def test_the_hash_is_fixed_and_the_same_in_wider_types():
                 assert database.query(f"SELECT {part} FROM ({row})") == [(find_part(text, 30_000),)], row
 
 
+@pytest.mark.slow
 def test_a_stored_table_follows_every_change_of_its_placement(orders, tmp_path):
     for parts in (None, place("a"), place("a"), place("b"), place("b", "abcd"), place("x"), None):
         with Database.open(tmp_path / "db", tables=[replace(orders, parts=parts)]) as database:
@@ -56,6 +57,7 @@ def test_a_stored_table_follows_every_change_of_its_placement(orders, tmp_path):
             assert database.query("SELECT id FROM orders ORDER BY id") == own
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("branch", ["master", "plan"])
 def test_placing_a_table_never_drops_written_rows(orders, tmp_path, branch):
     with Database.open(tmp_path / "db", tables=[orders]) as database:
@@ -75,6 +77,7 @@ def test_placing_a_table_never_drops_written_rows(orders, tmp_path, branch):
             database.commit([Insert("orders", [{"id": 99}])])
 
 
+@pytest.mark.slow
 def test_the_same_file_read_in_another_way_has_another_digest(orders):
     def read_digest(**changes):
         with Database.open(tables=[replace(orders, parts=place("a"), **changes)]) as database:

@@ -170,6 +170,7 @@ def test_a_key_that_is_null_is_refused(tmp_path: Path) -> None:
     assert (problem.code, problem.where) == ("NULL_KEY", "database.tables.t.key")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("reload", "expected"), [("never", 1), ("on-start", 2), ("if-changed", 2)])
 def test_what_a_later_start_does_with_changed_files(tmp_path: Path, reload: str, expected: int) -> None:
     """`never`, the default, keeps what the database file holds."""
@@ -218,6 +219,7 @@ def test_a_refused_model_changes_nothing(tmp_path: Path) -> None:
         assert database.query("SELECT count(*) FROM t") == [(2,)]
 
 
+@pytest.mark.slow
 def test_versions_grow_and_never_come_back(tmp_path: Path) -> None:
     """Not over restarts, and not when the file was deleted: a new file counts from the clock."""
     clock, path = FixedClock(), tmp_path / "t.duckdb"
@@ -270,6 +272,7 @@ def test_two_databases_of_one_process_do_not_share_a_file(tmp_path: Path) -> Non
     Database.open(path).close()
 
 
+@pytest.mark.slow
 def test_a_killed_process_leaves_its_file_free(tmp_path: Path) -> None:
     """Nothing has to be cleaned up by hand."""
     import subprocess
@@ -320,6 +323,7 @@ def test_a_type_can_be_written_in_several_ways(tmp_path: Path) -> None:
             assert [column.type.sql for column in database.tables["t"].columns.values()] == [*types.values()]
 
 
+@pytest.mark.slow
 def test_files_fill_columns_of_an_enum_type(tmp_path: Path) -> None:
     sources = {}
     for written in ("csv", "json", "parquet"):

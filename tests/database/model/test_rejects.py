@@ -61,6 +61,7 @@ def test_a_file_may_be_removed_while_another_one_is_written(tmp_path: Path, monk
     assert rejects.write("sales", 2, []).name == "sales-2.ndjson"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", ["rows", "columns", "file"])
 def test_a_text_that_an_enum_does_not_have_is_rejected_alone(tmp_path: Path, form: str) -> None:
     file = tmp_path / "cars.csv"

@@ -146,6 +146,7 @@ AMOUNTS_AND_DATES: list[tuple[list[str], object]] = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("before", "values", "expected"),
     sample(len(AMOUNTS_AND_DATES) + 5, [(before, *each) for before in (0, 1_050) for each in AMOUNTS_AND_DATES]),

@@ -120,6 +120,7 @@ def test_the_decimal_sign_is_recognised_where_only_one_is_possible(
     assert read(reader, tmp_path, content) == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("content", "columns", "sentence"),
     [
@@ -309,11 +310,13 @@ def test_one_value_late_in_the_file_decides_like_an_early_one(reader: FileReader
     assert early == late[::-1]
 
 
+@pytest.mark.slow
 def test_a_long_text_is_read_whole(tmp_path: Path) -> None:
     text = "a line of text\n" * 200_000
     assert rows(tmp_path, f'id,note\n1,x\n2,"{text}"\n') == [(1, "x"), (2, text)]
 
 
+@pytest.mark.slow
 def test_many_columns_are_read_like_few(tmp_path: Path) -> None:
     """Their values are checked with other queries. The last row has the values that decide."""
     early = ["1", "1.5", "2024-12-31", "31.12.2024", "x", "true", "", '"1,200"', "7", "10:30"]

@@ -96,6 +96,7 @@ def test_a_sum_without_a_second_sign_stays_with_a_warning(reader: FileReader, tm
     assert f"line {count + 2:,}: `Zed, Hof, {sum(amounts)}` has the sum of the other rows" in warning
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("extra", ["shop,city,amount\n", "\nproduct,kind,sold\n"])
 def test_another_header_is_found_in_the_middle_of_a_large_file(reader: FileReader, tmp_path: Path, extra: str) -> None:
     rows = "".join(f"shop {row},Ulm,{row % 89}\n" for row in range(5_000))

@@ -165,6 +165,7 @@ def test_wrong_names_and_too_many_branches_are_refused() -> None:
             database.create_branch("b", 1).result()
 
 
+@pytest.mark.slow
 def test_a_table_that_is_loaded_anew_ends_branches_and_a_new_table_does_not(tmp_path: Path) -> None:
     file, csv = tmp_path / "d.duckdb", tmp_path / "t.csv"
     csv.write_text("n\n1\n")

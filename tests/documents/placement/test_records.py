@@ -209,6 +209,7 @@ async def test_the_record_of_a_deleted_database_goes_when_every_node_has_seen_it
             await until(lambda: "Spade" in c)
 
 
+@pytest.mark.slow
 @virtually
 async def test_many_changes_arrive_after_an_outage(nodes: Nodes) -> None:
     """They are more than one message holds, so they come as a stream."""

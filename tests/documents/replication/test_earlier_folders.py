@@ -156,6 +156,7 @@ def test_the_newest_entries_win_although_the_consensus_store_is_older_too(
     simulate(main)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("pause_s", sample(2, [40, 0, 10]))
 def test_both_sides_keep_their_changes_if_the_first_of_two_nodes_has_an_earlier_disk(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, pause_s: float
@@ -211,6 +212,7 @@ def test_both_sides_keep_their_changes_if_the_first_of_two_nodes_has_an_earlier_
     simulate(main)
 
 
+@pytest.mark.slow
 def test_writes_of_the_seconds_after_a_snapshot_come_back(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """No folder has grown older since the snapshot, and its node goes on alone before the other one is back."""
     monkeypatch.setattr(folder_age, "GROWS_EVERY_S", 3600.0)
@@ -242,6 +244,7 @@ def test_writes_of_the_seconds_after_a_snapshot_come_back(tmp_path: Path, monkey
     simulate(main)
 
 
+@pytest.mark.slow
 def test_a_table_that_the_consensus_store_has_forgotten_gets_its_record_again(tmp_path: Path) -> None:
     """The store is on the disk of the first of two nodes, whose earlier copy is from before the table."""
 
@@ -268,6 +271,7 @@ def test_a_table_that_the_consensus_store_has_forgotten_gets_its_record_again(tm
     simulate(main)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("order", ["ab", "ba"])
 def test_a_table_goes_on_although_the_store_names_only_a_file_that_is_gone(tmp_path: Path, order: str) -> None:
     """The store gets the record back from a copy that was saved just after the table was created."""
@@ -297,6 +301,7 @@ def test_a_table_goes_on_although_the_store_names_only_a_file_that_is_gone(tmp_p
     simulate(main)
 
 
+@pytest.mark.slow
 def test_databases_go_on_although_the_consensus_store_is_older(tmp_path: Path) -> None:
     """The store is on the disk of the first of two nodes. One database is newer than its earlier copy."""
 
@@ -330,6 +335,7 @@ def test_databases_go_on_although_the_consensus_store_is_older(tmp_path: Path) -
     simulate(main)
 
 
+@pytest.mark.slow
 def test_the_only_copy_goes_on_with_new_numbers(tmp_path: Path) -> None:
     """With `copies: 1`, later entries are lost, and nobody takes new ones for those that are known."""
 
@@ -367,6 +373,7 @@ def test_the_only_copy_goes_on_with_new_numbers(tmp_path: Path) -> None:
     simulate(main)
 
 
+@pytest.mark.slow
 def test_feeds_of_tables_have_every_change_after_all_disks_return_to_one_moment(tmp_path: Path) -> None:
     """Nobody remembers the lost changes but the readers. More changes are made afterwards than were lost."""
 
@@ -403,6 +410,7 @@ def test_feeds_of_tables_have_every_change_after_all_disks_return_to_one_moment(
     simulate(main)
 
 
+@pytest.mark.slow
 def test_a_partition_that_came_after_the_snapshot_is_refused_and_not_empty(tmp_path: Path) -> None:
     async def main() -> None:
         async with hive(tmp_path, "a", copies=1, partitions=2, storage="disk") as nodes:

@@ -142,6 +142,7 @@ def test_a_run_goes_wrong_without_the_rule(tmp_path: Path, name: str) -> None:
     assert goes_wrong(RULES[name], RULES[name].seed, tmp_path), RULES[name].text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", sample(8, range(20)))
 def test_replicas_agree_however_their_pages_arrive(tmp_path: Path, seed: int) -> None:
     assert not ReplicaSimulation(seed, tmp_path).run()

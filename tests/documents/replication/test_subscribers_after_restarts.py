@@ -76,6 +76,7 @@ async def prepare(folder, *, is_restored=True):
         yield nodes, go_on
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_restored", [True, False])
 @pytest.mark.parametrize("node", "ab")
 def test_a_subscription_gets_the_new_documents_once(tmp_path, node, is_restored):
@@ -96,6 +97,7 @@ def test_a_subscription_gets_the_new_documents_once(tmp_path, node, is_restored)
     simulate(main)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_restored", [True, False])
 @pytest.mark.parametrize("node", "ab")
 def test_a_reader_of_changes_gets_the_new_ones_once(tmp_path, node, is_restored):
@@ -115,6 +117,7 @@ def test_a_reader_of_changes_gets_the_new_ones_once(tmp_path, node, is_restored)
     simulate(main)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_restored", [True, False])
 def test_a_replication_to_another_database_stops_rather_than_skip_them(tmp_path, is_restored):
     async def main():
@@ -137,6 +140,7 @@ def test_a_replication_to_another_database_stops_rather_than_skip_them(tmp_path,
     simulate(main)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_restored", [True, False])
 @pytest.mark.parametrize("more", [0, 2])
 def test_a_replication_that_moves_to_the_third_node_skips_nothing(tmp_path, more, is_restored):
@@ -164,6 +168,7 @@ def test_a_replication_that_moves_to_the_third_node_skips_nothing(tmp_path, more
     simulate(main)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("node", "ab")
 def test_a_feed_begins_again_also_on_the_node_that_used_its_numbers_twice(tmp_path, node):
     async def main():

@@ -168,6 +168,7 @@ def test_a_query_finds_what_python_finds(
     assert found == wanted
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(50), deadline=None)
 @given(
     documents,

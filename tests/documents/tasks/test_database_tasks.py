@@ -190,6 +190,7 @@ async def test_a_new_task_has_no_refused_documents_of_a_deleted_one(nodes: Nodes
             assert (await tasks.undelivered("Shop", "billing")).documents == {}
 
 
+@pytest.mark.slow
 @virtually
 async def test_deletions_stay_until_every_task_has_sent_them(nodes: Nodes) -> None:
     """Also when the receiver is away longer than traces stay otherwise."""

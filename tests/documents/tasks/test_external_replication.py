@@ -63,6 +63,7 @@ class Destination:
         return httpx.Response(200, json={"replica": replica, "known": str(taken.known), "documents": taken.documents})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("query", [{}, {"collection": "Orders", "where": {"Total": {"from": 30}}}], ids=["all", "some"])
 @pytest.mark.parametrize("seed", sample(2, range(5)))
 def test_every_version_arrives_in_order_whatever_is_lost(

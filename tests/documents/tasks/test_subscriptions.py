@@ -42,6 +42,7 @@ def order(number: int, total: int = 0) -> Change:
     return change_of(f"orders/{number}", json.dumps({"Total": total}))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", sample(12, range(40)))
 def test_no_version_is_lost_or_acknowledged_twice_while_the_worker_moves(seed: int, tmp_path: Path) -> None:
     """Three replicas with different changes, of which any answers the next request."""

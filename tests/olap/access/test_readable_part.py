@@ -117,6 +117,7 @@ def test_cells_are_those_of_the_readable_rows(pairs: dict[str, Pair], rule: str,
                 assert all(map(same, one, other)), (word, query, one, other)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("aggregated", [False, True])
 @pytest.mark.parametrize("rule", [{"city": "Wien"}, {"item": "tea"}, {"city": ["Wien", *"abcdefghijklmnopqrstuvwxyz"]}])
 def test_a_filter_never_fails_for_the_rows_of_others(rule: dict[str, object], aggregated: bool) -> None:

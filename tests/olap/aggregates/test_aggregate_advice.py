@@ -93,6 +93,7 @@ def test_a_small_cube_is_read_as_it_is(sales: Database) -> None:
     assert scan(cube, "total") == "Scan sales"
 
 
+@pytest.mark.slow
 def test_what_is_not_asked_any_more_makes_place(sales: Database) -> None:
     cube = Cube.of(SALES, sales, limits=AggregateLimits(rows_min=0, share_max=0.5, rows_max=9, floor_rows=1))
     for _ in range(3):
@@ -104,6 +105,7 @@ def test_what_is_not_asked_any_more_makes_place(sales: Database) -> None:
     assert [str(aggregate) for aggregate in cube.aggregates] == ["aggregate item x city, 9 rows"]
 
 
+@pytest.mark.slow
 def test_an_aggregate_that_was_built_by_name_is_never_dropped_by_a_choice(sales: Database) -> None:
     """Also if it had been chosen before."""
     cube = Cube.of(SALES, sales, limits=AggregateLimits(rows_min=0, share_max=0.5, rows_max=4, floor_rows=1))

@@ -290,6 +290,7 @@ def test_a_commit_that_is_refused_changes_nothing_for_what_is_kept(sales: Databa
     assert scan(cube, "lines") == "Scan aggregate item x city, 9 rows"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("order", "members"), level_order.CHOICES)
 @pytest.mark.parametrize("slicing", [False, True])
 def test_members_of_an_aggregate_stand_in_the_order_of_their_level(
@@ -366,6 +367,7 @@ def test_a_version_before_the_aggregate_and_a_branch_are_read_from_rows(sales: D
     sales.delete_branch("what-if").result()
 
 
+@pytest.mark.slow
 def test_readers_beside_a_writer_never_see_an_aggregate_of_another_version(sales: Database) -> None:
     """Each commit makes all lines of an item anew, twelve of one number; aggregates are advanced all the while."""
     cube = aggregated(sales, ["item"], ["item", "city"])

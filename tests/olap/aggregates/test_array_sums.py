@@ -81,6 +81,7 @@ def test_a_position_that_adds_up_to_zero_is_corrected_without_the_rows():
         assert count_hits(cube) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("outlier", [[1e30, 1.0], [inf, 1.0], [1.0, nan], [1.0], [1.0, 1.0, 1.0]], ids=str)
 def test_a_corrected_trade_leaves_no_trace(outlier):
     with open_cube([make_trade(1, [0.5, 2.0]), make_trade(2, outlier)]) as cube:
@@ -116,6 +117,7 @@ def test_the_automatic_choice_counts_the_elements_that_queries_read():
         assert (read(cube), count_hits(cube)) == ([([800.0] * 250,)], 1)
 
 
+@pytest.mark.slow
 def test_data_cubes_send_stored_sums():
     rows = [make_trade(n, [n + 1.0, None], "abc"[n % 3], n % 2) for n in range(8)]
     query = CubeQuery(["pnl", "of_a"], ["desk", "book"], totals="all")

@@ -58,6 +58,7 @@ def test_more_commits_than_kept_versions_are_corrected_without_an_update(cube: C
     assert built_version(cube) == built
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("outlier", [1e30, math.inf, math.nan])
 def test_a_removed_outlier_leaves_no_trace(cube: Cube, outlier: float) -> None:
     cube.database.commit([Insert("sales", pa.table({"id": [-1], "item": ["a"], "shop": [1], "w": [outlier]}))])

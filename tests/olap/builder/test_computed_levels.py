@@ -104,6 +104,7 @@ def test_values_are_those_of_the_levels_that_the_expression_reads(
     assert len(refused) < len(MEASURES)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("place", PLACES)
 def test_it_filters_like_the_level_that_it_reads(places: dict[str, Ask], place: str) -> None:
     ask, define = places[place], {"own": {"expression": "shop % 2 = 1"}}

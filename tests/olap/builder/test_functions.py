@@ -202,6 +202,7 @@ def test_a_function_gets_no_more_cells_than_an_answer_may_have(database: Databas
     assert len(small.query_sync(CubeQuery(measures=["units"], levels=["shop"], limit=1))) == 1
 
 
+@pytest.mark.slow
 def test_a_function_that_takes_too_long_is_late_for_its_client_only(database: Database) -> None:
     """The query ends in time; the thread when the function does, and then it answers the next one."""
     released = threading.Event()

@@ -247,6 +247,7 @@ def in_utc(rows: Sequence[Sequence[Any]]) -> list[tuple[Any, ...]]:
     return [tuple(each.astimezone(UTC) if isinstance(each, datetime) else each for each in row) for row in rows]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("zone", ["Europe/Vienna", "America/New_York", "Asia/Kolkata", "UTC"])
 def test_times_are_grouped_filtered_and_shown_in_a_time_zone(distribution: DistributionTestHelper, zone: str) -> None:
     """Through changes to and from summer time; without a zone, the same cursors use UTC again."""

@@ -127,6 +127,7 @@ def test_a_table_with_each_day_twice_has_levels_of_time() -> None:
         assert cube.query(["to_date"], [], {"label": "Feb 2025"}).value == 1100
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("levels", "row", "reason"),
     [
@@ -206,6 +207,7 @@ def test_a_placeholder_is_never_the_last_day(daily: CubeTester) -> None:
         assert daily.query(["v"], [], {level: {"relative": "today as of latest data"}}).value == 10
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("where", "before"),
     [

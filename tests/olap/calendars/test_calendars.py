@@ -78,6 +78,7 @@ def test_a_filter_selects_a_cell_and_does_not_cut_its_history(sales: CubeTester)
     assert sales.query(ALONG, [], {"year": 2024, "month": 2}).rows == [FEBRUARY]
 
 
+@pytest.mark.slow
 def test_all_members_reach_the_end_of_a_filter(sales: CubeTester) -> None:
     days = {"date": {"from": "2024-04-10", "to": "2024-04-12"}}
     assert sales.query(["stock"], ["date"], days, all_members=["date"]).column("stock") == [100000] * 3
@@ -163,6 +164,7 @@ def test_time_runs_forward_when_the_newest_date_is_shown_first() -> None:
         ]
 
 
+@pytest.mark.slow
 def test_a_window_of_time_along_months_has_the_same_months_in_every_spelling(sales: CubeTester) -> None:
     """April has the rows of February, although March has none."""
     define = {"quarter": {"cumulative": "v", "level": "month", "window": "P3M"}}

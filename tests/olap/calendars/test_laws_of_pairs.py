@@ -203,6 +203,7 @@ def test_a_later_day_is_the_same_when_it_is_selected(cubes: Cubes, words: list[A
     assert_same(ask(cubes[source], words, [], where={"date": day}), {(): shown[2024, 5, day]})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "source", ["rows", *(pytest.param(e, marks=pytest.mark.slow) for e in ("aggregates", "nodes"))]
 )
@@ -216,6 +217,7 @@ def test_a_running_target_has_the_months_without_rows(cubes: Cubes) -> None:
     assert ask(cubes["rows"], words, [], where={"year": 2024, "month": 6, "shop": 2}) == {(): 2024 * 21}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("by", ["P1M", {"month": 1}], ids=str)
 @pytest.mark.parametrize("names", [[], ["share of all days"], ["date_shift", "share of the year"]], ids=str)
 def test_february_reads_all_of_january(cubes: Cubes, by: object, names: list[str]) -> None:

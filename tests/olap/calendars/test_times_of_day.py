@@ -42,6 +42,7 @@ def sales(request):
         yield tester
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("measure", ALONG_DAYS)
 @pytest.mark.parametrize(("first", "days"), [(date(2024, 1, 1), 3), (date(2024, 1, 4), 1), (date(2024, 2, 6), 1)])
 def test_whole_days_are_the_same_when_their_times_select_them(sales, measure, first, days):
@@ -53,17 +54,20 @@ def test_whole_days_are_the_same_when_their_times_select_them(sales, measure, fi
         assert sales.query([measure], levels, where=by_time, all_members=levels).rows == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("measure", ALONG_DAYS)
 def test_a_total_does_not_depend_on_the_times_above_it(sales, measure):
     rows = sales.query([measure], ["year", "month", "day", "moment"], totals="grand").rows
     assert (len(rows), rows[-1][-1]) == (len(TIMES) + 1, sales.query([measure]).rows[0][0])
 
 
+@pytest.mark.slow
 def test_a_shift_keeps_the_time_of_day(sales):
     morning = {"moment": {"from": "2024-01-01T00:00:00", "below": "2024-01-01T08:00:00"}}
     assert sales.query(["month_ago", "member_ago"], where=morning).rows == [(1, 1)]
 
 
+@pytest.mark.slow
 def test_a_window_over_a_shift_along_times_has_all_members():
     measures = {
         "before": {"date_shift": "lines", "by": "P1M", "level": "moment"},
@@ -74,6 +78,7 @@ def test_a_window_over_a_shift_along_times_has_all_members():
         assert tester.query(*asked, all_members=["year"]).rows == tester.query(*asked).rows
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("words", [{"cumulative": "amount", "window": [-1, -1]}, {"shift": "amount"}], ids=str)
 def test_a_month_without_its_year_is_proved_past_the_start_of_a_range(words):
     with open_cube(LEVELS, {"before": {**words, "level": "month"}}) as tester:

@@ -89,6 +89,7 @@ def test_later_requests_for_any_level_of_a_table_do_not_read_the_rows(
     assert 'FROM "sales"' in statements[-1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("more", "applies"),
     [
@@ -143,6 +144,7 @@ def test_members_follow_commits_versions_and_branches(shop: Database) -> None:
     assert members(kept, "name") == ("new", "east")
 
 
+@pytest.mark.slow
 def test_a_user_sees_only_the_members_of_readable_rows(shop: Database) -> None:
     cube = Cube.of(SALES, shop, rewrites=ALWAYS)
     rules: list[dict[str, Any]] = [{"seller": "ann"}, {"seller": "bob"}, {"list": "list 3"}, {"seller": "eve"}]
@@ -154,6 +156,7 @@ def test_a_user_sees_only_the_members_of_readable_rows(shop: Database) -> None:
     assert members(cubes[3], "city_name") == ()
 
 
+@pytest.mark.slow
 def test_keys_are_dropped_with_their_version_and_beyond_the_limits(
     shop: Database, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -26,6 +26,7 @@ def test_a_whole_file_is_read(rows):
     assert read(write(TABLE[:rows])).to_pylist() == TABLE[:rows].to_pylist()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rows", [0, 2])
 @pytest.mark.parametrize("bit", [2, 16])
 def test_each_byte_of_the_footer_may_be_wrong(bit, rows):

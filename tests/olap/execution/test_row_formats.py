@@ -93,6 +93,7 @@ def read_json(text: bytes, database: Database) -> list[object]:
     return list(rows)
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(25), deadline=None)
 @given(rows=st.lists(st.dictionaries(st.text(max_size=3), VALUES, max_size=3)), piece=st.integers(1, 9))
 def test_a_list_in_pieces_is_the_list(database: Database, rows: list[dict[str, Any]], piece: int) -> None:
@@ -150,6 +151,7 @@ def test_what_is_not_of_its_format_is_refused(
     assert told in str(refused.value)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("value", "times", "told"),
     [
@@ -165,6 +167,7 @@ def test_a_row_of_csv_has_the_same_limits_on_many_lines(value: str, times: int, 
         database.commit([insert])
 
 
+@pytest.mark.slow
 def test_arrays_that_are_referred_to_by_number_are_limited_as_if_written_out() -> None:
     """A hundred kilobytes of Arrow would be 40 megabytes in a table."""
     arrays = pa.DictionaryArray.from_arrays(pa.array([0] * 500), pa.array([[1.0] * 10_000]))

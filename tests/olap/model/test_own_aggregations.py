@@ -86,6 +86,7 @@ def test_an_aggregate_stores_the_state_of_an_own_aggregation(sales: Database) ->
     assert "Scan sales" in str(asyncio.run(cube.explain(CubeQuery(measures=["usual"], levels=["shop"])))["plan"])
 
 
+@pytest.mark.slow
 def test_several_nodes_merge_the_states_of_an_own_aggregation(sales: Database) -> None:
     with ExitStack() as stack:
         shares = [stack.enter_context(opened(ROWS[at::3])) for at in range(3)]

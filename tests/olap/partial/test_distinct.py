@@ -106,6 +106,7 @@ TEXTS = st.lists(st.one_of(st.none(), st.sets(st.text("abé", max_size=2), max_s
 PARTS = st.lists(st.tuples(st.integers(0, 2), TEXTS), min_size=1, max_size=4)
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(40, soak=12_500))
 @given(st.lists(PARTS, min_size=1, max_size=4), st.sampled_from([0, 2**20]))
 def test_texts_that_nodes_number_are_counted_whatever_of_them_is_known(
@@ -167,6 +168,7 @@ def test_numbers_that_their_dictionary_does_not_have_are_refused() -> None:
             united([pa.chunked_array([numbered])], [broken], KnownDictionaries())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("bytes_max", [0, 2**20], ids=["as lists", "as bitmaps"])
 def test_a_window_over_several_nodes_counts_each_value_once(monkeypatch: pytest.MonkeyPatch, bytes_max: int) -> None:
     monkeypatch.setattr(distinct, "BITMAP_BYTES_MAX", bytes_max)

@@ -72,6 +72,7 @@ def test_groups_are_read_in_place_of_rows_where_they_cover_what_is_asked(sales: 
     assert all(now > then for now, then in zip(hits(sales), before, strict=True))
 
 
+@pytest.mark.slow
 def test_rows_that_came_and_left_since_are_in_what_is_sent(sales: SplitCube) -> None:
     """AA13: an answer is of one version, whether groups are brought up to it or rows are read."""
     came = [{"shop": "d", "day": 9, "price": 100, "weight": 1.0, "word": "z"}]

@@ -23,6 +23,7 @@ SELLING = Part(("product", "year", "month", "scenario"), ("rows", "amount"), [SA
 PLANNING = Part(("product",), ("rows", "budget"), [PLANS])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("replication", "by_year"),
     [
@@ -40,6 +41,7 @@ def test_a_value_repeats_along_a_hierarchy_that_its_application_lacks(
         assert answer.rows == by_year
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("replication", "by_scenario"),
     [
@@ -56,6 +58,7 @@ def test_a_value_repeats_along_a_slicing_hierarchy_that_its_application_lacks(
         assert world.query(measures=["amount", "budget"], levels=["scenario"]).rows == by_scenario
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("replication", "filtered", "sliced"), [("always", 30, 30), ("on-slicer", None, 30), ("never", None, None)]
 )

@@ -58,6 +58,7 @@ def values() -> Iterator[SplitCube]:
         yield cube
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", VALUES)
 def test_a_value_of_any_type_is_the_same_after_it_travelled(name: str, values: SplitCube) -> None:
     """AA1: as a member, in an order, and in every measure that keeps its type."""
@@ -88,6 +89,7 @@ def test_a_mean_of_numbers_that_a_double_does_not_hold_is_the_nearest_one() -> N
         agree(cube, measures=["mean"])
 
 
+@pytest.mark.slow
 def test_members_in_an_order_of_their_own_and_defaults_of_slicing_hierarchies_are_those_of_the_whole() -> None:
     """AA1: by another column, as listed, and the first member over all nodes."""
     definition = CubeDefinition.of(
@@ -145,6 +147,7 @@ def test_arrays_of_several_nodes_are_put_together_element_by_element(
         agree(cube, measures=measures, levels=levels, totals=totals)
 
 
+@pytest.mark.slow
 def test_a_mean_of_arrays_weighs_nodes_by_their_rows() -> None:
     """AA1: the counts travel with the sums, for each element; an element that is null is not counted."""
     definition = CubeDefinition.of(
@@ -155,6 +158,7 @@ def test_a_mean_of_arrays_weighs_nodes_by_their_rows() -> None:
         assert cube.query(CubeQuery(measures=["mean"], levels=["key"])).rows == [("a", [4.0, 3.0])]
 
 
+@pytest.mark.slow
 def test_whole_numbers_in_arrays_may_add_up_to_less_than_the_sums_of_a_node() -> None:
     """AA1: an element is a sum too: its parts are kept in 128 bits, and what does not fit is refused."""
     most = 2**63 - 1

@@ -82,6 +82,7 @@ def test_every_function_is_compared():
     assert {name for name in FUNCTIONS if name.startswith("array") and f"{name}(" not in "".join(FORMULAS)} == set()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "kind", ["double", *(pytest.param(each, marks=pytest.mark.slow) for each in ("float", "integer", "decimal(9,2)"))]
 )

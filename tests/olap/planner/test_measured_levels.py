@@ -293,6 +293,7 @@ def test_a_query_cube_computes_its_levels_over_all_nodes(
             assert answer.rows == wanted.rows
 
 
+@pytest.mark.slow
 def test_a_query_cube_refuses_what_needs_the_rows_of_a_member(distribution: DistributionTestHelper) -> None:
     """It lists members and knows the versions. Data cubes conceal levels of their own, which count only their rows."""
     dimensions = {**PLAIN, "F": {"levels": {"made": {"per": ["customer"], "of": "orders"}}}}

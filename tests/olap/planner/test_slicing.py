@@ -179,6 +179,7 @@ def days(distribution: DistributionTestHelper) -> tuple[Any, QueryNode]:
     return CubeTester.of(rows={"sales": rows}, **model), distribution.query_node("world", {"app": ["region"]})
 
 
+@pytest.mark.slow
 def test_measures_over_other_cells_stay_within_one_member(days: tuple[Any, QueryNode]) -> None:
     """Where a question names the first level, each of its members has results of its own, or the measure is refused."""
     for cube in days:
@@ -192,6 +193,7 @@ def test_measures_over_other_cells_stay_within_one_member(days: tuple[Any, Query
         ]  # fmt: skip
 
 
+@pytest.mark.slow
 def test_numbers_do_not_depend_on_the_members_that_other_measures_read(days: tuple[Any, QueryNode]) -> None:
     """A cell that only another measure has is not among those that are ranked, counted or combined."""
     for cube in days:
@@ -201,6 +203,7 @@ def test_numbers_do_not_depend_on_the_members_that_other_measures_read(days: tup
         assert cube.query(["mean", "planned"]).rows == [(1.0, 70)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("default", ["plan", None])
 def test_a_query_cube_reads_one_member_of_all_its_nodes(
     distribution: DistributionTestHelper, default: str | None

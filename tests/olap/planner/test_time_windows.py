@@ -234,6 +234,7 @@ def test_an_earlier_period_is_shown_by_a_year_that_is_a_column() -> None:
             before("path_before", [])
 
 
+@pytest.mark.slow
 def test_a_filter_applies_to_running_measures_of_longer_cells() -> None:
     """Also where the last day of a month has no rows that pass the filter, and around closing balances."""
     rows = [(2, "a", 1), (2, "b", 5), (9, "a", 3), (20, "a", 7), (21, "b", 4)]
@@ -335,6 +336,7 @@ def test_months_and_weeks_belong_to_their_year() -> None:
         assert sales.query(asked, where={"week_year": 2024}) == [(10, 10, 10, 15)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("levels", [["month", "date"], ["year", "month", "date"]], ids=str)
 def test_a_month_to_date_begins_in_its_own_year_without_a_level_for_it(levels: list[str]) -> None:
     """Beside dates without their year, December is one member. The measures do not go back to the December before."""

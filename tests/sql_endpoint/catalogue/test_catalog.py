@@ -85,6 +85,7 @@ def test_a_name_of_with_hides_a_table_of_the_catalogue(ask):
     ]
 
 
+@pytest.mark.slow
 def test_connections_share_the_rows_of_their_cubes(catalog, monkeypatch):
     """Clients connect again and again, with many different rights."""
     monkeypatch.setattr("app_framework.sql_endpoint.catalogue.catalog._MAX_UNUSED_SETS", 20)

@@ -149,6 +149,7 @@ def test_parameters_count_wherever_they_are_used(connection: psycopg.Connection[
         assert limit in http.post("/sql", json={"sql": sql, "parameters": [value]}).json()["detail"]
 
 
+@pytest.mark.slow
 def test_what_a_connection_keeps_is_limited(connection: psycopg.Connection[Any]) -> None:
     run = psycopg.ClientCursor(connection).execute
     with pytest.raises(errors.ProgramLimitExceeded, match="The command SET has"):
@@ -181,6 +182,7 @@ def test_others_are_answered_while_a_statement_is_parsed(http: httpx.Client, mon
         assert slow.result().json()["rows"] == [["slow"]]
 
 
+@pytest.mark.slow
 def test_an_endless_statement_is_cancelled() -> None:
     settings = {"server.port": 0, "sql-endpoint.enabled": False, "sql-endpoint.statement-timeout": "300ms"}
     model = MODEL.replace("source: {csv: sales.csv}", "columns: {city: text, year: int}")
@@ -209,6 +211,7 @@ def test_expressions_of_queries_have_the_same_limits(define: dict[str, Any], lim
     assert (answer.status_code, limit in answer.text) == (400, True), answer.text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("last", "status"), [("n", 200), ("unknown", 400)])
 def test_long_definitions_are_read_once_and_not_on_the_event_loop(
     last: str, status: int, http: httpx.Client, monkeypatch: pytest.MonkeyPatch

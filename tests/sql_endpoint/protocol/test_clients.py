@@ -126,6 +126,7 @@ def test_a_driver_prepares_a_statement_again_if_its_columns_have_changed() -> No
         asyncio.run(talk(f"postgresql://ana@127.0.0.1:{server.port}/app"))
 
 
+@pytest.mark.slow
 def test_polars_and_pandas_read_data_frames(url: str) -> None:
     """ADBC reads them with COPY in binary format."""
     expected = {"n": [0, 1], "name": ["flight 0", "flight 1"]}

@@ -137,6 +137,7 @@ def test_a_client_that_receives_nothing_is_disconnected() -> None:
         until(lambda: server.connections == 0)
 
 
+@pytest.mark.slow
 def test_a_stop_lets_statements_finish_and_ends_idle_connections() -> None:
     with ExitStack() as open_, ThreadPoolExecutor() as threads:
         with sql_server() as server:

@@ -88,6 +88,7 @@ def test_a_node_listens_if_the_section_says_so(tmp_path: Path) -> None:
             assert ("sqlEndpoint" in health) == listens
 
 
+@pytest.mark.slow
 def test_without_users_everybody_on_this_machine_reads(tmp_path: Path) -> None:
     settings = {"sql-endpoint.port": 0, "sql-endpoint.address": "0.0.0.0", **SHOWN}
     with runner(tmp_path, MODEL, **settings).run() as context:
@@ -101,6 +102,7 @@ def test_without_users_everybody_on_this_machine_reads(tmp_path: Path) -> None:
             assert re.search(r'^sql_statements_seconds_count\{outcome="SUCCESS"\} 2', metrics, re.MULTILINE)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("user", "password", "revenue", "tables"),
     [
@@ -170,6 +172,7 @@ def test_logins_and_reads_are_in_the_audit_log(secured: ApplicationContext, capl
     ]
 
 
+@pytest.mark.slow
 def test_the_certificate_is_that_of_the_http_server(tmp_path: Path) -> None:
     made = Certificates.made(tmp_path)
     with runner(tmp_path, MODEL, **made.settings, **{"sql-endpoint.port": 0}).run() as context:

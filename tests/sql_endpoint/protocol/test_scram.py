@@ -57,6 +57,7 @@ def test_a_plain_secret_is_proved_and_not_sent(node: ApplicationContext, user: s
     assert log_in(node, user, password, require_auth="scram-sha-256") == name
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("user", "password", "name"), PROVABLE + HASHED)
 def test_every_secret_works_with_every_client(node: ApplicationContext, user: str, password: str, name: str) -> None:
     async def with_asyncpg() -> object:

@@ -155,6 +155,7 @@ def test_infinite_dates_stay_infinite_in_binary_format() -> None:
     ]
 
 
+@pytest.mark.slow
 def test_long_answers_come_in_parts() -> None:
     count = BATCH_ROWS * 2 + 1
     table = pa.table({"n": range(count), "text": ["x" * (n % 7) for n in range(count)]})
@@ -177,6 +178,7 @@ PARAMETERS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", [PyFormat.TEXT, PyFormat.BINARY])
 @given(data=st.data(), kind=st.sampled_from([*PARAMETERS]))
 def test_a_value_of_a_client_arrives(form: PyFormat, data: st.DataObject, kind: pa.DataType) -> None:

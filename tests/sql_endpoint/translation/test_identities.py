@@ -29,6 +29,7 @@ def test_the_answer_is_that_of_postgres(comparison: Comparison, text: str) -> No
     assert outcome.kind == EQUAL, outcome.detail
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("part", sample(1, range(16)))
 def test_what_tools_and_analysts_write_has_the_answer_or_the_error_of_postgres(
     comparison: Comparison, part: int
@@ -89,6 +90,7 @@ def test_the_checks_for_divisions_by_zero_are_limited(comparison: Comparison) ->
         comparison.endpoint.execute(f"SELECT count(*) FROM sales WHERE {conditions}")
 
 
+@pytest.mark.slow
 def test_the_text_of_a_quotient_is_refused_because_its_digits_would_differ(comparison: Comparison) -> None:
     outcome = comparison.compare(Statement(sql("SELECT avg(qty) || ' pieces' FROM sales")))
     assert (outcome.kind, "Round it first" in outcome.detail) == (REFUSED, True)

@@ -100,6 +100,7 @@ def test_what_has_no_equal_in_duckdb_is_refused_with_its_place(ask, statement, s
     assert (refused.value.state, refused.value.position, refused.value.reason) == (state, position, reason)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("terms", [1_000, 100_000])
 def test_a_statement_that_is_nested_too_deeply_is_refused(connection, terms):
     with pytest.raises(SqlError, match="nested too deeply") as refused:
@@ -128,6 +129,7 @@ hidden = st.one_of(
 )
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(40))
 @given(st.lists(st.one_of(names.map(lambda name: (name, "")), hidden.map(lambda text: ("", text))), min_size=1))
 def test_names_in_quotes_are_found_among_strings_and_comments(connection, parts):

@@ -66,6 +66,7 @@ def blog(kind: Any = APIRouter, path: str = "/api/articles") -> Any:
     return own
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", ["/**", "/api/**", "/*/**", "/database/**"])
 def test_no_rule_of_the_application_opens_a_route_that_writes_or_administers(path: str) -> None:
     own = blog(FastAPI)

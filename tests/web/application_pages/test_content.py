@@ -143,6 +143,7 @@ class Audit:
     def check(self, prices: Prices) -> None: ...
 
 
+@pytest.mark.slow
 def test_the_users_of_a_component_and_the_callers_of_a_route(web: ContextRunner) -> None:
     api, inner = FastAPI(openapi_url=None), FastAPI(openapi_url=None)
     api.mount("/v2", inner)
