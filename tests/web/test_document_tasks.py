@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from app_framework import Application
 from app_framework.boot import ApplicationContext
 from app_framework.client import connect
 from app_framework.database import Database, Insert
@@ -401,3 +402,13 @@ def test_a_task_for_an_unsuitable_table_is_refused(tmp_path: Path) -> None:
         refused = client.put(f"{SHOP}/tasks/sales", json={**ORDERS, "table": {"name": "keyed"}})
         assert "belongs to a data cube" in refused.json()["detail"]
         assert [each["name"] for each in client.get(f"{SHOP}/tasks").json()] == ["followed"]
+
+
+@pytest.mark.slow
+def test_a_missing_source_is_logged_once_after_the_cluster_has_had_time_to_start(distribution, caplog) -> None:
+    table = {"source": {"documents": "Shop/Orders"}, "columns": {"Total": "bigint"}}
+    distribution.cluster(Application("shop"), {"a": {"database.tables.orders": table}})
+    distribution.advance(10)
+    assert "does not get changes" not in caplog.text
+    distribution.advance(60)
+    assert caplog.text.count("table 'orders' does not get changes of the documents of Shop/Orders") == 1

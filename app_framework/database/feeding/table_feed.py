@@ -25,8 +25,6 @@ POSITION = "position"
 """The item of the receipt that has the position of the feed."""
 RETRY_S = 1.0
 FAILURES_LOGGED = 3
-CLUSTER_START_S = 30.0
-"""The time after a start in which a source in the cluster may be missing without a warning. Health shows it at once."""
 FIRST_COPY_S = 5.0
 """The time that a start waits for the first copy of what tables follow. Queries answer 503 until it is complete."""
 
@@ -59,6 +57,8 @@ class TableFeed(ABC):
     """The errors that end when their cause does, so that they are reported without a traceback."""
     _is_pushed: ClassVar[bool] = False
     """Whether the source sends its changes, so that the table is current until trouble is reported."""
+    _quiet_start_s: ClassVar[float] = 0.0
+    """The time after the start in which expected errors are reported, but not logged."""
     _is_following = True
     """Whether the table takes the changes of its source while the node runs."""
     _refreshes: RefreshQueue
@@ -73,7 +73,7 @@ class TableFeed(ABC):
         self._completed = asyncio.Event()
         self._advanced = asyncio.Event()
         self._succeeded_s = database._clock.monotonic_s()
-        self._quiet_until_s = self._succeeded_s + (CLUSTER_START_S if self._is_pushed else 0)
+        self._quiet_until_s = self._succeeded_s + self._quiet_start_s
         self._is_logged = False
 
     @property

@@ -59,6 +59,8 @@ class FieldTableFeed(TableFeed):
         database: the analytic database.
     """
 
+    _quiet_start_s = 30.0  # the source may be on nodes that are still starting
+
     expected = (*TableFeed.expected, MessengerError, RemoteError)
 
     def __init__(self, table: str, followed: str, name: str, id_column: str, database: Database) -> None:
