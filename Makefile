@@ -58,7 +58,7 @@ test-processes: $(READY) ## run the tests that need a browser, or nodes in proce
 	@$(BIN)/python -m pytest -m "$(USUAL) and $(PROCESSES)" -n 3 --dist loadfile $(ARGS)
 
 test-durability: $(READY) ## kill real nodes and restore their disks, and look for what they had acknowledged
-	@$(BIN)/python -m pytest -m durability -n 2 $(ARGS)
+	@$(BIN)/python -m pytest -m durability -n 3 --maxschedchunk 1 $(ARGS)
 
 test-installed: $(READY) .make/uv/bin/uv ## test each starter alone, installed from wheels; needs a package index
 	@$(BIN)/python -m pytest -m "installed and not acceptance" tests/starters $(ARGS)

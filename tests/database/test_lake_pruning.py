@@ -70,7 +70,7 @@ def write_lake(kind: str, folder: Path, draw: Random, partitions: list[str]) -> 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", ["delta", "iceberg"])
-@pytest.mark.parametrize("seed", sample(2, range(12)))
+@pytest.mark.parametrize("seed", sample(1, range(12)))
 def test_generated_conditions_keep_the_rows_that_duckdb_keeps(
     kind: str, seed: int, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:

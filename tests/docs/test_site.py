@@ -15,7 +15,7 @@ from tests.architecture.test_public_names import DOCUMENTED
 from tests.chromium import chromium, needs_chromium  # noqa: F401
 from tests.docs.page import ROOT
 
-pytestmark = [pytest.mark.browser, needs_chromium]
+pytestmark = [pytest.mark.acceptance, pytest.mark.browser, needs_chromium]
 
 QUESTIONS = {
     "How do I back up my data?": "back-up",
