@@ -169,6 +169,6 @@ def test_a_founder_with_an_earlier_disk_loses_nothing_to_a_node_that_returns_lat
         (lost,) = map(json.loads, kept.read_text().splitlines())
         assert (lost["key"], lost["entry"]["value"]) == (KEYS[0], "new")
         assert str(kept.relative_to(b.folder)) in b.get("/actuator/health/cluster").text
-        assert "earlier disk" in b.log()
+        assert "old snapshot" in b.log()
         kept.unlink()
         assert b.get("/actuator/health/cluster").json()["status"] == "UP"

@@ -161,7 +161,7 @@ def test_decisions_that_two_earlier_disks_lack_come_back_from_the_third(third: s
         until(lambda: c.get(NAME, timeout=30).is_success, "the name is back", nodes.describe)
         assert b.put(f"{NAME}?index=0", {"value": "users/2"}).status_code == 409
         if third != "starts with them":  # then the newest server may win the election, and nothing is ever lost
-            assert "earlier disks" in health(c)
+            assert "old snapshots" in health(c)
             assert "names/ada" in (c.folder / "data/conflicts/earlier-disks.jsonl").read_text()
         nodes.until_tolerates(1)
         a.kill_machine()

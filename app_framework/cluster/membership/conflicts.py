@@ -22,7 +22,7 @@ DAMAGED_STORE = "damaged-store"
 """The file that names a damaged store, which was rebuilt from the copy of the decisions."""
 
 _EXPLANATIONS = {
-    EARLIER_DISKS: "most voting nodes returned with earlier disks and lost acknowledged decisions. This node writes "
+    EARLIER_DISKS: "most voting nodes started from old snapshots and lost acknowledged decisions. This node writes "
     "them again, unless they have changed since. All decisions that it had are in {}; check them, and delete the file",
     DAMAGED_STORE: "the file with the decisions was damaged, and was rebuilt from a copy. Decisions of the last second "
     "before the node stopped may be lost. The details are in {}; delete the file when you have read it",

@@ -236,7 +236,7 @@ class StoreComparison:
     def _report(self, returned: Returned) -> None:
         if returned.count or returned.others:
             _logger.warning(
-                "node %s has an earlier disk, which lacked decisions of the cluster; it has %d of them again",
+                "node %s started from an old snapshot, which lacked decisions of the cluster; it has %d of them again",
                 self._founder, returned.count,
             )  # fmt: skip
         if returned.others:

@@ -86,7 +86,7 @@ class VoterComparison:
         had = [each for each in known.entries if each.key.partition(".")[0] not in PASSING]
         path = await asyncio.to_thread(keep_entries, self._folder, EARLIER_DISKS, had)
         _logger.error(
-            "most voting nodes have returned with earlier disks, which lack decisions of the cluster. The decisions "
+            "most voting nodes have started from old snapshots, which lack decisions of the cluster. The decisions "
             "that this node had are saved in %s, and the lost ones are written again", path,
         )  # fmt: skip
         # The servers do not notice that their copies differ, so this one would answer with the lost history.

@@ -107,7 +107,7 @@ def test_the_third_node_restores_what_is_lost_and_keeps_what_has_changed_since(t
             assert stored == [b"7", b"7", b"6"], "the tables of c learn that they are ahead, although no age has grown"
             conflicts = nodes.folder / "conflicts"
             assert (conflicts / "decisions.jsonl").read_text() == '{"key":"both","value":"2"}\n'
-            assert "earlier disks" in explain_conflicts(conflicts)
+            assert "old snapshots" in explain_conflicts(conflicts)
             for file in conflicts.iterdir():
                 file.unlink()
             await asyncio.sleep(30)
