@@ -40,7 +40,7 @@ class TableClock:
         self._samples: deque[int] = deque(maxlen=SAMPLES)
         self._others_ms: dict[str, int] = {}
         self._settled = asyncio.Event()
-        self._follows = False
+        self._follows = self._has_heard_others = False
         self._is_provisional = False
         """Whether this node has started before the others, and has had only its own clock."""
         self._monotonic_began_ms: int | None = None
@@ -90,7 +90,8 @@ class TableClock:
                 self._is_provisional = False
                 if clocks.correction_s:
                     self._follow(round(clocks.correction_s * 1000))
-            if clocks.is_unanimous and abs(self._ahead_ms) > TOLERANCE_S * 1000:
+            is_compared = bool(clocks.offsets_s) or not self._has_heard_others  # a plain `Clock` knows no other machine
+            if is_compared and clocks.is_unanimous and abs(self._ahead_ms) > TOLERANCE_S * 1000:
                 self._follow(0)
             now_ms = self.now_ms()
         return {"time": now_ms, "settled": self.is_settled and not self._is_provisional, "leads": leads}
@@ -105,6 +106,7 @@ class TableClock:
         """
         if "time" not in told:
             return
+        self._has_heard_others = True
         difference_ms = told["time"] - self.now_ms()
         if not self.is_settled:
             self._others_ms[node] = difference_ms
