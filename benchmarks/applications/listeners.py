@@ -93,7 +93,9 @@ class Shop(Countdown):
         self.permits.release()
 
     async def fill(self, waiting: int) -> None:
-        columns = [each for each in deliveries.c if each.name != "id"]
+        # The listener may already have claimed some of the rows that are copied.
+        of_claims = ("begun", "claim", "claimed_until", "attempts")
+        columns = [each for each in deliveries.c if each.name not in ("id", *of_claims)]
         async with transaction():
             for number in range(KEYS):
                 await self.messages.publish(OrderPlaced(number=number, customer=number))
@@ -103,7 +105,8 @@ class Shop(Countdown):
                 first = sa.select(*later).order_by(deliveries.c.id).limit(KEYS)
                 await self.session.execute(deliveries.insert().from_select(columns, first))
             earlier = deliveries.c.created - 3600
-            await self.session.execute(deliveries.update().values(created=earlier, due=earlier))
+            unclaimed = deliveries.update().where(deliveries.c.claim.is_(None))
+            await self.session.execute(unclaimed.values(created=earlier, due=earlier))
 
     @on_message(durable="invoices")
     async def bill(self, order: OrderPlaced) -> None:

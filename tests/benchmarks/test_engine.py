@@ -188,6 +188,7 @@ def test_a_workload_is_the_same_for_the_same_seed() -> None:
 
 
 @pytest.mark.acceptance
+@pytest.mark.filterwarnings("ignore:PySpark does not yet fully support pandas")
 def test_a_small_run_of_the_engine_ends_with_a_page(tmp_path: Path) -> None:
     """Every line, once; those of libraries and tools that are not here say so."""
     output = tmp_path / "results.md"
