@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
@@ -693,11 +693,11 @@ class Database:
         if self._catalog is not None:
             with suppress(DatabaseError):
                 self._catalog.close()
-        with self._catalog_lock:  # another thread may be opening the reader
+        # Another thread may be opening the reader. The file is released even if the reader hangs in its source.
+        with self._catalog_lock, closing(self._engine):
             if self._files is not None:
-                self._files.close()
-                self._files.engine.close()
-            self._engine.close()
+                with self._files:
+                    self._files.engine.close()
 
     def _file_reader(self) -> FileReader:
         with self._catalog_lock:

@@ -51,6 +51,8 @@ _HARMLESS_CHARS = 100
 ROLLBACKS_MAX = 5
 REOPEN_S = 10.0
 """The time to wait until the last results of a lost database are released, so that its file can be opened again."""
+STOP_S = 10.0
+"""The time to wait for the end of an interrupted statement before its session is closed."""
 _NEVER = "1000TB"
 _TRANSACTION_STATEMENTS = ("BEGIN TRANSACTION", "COMMIT", "ROLLBACK")
 
@@ -211,7 +213,8 @@ class Engine:
                 for cursor in cursors:
                     with suppress(DatabaseError):
                         end(cursor)
-            self._root.close()
+            with _translated(self.path):
+                self._root.close()
 
     def _surround(self, sql: str) -> AbstractContextManager[None]:
         """Return the context in which a cursor runs a statement. Applications can send CHECKPOINT as a query."""
@@ -510,7 +513,7 @@ class Cursor:
             yield
         finally:
             # A failed statement has ended the transaction, which also removed the registered table.
-            with suppress(duckdb.Error):
+            with self._working, suppress(duckdb.Error):
                 self._connection.unregister(name)
 
     def limit_time(self, seconds: float) -> None:
@@ -549,10 +552,30 @@ class Cursor:
                 self._connection.interrupt()
 
     def close(self) -> None:
-        """End the session."""
-        with self._working, self._ending, _translated(self._path):
-            self._ended = True
-            self._connection.close()
+        """End the session, and stop a statement that another thread runs in it.
+
+        Raises:
+            DatabaseError: the statement did not stop within `STOP_S`.
+        """
+        deadline_s = time.monotonic() + STOP_S
+        # One interrupt is not enough, because it has no effect on a statement that is about to begin.
+        while not self._close_if_idle():
+            if time.monotonic() > deadline_s:
+                raise DatabaseError(self._path, f"a statement did not stop within {STOP_S:g} s")
+            self.interrupt()
+            time.sleep(0.002)
+
+    def _close_if_idle(self) -> bool:
+        if not self._working.acquire(blocking=False):
+            return False
+        try:
+            # The connection is also busy while another engine reads its `lazy_rows`.
+            with self._ending, _translated(self._path), suppress(duckdb.ResourceInUseException):
+                self._connection.close()
+                self._ended = True
+        finally:
+            self._working.release()
+        return self._ended
 
     def abandon(self) -> None:
         """End the session while it is in use, because the database is lost. Every later statement raises the reason."""

@@ -7,6 +7,7 @@ import threading
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -15,6 +16,7 @@ import pytest
 
 from app_framework.database import (
     Database,
+    DatabaseError,
     DatabaseLimits,
     EngineError,
     OverloadedError,
@@ -193,3 +195,53 @@ def test_closing_stops_a_thread_that_still_reads_a_source_and_frees_the_file(tmp
         assert reading.exception().kind == "interrupted"
     with Database.open(tmp_path / "shop.duckdb") as again:
         assert again.query("SELECT 1") == [(1,)]
+
+
+def test_closing_stops_rows_that_another_engine_still_reads_and_frees_the_file(tmp_path: Path) -> None:
+    database = Database.open(tmp_path / "shop.duckdb")
+    cursor = database._file_reader().engine.cursor()
+    cursor.limit_time(20)
+    running, closed = threading.Event(), threading.Event()
+
+    def read_batches():
+        running.set()
+        closed.wait(0.2)  # a slow source, which no interrupt stops
+        yield pa.record_batch({"id": [1]})
+
+    source = pa.RecordBatchReader.from_batches(pa.schema({"id": pa.int64()}), read_batches())
+    with cursor.registered("source", source), ThreadPoolExecutor(1) as threads:
+        rows = cursor.lazy_rows("SELECT sum(id * range) FROM source, range(1000000000000)")
+        reading = threads.submit(pa.table, rows)
+        assert running.wait(20)
+        database.close()
+        closed.set()
+        assert "Interrupted" in str(reading.exception())
+    with Database.open(tmp_path / "shop.duckdb") as again:
+        assert again.query("SELECT 1") == [(1,)]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("step", ["registers", "queries"])
+def test_closing_frees_the_file_at_any_moment_of_another_thread(step: str, tmp_path: Path) -> None:
+    source = pa.table({"id": [1]})
+
+    def work(cursor, running):
+        end_s = time.monotonic() + 20
+        with suppress(DatabaseError):
+            while time.monotonic() < end_s:
+                with cursor.registered("source", source):
+                    running.set()
+                    if step == "queries":
+                        cursor.rows("SELECT sum(id * range) FROM source, range(1000000000000)")
+
+    with ThreadPoolExecutor(1) as threads:
+        for _ in range(25):
+            database, running = Database.open(tmp_path / "shop.duckdb"), threading.Event()
+            cursor = database._file_reader().engine.cursor()
+            cursor.limit_time(20)
+            working = threads.submit(work, cursor, running)
+            assert running.wait(20)
+            began_s = time.monotonic()
+            database.close()
+            working.result()
+            assert time.monotonic() - began_s < 15  # an interrupt before a statement begins has no effect
