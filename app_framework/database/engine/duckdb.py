@@ -557,6 +557,8 @@ class Cursor:
         Raises:
             DatabaseError: the statement did not stop within `STOP_S`.
         """
+        if self._close_if_idle():  # without the real clock, which a simulated cluster must not depend on
+            return
         deadline_s = time.monotonic() + STOP_S
         # One interrupt is not enough, because it has no effect on a statement that is about to begin.
         while not self._close_if_idle():
