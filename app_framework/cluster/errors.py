@@ -263,7 +263,7 @@ class NoQuorumError(ServiceUnavailableError):
 
     code = "NO_QUORUM"
     reason: str = "no majority of the voting nodes can be reached"  # the observed reason
-    outlook: str = "It recovers automatically when enough of them are back"  # when the cluster will work again
+    outlook: str = "It recovers automatically when enough voting nodes are up"  # when the cluster will work again
 
     def __str__(self) -> str:
         return f"the cluster cannot decide: {self.reason}. {self.outlook}"

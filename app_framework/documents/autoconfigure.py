@@ -36,6 +36,7 @@ from app_framework.boot import (
 )
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.cluster.decision_store import DECISIONS, decision_store
+from app_framework.cluster.errors import NoQuorumError
 from app_framework.database.autoconfigure import TableFeeds
 from app_framework.database.properties import DatabaseProperties
 from app_framework.documents.properties import DocumentsProperties
@@ -145,9 +146,10 @@ class StorageService(Lifecycle):
                     except DatabaseExistsError:  # another node was quicker, and its record arrives soon
                         continue
                     except (ServiceUnavailableError, UserError, OSError) as error:
-                        if str(error) != reasons.get(name):
-                            reasons[name] = str(error)
-                            _logger.info("%r is not created yet: %s", name, error)
+                        reason = error.reason if isinstance(error, NoQuorumError) else str(error)
+                        if reason != reasons.get(name):
+                            reasons[name] = reason
+                            _logger.info("%r will be created later: %s", name, reason)
                 tried.set()
                 await asyncio.sleep(RETRY_S)
         finally:

@@ -33,6 +33,8 @@ MEMORY_BYTES = 8 << 20
 """A larger page waits in a temporary file until it is complete."""
 RETRY_S = (0.1, 5.0)
 """The shortest and the longest pause after a failure."""
+LOGGED_FROM_S = 1.0
+"""A failure is logged once the pause has grown to this. A replica that is being created does not answer at first."""
 
 
 @dataclass(slots=True)
@@ -80,6 +82,7 @@ class Link:
         self._messenger = messenger
         self._spool = spool
         self._outdated = outdated
+        self._logged = ""
         self._wake = asyncio.Event()
         self._wake.set()
         self._tasks = BackgroundTasks(f"database {database.name!r}")
@@ -106,9 +109,11 @@ class Link:
                 while await self._pull():
                     pass
                 pause_s = RETRY_S[0]
-                self.state.trouble = ""
+                self.state.trouble = self._logged = ""
             except (MessengerError, RemoteError, BrokenPageError, ServiceUnavailableError) as error:
-                self._report(error)
+                self.state.trouble = str(error)
+                if pause_s >= LOGGED_FROM_S:
+                    self._log_trouble()
                 if getattr(error, "code", "") == OutdatedReplicaError.code:
                     await self._outdated()
                 await self._pause(pause_s)
@@ -126,11 +131,10 @@ class Link:
     async def _pull(self) -> bool:
         return await pull_page(self._database, self.state, self._messenger, self._spool)
 
-    def _report(self, error: Exception) -> None:
-        text = str(error)
-        if text != self.state.trouble:
-            self.state.trouble = text
-            _logger.info("database %r does not get the changes of %s now: %s", self._database.name, self, text)
+    def _log_trouble(self) -> None:
+        if self.state.trouble != self._logged:
+            self._logged = self.state.trouble
+            _logger.info("database %r cannot replicate from node %s: %s", self._database.name, self, self._logged)
 
     def __str__(self) -> str:
         return self.state.source

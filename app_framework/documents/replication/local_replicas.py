@@ -181,7 +181,8 @@ class LocalReplicas:
                 if not isinstance(error, FrameworkError | UserError | OSError):
                     _logger.exception("the copy of database %r on this node cannot be maintained", name)
                 elif str(error) != self._failures.get(name):
-                    _logger.info("database %r is not complete on this node yet: %s", name, error)
+                    reason = error.reason if isinstance(error, DatabaseUnavailableError) else error
+                    _logger.info("database %r is not ready on this node yet: %s", name, reason)
                 self._failures[name] = str(error)
             self._registry.progress.set()
             await wait_briefly(changed, RETRY_S)

@@ -103,7 +103,7 @@ class ReplicationSender:
             raise DeliveryError(NEEDS_NEW_DESTINATION)
         if restarts.forks(batch.restarts, batch.seen, own=database.file.log):
             raise DeliveryError(
-                "nodes with earlier disks have used the numbers of changes that this node has, "
+                "nodes that were started from older copies of their disks have reused change numbers of this node, "
                 "so it sends nothing until it has met one of them"
             )
         if not batch.is_last:
