@@ -26,6 +26,8 @@ OWN: dict[str, object] = {
     "so_far": {"cumulative": "best", "level": "month"},
     "place": {"rank": "lines", "hierarchy": "Month", "ascending": True},
     "mean": {"cumulative": "lines", "level": "month", "window": [-1, 0], "aggregate": "avg"},
+    "earlier": {"shift": "lines", "level": "month"},
+    "earlier_so_far": {"cumulative": "earlier", "level": "month"},
     "left": {"formula": "sold_so_far - back_so_far"},
     "sold_so_far": {"cumulative": "sold", "level": "month"},
     "back_so_far": {"cumulative": "back", "level": "month"},
@@ -56,6 +58,12 @@ def test_an_answer_has_the_cells_of_the_applications_that_its_measures_are_built
 def test_a_formula_reads_running_totals_in_months_without_rows_of_their_own(both: QueryNode) -> None:
     assert both.query(["left"], ["month"]).rows == [(1, None), (2, 59), (3, 57)]
     assert both.query(["sold_so_far", "left"], ["month"]).rows == [(1, 30, None), (2, 60, 59), (3, 60, 57)]
+
+
+@pytest.mark.parametrize("more", [[], ["back"]])
+def test_a_running_total_of_an_earlier_count_begins_with_0(both: QueryNode, more: list[str]) -> None:
+    found = both.query(["earlier_so_far", *more], ["month"]).rows
+    assert [row[:2] for row in found[:2]] == [(1, 0), (2, 2)]
 
 
 OVER: Mapping[str, Mapping[str, object]] = {

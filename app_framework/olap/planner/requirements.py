@@ -670,7 +670,7 @@ class CalculationPlan:
         In cells of other applications, most aggregates are null and leave no trace. A count is 0 there, and a formula
         may have any value.
         """
-        own, of = self._own(cuboid, calculation.of), self._known[calculation.of]
+        own, of = self._own(cuboid, calculation.of), self.valued(calculation.of)
         if own and isinstance(calculation, Per | ExtremeMember):
             return replace(calculation, applications=own)
         if not own or (isinstance(of, AggregateMeasure) and of.kind not in COUNTS):
@@ -686,7 +686,7 @@ class CalculationPlan:
         has_added = (cuboid.has_ends or cuboid.window_periods) and not (walk.with_empty or cuboid.windows)
         if not has_added or not any(isinstance(step, Rank | Siblings | Shift) for step in steps):
             return walk
-        of = self._known[walk.of]
+        of = self.valued(walk.of)
         name, alone = f"#with rows {of.name}", Unfiltered(of.name, of.name, None, (), with_rows=True)
         self._derive(CalculatedMeasure(name, of.kind, of.text, of.type, of.partial, calculation=alone))
         return replace(walk, of=name)
