@@ -39,7 +39,7 @@ class MissedWriteCheck:
         """Return whether it is certain that the writes would change nothing. Raises the errors of queries."""
         id_, view = str(self.cube.id), self.view
         receivers = {*missed.receivers} - {id_}
-        if missed.has_overflown or not receivers <= self.registry.usable & view.published.keys():
+        if missed.needs_decision or not receivers <= self.registry.usable & view.published.keys():
             return False
         if any(id_ in pair and not receivers.isdisjoint(pair) for pair in view.differences):
             return False

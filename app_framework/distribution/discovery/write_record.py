@@ -22,16 +22,16 @@ class MissedWrites:
 
     receivers: tuple[str, ...] = ()  # the data cubes that got facts
     deletes: tuple[tuple[str, str], ...] = ()  # each with its table, and its filters as JSON
-    has_overflown: bool = False  # whether there were too many deletes to keep them
+    needs_decision: bool = False  # whether no check can tell any more, as after too many deletes to keep them
 
     def __bool__(self) -> bool:
-        return bool(self.receivers or self.deletes or self.has_overflown)
+        return bool(self.receivers or self.deletes or self.needs_decision)
 
     def __or__(self, other: MissedWrites) -> MissedWrites:
         receivers, deletes = sorted({*self.receivers, *other.receivers}), sorted({*self.deletes, *other.deletes})
         is_long = len(deletes) > DELETES_MAX or sum(len(filters) for _, filters in deletes) > DELETES_CHARS_MAX
-        if is_long or self.has_overflown or other.has_overflown:
-            return MissedWrites(has_overflown=True)
+        if is_long or self.needs_decision or other.needs_decision:
+            return MissedWrites(needs_decision=True)
         return MissedWrites(tuple(receivers), tuple(deletes))
 
 

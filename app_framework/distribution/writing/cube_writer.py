@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from operator import itemgetter
 from typing import TYPE_CHECKING
@@ -25,7 +26,7 @@ from app_framework.distribution.protocol.contribution import DataCubeId
 from app_framework.distribution.protocol.data_cube_client import DataCubeFailedError
 from app_framework.distribution.protocol.data_cube_requests import ANSWERS
 from app_framework.distribution.querying.scatter_gather import all_of
-from app_framework.distribution.writing.row_search import KeySearch
+from app_framework.distribution.writing.row_search import KeySearch, find_rows
 from app_framework.distribution.writing.table_write import (
     MATCHED,
     WRITE,
@@ -107,6 +108,8 @@ class CubeWriter:
             if number is not None:
                 raise search.refuse(number)
             plan.absent.add(search.cube.id)
+        if write.format is None and write.branch == MASTER and node is None:
+            await self._keep_marks(write, parts)
         # A caller that leaves must not stop some of the commits.
         results = await asyncio.shield(self._commit(write, plan))
         commit = _sum_up(write, parts, results)
@@ -117,6 +120,20 @@ class CubeWriter:
             self.registry.context.limits.announcement_s,
         )
         return commit
+
+    async def _keep_marks(self, delete: TableWrite, parts: Sequence[_Part]) -> None:
+        """Keep the marks for missed inserts if a delete removes rows that could show that a key has moved."""
+        view = self.registry.view.newest
+        for target in (each.target for each in parts if each.target.role == "facts"):
+            missing = (each for each in view.lacking.values() if str(target.id) in each.missed.receivers)
+            ids = {DataCubeId(each.node, each.cube) for each in missing} - {target.id}
+            application = view.topology.applications.get(target.application)
+            if ids and target.cube and application and application.levels:
+                rows, search = None, replace(delete, levels=(*application.levels,))
+                with suppress(DataCubeFailedError, MessengerError, RemoteError):
+                    rows = await find_rows(self.registry, target.cube, search)
+                if rows != 0 and target.cube.followed is not None:  # keys on release 0.4 are not compared
+                    await self.registry.writes.note_missed(ids, MissedWrites(needs_decision=True))
 
     async def _commit(self, write: TableWrite, plan: _Plan) -> list[WriteReply | BaseException]:
         """Send all commits, and record who has them and who may lack them."""

@@ -113,6 +113,8 @@ class TableService:
 
     def _find(self, cursor: Cursor, source: str, write: TableWrite) -> int:
         if write.format is None:
+            if write.levels and not self._can_miss_moved_keys(write):
+                return 0
             with self._read_change(write) as delete:
                 assert isinstance(delete, Delete)
                 sql = f"SELECT count(*) FROM {source} AS {quote(write.table)} WHERE {delete.condition.sql}"
@@ -123,6 +125,13 @@ class TableService:
         same = " AND ".join(f"t.{quote(n)} = TRY_CAST(k.{quote(n)} AS {table.columns[n].type.sql})" for n in table.key)
         with cursor.registered("#keys", keys.append_column("#number", [range(1, len(keys) + 1)])):
             return cursor.count(f'SELECT min(k."#number") FROM {source} AS t JOIN "#keys" AS k ON {same}')
+
+    def _can_miss_moved_keys(self, delete: TableWrite) -> bool:
+        """Return whether the filters of a delete can find a fact, but not its earlier row with another member."""
+        if self.model is None or self.model.joins.base.name != delete.table:
+            return False
+        key = _find_movable_key(self.model, delete.levels)
+        return bool(key) and not {*json.loads(delete.body)} <= {*key}
 
     def _place(self, cursor: Cursor, view: DataView, write: TableWrite) -> tuple[tuple[str, ...], bytes]:
         """Return `movable_key`, and the tried rows with their members of the distributing levels."""
@@ -136,8 +145,8 @@ class TableService:
         source = tree.from_clause(joins, f"{BATCH} AS {alias}")
         members = cursor.arrow(f"SELECT {', '.join(columns)} FROM {source} ORDER BY {alias}.{ROW}")
         rows = cursor.arrow(f"SELECT {names(tree.base.columns)} FROM {BATCH} ORDER BY {ROW}")
-        is_fixed = all(each.expression.names <= {((), name) for name in tree.base.key} for each in levels)
-        return () if is_fixed else tree.base.key, b"".join(PartialAnswer(view.version, (rows, members)).chunks())
+        body = b"".join(PartialAnswer(view.version, (rows, members)).chunks())
+        return _find_movable_key(self.model, write.levels), body
 
     @contextmanager
     def _read_change(self, write: TableWrite) -> Iterator[Change]:
@@ -155,3 +164,10 @@ class TableService:
                 settings = FileSettings(encoding=write.encoding)
                 with self.database.read_file(path, write.format, table.name, settings) as insert:
                     yield insert
+
+
+def _find_movable_key(model: CubeModel, levels: tuple[str, ...]) -> tuple[str, ...]:
+    """Return the key of the facts, unless it determines their members of the distributing levels."""
+    key = model.joins.base.key
+    columns = {((), name) for name in key}
+    return () if all(each.expression.names <= columns for each in bind(model, PartialCuboid(levels)).levels) else key

@@ -60,8 +60,9 @@ class TableWrite:
     caller: Caller | None = None  # None for a component, which may write everything
     # ``place`` returns the rows and their members, and ``try`` only finds out whether ``commit`` would be refused.
     # ``find`` counts the rows of a delete. For a table of keys, it returns the number of the first that the node has.
+    # With `levels`, it counts only rows whose key could be on another node, where the same filters would not find it.
     step: Literal["place", "find", "try", "commit"] = "commit"
-    levels: tuple[str, ...] = ()  # for ``place``, the full names of the distributing levels
+    levels: tuple[str, ...] = ()  # for ``place`` and ``find``, the full names of the distributing levels
 
     @staticmethod
     def of_rows(table: str, rows: Iterable[Mapping[str, object]] | ArrowStream, branch: str) -> TableWrite:

@@ -108,6 +108,28 @@ def test_writes_to_other_rows_leave_no_mark_after_maintenance(divided):
     assert total(world) == (110,)
 
 
+@pytest.mark.parametrize("is_back", [False, True])
+def test_a_key_that_has_moved_stays_marked_when_a_delete_removes_only_its_new_row(divided, is_back):
+    _, b, world = divided
+    b.stop_distribution()
+    world.add("sales", [sale(2, "north", 100), sale(3, "north", 1000)])
+    if is_back:
+        b.start_distribution()
+    world.delete("sales", {"amount": 100})
+    if not is_back:
+        b.start_distribution()
+    assert total(world) == (1011, "missed")
+
+
+def test_a_delete_that_finds_no_rows_leaves_no_mark_after_maintenance(divided):
+    _, b, world = divided
+    b.stop_distribution()
+    world.add("sales", [sale(3, "north", 100)])
+    world.delete("sales", {"amount": 5})
+    b.start_distribution()
+    assert total(world) == (111,)
+
+
 def test_keys_that_are_too_many_to_compare_keep_the_mark(divided, monkeypatch):
     _, b, world = divided
     monkeypatch.setattr("app_framework.distribution.checks.missed_writes.BUCKETS_MAX", 0)
