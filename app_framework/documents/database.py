@@ -442,6 +442,14 @@ class DocumentDatabase:
             await self.in_transaction(lambda: self.file.note_restart(self._now_ms()))
         self._confirmed.set()
 
+    async def _confirm_new_changes(self) -> None:
+        """Confirm the numbers of new changes before a reader on this node remembers them; see `confirm_with_others`.
+
+        The reader would otherwise skip the lost changes with the same numbers, when other replicas bring them back.
+        """
+        if self.file.unconfirmed not in (None, self.file.end):
+            await self.confirm_with_others()
+
     def _has_met_all(self) -> bool:
         """Return whether every other replica has compared its numbers with this file since it was opened."""
         return {each.log for each in self.record.members if each.node != self.node and each.exists} <= self._met

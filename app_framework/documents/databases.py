@@ -426,6 +426,7 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
             DatabaseUnavailableError: no node that has the database can be reached.
         """
         if (database := self.local.served.get(name)) is not None:
+            await database._confirm_new_changes()
             with database.file.changes(cursors, seen) as page:
                 yield page
             return

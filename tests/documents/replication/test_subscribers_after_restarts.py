@@ -12,13 +12,14 @@ from app_framework.documents.errors import OutdatedReplicaError
 from app_framework.documents.model.change_vector import EMPTY
 from app_framework.documents.model.query import DocumentQuery
 from app_framework.documents.storage.document import change_of
-from app_framework.documents.tasks.definition import ReplicationTarget
+from app_framework.documents.tasks.definition import ReplicationTarget, WebhookTarget
 from app_framework.documents.tasks.errors import DeliveryError
 from app_framework.documents.tasks.external_replication import ReplicationSender
 from app_framework.documents.tasks.outgoing_http import HttpAnswer
 from app_framework.documents.tasks.record import TaskRecord
 from app_framework.documents.tasks.replication_receiver import take_page
 from app_framework.documents.tasks.subscriptions import Subscriptions
+from app_framework.documents.tasks.webhook import WebhookSender
 from tests.documents.placement.test_records import Nodes
 from tests.documents.replication.test_earlier_folders import has, snapshot, stop_all
 from tests.tables.hive import hive, simulate
@@ -64,14 +65,18 @@ async def prepare(folder, *, is_restored=True):
         await start(nodes, "abc")
         await put(nodes, LOST)
 
-        async def go_on():
+        async def go_on(names="ab", new=NEW):
             await stop_all(nodes)
             if is_restored:
                 restore()
                 for entry in ages:  # the decisions of a majority return with its disks
                     await nodes.store.update(entry.key, entry.value, (await nodes.store.get(entry.key)).revision)
-            await start(nodes, "ab")
-            await put(nodes, NEW)
+            if len(names) > 1:
+                await start(nodes, names)
+            else:  # it meets nobody, so its numbers stay unconfirmed
+                await nodes.start(names)
+                await nodes.until(lambda: has(nodes, "Shop"), 60)
+            await put(nodes, new)
 
         yield nodes, go_on
 
@@ -178,5 +183,46 @@ def test_a_feed_begins_again_also_on_the_node_that_used_its_numbers_twice(tmp_pa
             await go_on()
             with pytest.raises(OutdatedReplicaError), nodes.databases[node]["Shop"].file.changes(*position):
                 pass
+
+    simulate(main)
+
+
+async def read_as_feed(databases, position):
+    cursors, seen = position or ({}, EMPTY)
+    try:
+        async with databases.changes("Shop", cursors, seen) as page:
+            return [item.key for item in page.items], (page.advance(cursors), seen.merge(page.seen))
+    except OutdatedReplicaError:
+        return await read_as_feed(databases, None)
+
+
+async def read_as_stream(databases, position):
+    async with aclosing(changes_after(databases["Shop"], position or EMPTY, idle_s=1)) as pages:
+        changes, position = await anext(pages)
+    return [change.id for change in changes], position
+
+
+async def read_as_webhook(databases, record):
+    ids = []
+
+    async def answer(method, url, *, content, **_):
+        ids.extend(id_ for id_ in (*LOST, *NEW) if id_.encode() in content)
+        return HttpAnswer(200, b"")
+
+    sender = WebhookSender(WebhookTarget(("there",)), DocumentQuery(), SimpleNamespace(send=answer))
+    return ids, (await sender.send(databases["Shop"], record or TaskRecord("hook", {}), "")).record
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("read", [read_as_feed, read_as_stream, read_as_webhook])
+def test_a_reader_on_a_node_that_was_alone_with_an_earlier_disk_gets_the_changes_of_the_others(tmp_path, read):
+    async def main():
+        async with prepare(tmp_path) as (nodes, go_on):
+            await go_on("a", [*NEW, *(f"more/{number}" for number in range(10))])
+            first, position = await read(nodes.databases["a"], None)
+            await start(nodes, "bc")
+            await nodes.until(lambda: has(nodes, "Shop", LOST[-1]), 60)
+            second, _ = await read(nodes.databases["a"], position)
+            assert {*first, *second} >= {*LOST, *NEW}
 
     simulate(main)
