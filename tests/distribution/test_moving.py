@@ -276,6 +276,26 @@ def test_versions_and_branches_from_before_the_move_are_refused(
     assert world.query(["revenue.sum"], version={"a": a.version}).value == 15
 
 
+@pytest.mark.parametrize("is_complete", [False, True])
+def test_a_branch_from_the_middle_of_a_move_is_marked_if_the_copy_lacks_rows(
+    distribution: DistributionTestHelper, a: DataNode, b: DataNode, world: QueryNode, is_complete: bool
+) -> None:
+    b.add("sales", rows(Rome=16))
+    add(distribution, a, Rome=4)
+    if is_complete:
+        add(distribution, a, Rome=16)
+    for node in (a, b):
+        node.create_branch("plan")
+    if not is_complete:
+        add(distribution, a, Rome=16)
+    b.mask("region", ["Rome"])
+    assert total(world) == 31
+    answer = world.query(["revenue.sum"], branch="plan")
+    mark = {"node": "b", "members": {"region": ["Rome"]}, "reason": "misplaced"}
+    assert (answer.value, [*answer.missing]) == ((31, []) if is_complete else (15, [mark]))
+    assert not world.query(["revenue.sum"], branch="plan", where={"region": "Bari"}).partial
+
+
 def test_continuous_queries_hear_of_masks(b: DataNode, world: QueryNode) -> None:
     """No commit causes these changes."""
     with world.cube.listen() as listener:

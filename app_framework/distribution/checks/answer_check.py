@@ -55,6 +55,9 @@ class AnswerCheck:
                 await self._check_tables(application, cubes, cuboids)
             if cuboids and application in known and (view.lacking or view.differences):
                 self._add(self._mark_facts(application, cuboids))
+            for cube in known[application].cubes if cuboids and application in known else ():
+                if cube.masks and self.reader.find_state(cube)[0] != MASTER:
+                    self._add(await UncountedRows(self.reader, view).mark_left_behind(cube, _list_filters(cuboids)))
 
     async def check_lookup(self, own: TableCopy, behind: Mapping[str, str]) -> None:
         """Add the marks for a table of this node that lookups read."""

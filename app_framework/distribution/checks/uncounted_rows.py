@@ -61,6 +61,21 @@ class UncountedRows:
             if any(members.values())
         ]
 
+    async def mark_left_behind(self, cube: Contribution, filters: Sequence[Sequence[Restriction]]) -> list[Mark]:
+        """Return the mark for masked rows on a branch that the node which answers for them there lacks.
+
+        A move copies the rows of master, so a branch from the middle of it has only some of them on the new node.
+        """
+        application, lacking = self.view.topology.applications[cube.application], {}
+        table = self.view.table(cube.application, self.reader.branch)
+        for level in (each for each in table.levels if each.name in cube.masks):
+            masked = table.list_held(str(cube.id), level.name) & cube.masks[level.name]
+            heirs = [(each, masked & table.list_answered(str(each.id), level.name)) for each in application.cubes]
+            moved = frozenset[object]().union(*(members for _, members in heirs))
+            if members := (await self._sort_members(cube, level, moved, heirs, filters))[0]:
+                lacking[level.label] = members
+        return [{**missing_of(cube.id.node, lacking), "reason": MISPLACED}] if lacking else []
+
     async def find_differing(self, cube: Contribution, level: str, members: Members) -> Members:
         """Return the masked members of a data cube whose rows are not known to be those of their new owner."""
         application, found = self.view.topology.applications[cube.application], set[object]()

@@ -177,6 +177,14 @@ class RoutingTable:
         table._shares = {ids: frozenset(members) for ids, members in sorted(shares.items())}
         return table
 
+    def list_held(self, id_: str, level: str) -> Members:
+        """Return the members of which a data cube has rows, including the masked ones."""
+        return (self.holders[id_].members or {}).get(level, frozenset())
+
+    def list_answered(self, id_: str, level: str) -> Members:
+        """Return the members for which a data cube answers."""
+        return _answered(self.holders[id_], level)
+
     def owns_all(self, where: Sequence[NamedFilter], without: str) -> bool:
         """Return whether conditions list members of a distributing level for which other data cubes answer."""
         others = [holder for holder in self.holders.values() if holder.id != without]
