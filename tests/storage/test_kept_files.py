@@ -174,9 +174,13 @@ def test_a_replication_that_has_stopped_shows_in_health() -> None:
 
 IN_CI = (0, 1)
 """Seeds in which a name is created again while the node with its only file is away."""
+LEADER_IS_AHEAD = 34_980_636
+"""A seed in which the leader knows a later registry than the restored store has."""
 
 
-@pytest.mark.parametrize("seed", [pytest.param(n, marks=() if n in IN_CI else pytest.mark.soak) for n in range(60)])
+@pytest.mark.parametrize(
+    "seed", [*(pytest.param(n, marks=() if n in IN_CI else pytest.mark.soak) for n in range(60)), LEADER_IS_AHEAD]
+)
 def test_chaos_loses_nothing_of_what_it_creates_between_snapshots(seed: int) -> None:
     with DistributionTestHelper(seed=seed) as distribution:
         shop = Shop(distribution)

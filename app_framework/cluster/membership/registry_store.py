@@ -141,6 +141,8 @@ class RegistryStore:
             return False
         except ConflictError:
             await self.read()
+            if self.revision == revision:  # the store is behind this node, as after old snapshots: do not spin
+                await asyncio.sleep(ATTEMPT_PAUSE_S)
             return False
         self.learn(changed, new)
         return True
