@@ -14,6 +14,7 @@ from app_framework.database.model.quoting import quote
 from app_framework.olap.calendars.levels import (
     decides,
     divides,
+    filters_calendar,
     holds_along,
     is_above,
     is_along,
@@ -161,6 +162,7 @@ class CalculationPlan:
         self.filters = filters
         self._required: dict[tuple[CuboidView, str], set[int]] = {}
         self._final: set[str] = set()  # derived measures that are computed from the cells of their view as they are
+        self._beside_total: set[str] = set()  # derived windows whose grand total is already kept apart
         self._need(self.top, asked)
         for name in names:
             self._require(self.top, name, set(asked))
@@ -345,7 +347,8 @@ class CalculationPlan:
             self.views[view].setdefault(name, replace(measure, calculation=alone))
             return
         if isinstance(measure, CalculatedMeasure) and (
-            self._require_ends(view, name, measure)
+            self._require_own_total(view, name, measure)
+            or self._require_ends(view, name, measure)
             or self._require_read_period(view, name, measure)
             or self._require_earlier(view, name, measure)
             or self._require_latest(view, name, measure)
@@ -716,6 +719,29 @@ class CalculationPlan:
         """Return the filters that do not hold where a measure looks back, and those of which only a part does."""
         left = left_behind(cuboid.held(self.filters), walk, (key.level for key in path), moves)
         return tuple(one for one, end in left.items() if not end), tuple((one, end) for one, end in left.items() if end)
+
+    def _require_own_total(self, view: CuboidView, name: str, measure: CalculatedMeasure) -> bool:
+        """Require the grand total of a window without the days of other applications. Return False if it has none.
+
+        If filters select only days without rows, the total would otherwise end on the last day of other measures.
+        """
+        walk, cuboid, required = measure.calculation, view.cuboid, self._required[view, name]
+        total = (1 << len(cuboid.keys)) - 1
+        if not isinstance(walk, Cumulative) or name in self._beside_total or total not in required:
+            return False
+        own = self._own(cuboid, name)
+        if not own or not any(filters_calendar(one, walk.level) for one in cuboid.held(self.filters)):
+            return False
+        alone, cells = f"#own total {name}", f"#cells {name}"
+        self._derive(replace(measure, name=cells))
+        self._derive(replace(measure, name=alone, calculation=Unfiltered(cells, cells, None, (), applications=own)))
+        self._beside_total.add(cells)
+        parts = {each: at for each, at in ((alone, {total}), (cells, required - {total})) if at}
+        for each, at in parts.items():
+            self._require(view, each, at)
+        self.views[view].pop(name, None)
+        self.views[view][name] = _choose_by_grouping(measure, parts)
+        return True
 
     def _require_ends(self, view: CuboidView, name: str, measure: CalculatedMeasure) -> bool:
         """Require a running measure at the last member of each cell. Return False if each cell is that member."""
