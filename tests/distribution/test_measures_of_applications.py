@@ -66,19 +66,31 @@ def test_a_running_total_of_an_earlier_count_begins_with_0(both: QueryNode, more
     assert [row[:2] for row in found[:2]] == [(1, 0), (2, 2)]
 
 
-@pytest.mark.parametrize("levels", [[], ["date"]])
-def test_a_total_after_the_last_sale_does_not_end_on_the_days_of_returns(
-    distribution: DistributionTestHelper, levels: list[str]
-) -> None:
+@pytest.fixture
+def dated(distribution: DistributionTestHelper) -> QueryNode:
+    """Sales on 1 and 2 January, and a return on the 9th."""
     time = {"Time": {"date": "day", "levels": ["year", "month", "date"]}}
-    for name, day in (("sold", 1), ("back", 9)):
-        rows, measures = {name: [{"day": date(2024, 1, day), name: 1}]}, {name: {"sum": name}}
+    for name, days in (("sold", [1, 2]), ("back", [9])):
+        rows, measures = {name: [{"day": date(2024, 1, day), name: 1} for day in days]}, {name: {"sum": name}}
         distribution.data_node(name, rows, dimensions=time, measures=measures, derive=False, application=name)
-    mean = {"cumulative": "sold", "level": "date", "aggregate": "avg"}
-    node = distribution.query_node("both", {"sold": [], "back": []}, measures={"mean": mean})
-    query: dict[str, Any] = {"levels": levels, "totals": "grand", "where": {"date": {"from": "2024-01-02"}}}
-    alone, together = (node.query(names, **query).rows[-1][len(levels)] for names in (["mean"], ["mean", "back"]))
+    own = {
+        "mean": {"cumulative": "sold", "level": "date", "aggregate": "avg"},
+        "days": {"siblings": "mean", "hierarchy": "Time", "aggregate": "count"},
+    }
+    return distribution.query_node("both", {"sold": [], "back": []}, measures=own)
+
+
+@pytest.mark.parametrize("levels", [[], ["date"]])
+def test_a_total_after_the_last_sale_does_not_end_on_the_days_of_returns(dated: QueryNode, levels: list[str]) -> None:
+    query: dict[str, Any] = {"levels": levels, "totals": "grand", "where": {"date": {"from": "2024-01-03"}}}
+    alone, together = (dated.query(names, **query).rows[-1][len(levels)] for names in (["mean"], ["mean", "back"]))
     assert together == alone
+
+
+@pytest.mark.parametrize("more", [[], ["back"]])
+def test_a_day_with_only_returns_is_no_sibling_of_a_running_mean_of_sales(dated: QueryNode, more: list[str]) -> None:
+    answer = dated.query(["days", *more], ["year", "month", "date"], where={"date": {"from": "2024-01-02"}})
+    assert answer.rows[0][2:4] == (date(2024, 1, 2), 1)
 
 
 OVER: Mapping[str, Mapping[str, object]] = {

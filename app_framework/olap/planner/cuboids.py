@@ -373,6 +373,12 @@ class Cuboid:
             instead=tuple({**dict(self.instead), **dict(instead)}.items()),
         )
 
+    @property
+    def compares_periods(self) -> bool:
+        """Whether the cuboid has the rivals of a rank or of siblings, and these differ in their time."""
+        rivals = self.reached[1] if self.reached else None
+        return isinstance(rivals, Rivals) and not rivals.in_window and any(level.date for level in rivals.levels)
+
     def of(self, applications: frozenset[str]) -> Cuboid:
         """Return the cuboid with only the cells of some applications, or the same cuboid for none."""
         return replace(self, applications=applications) if applications else self
@@ -445,6 +451,8 @@ class CuboidView:
             kept = [one for one in self.context if one not in calculation.holding]
             holding = (*self.cuboid.holding, *calculation.holding)
             cuboid = replace(self.cuboid, holding=holding).of(calculation.applications)
+            if cuboid.reached and cuboid.compares_periods:  # a day that only other applications have is no rival
+                cuboid = replace(cuboid, reached=(cuboid.reached[0].of(calculation.applications), cuboid.reached[1]))
             return replace(self, cuboid=cuboid, context=tuple(kept))
         if isinstance(calculation, Ancestor) and calculation.unmoved:
             cuboid = self.cuboid.unmoved(calculation.unmoved).beyond(calculation)
