@@ -467,8 +467,11 @@ def is_complete(masking: asyncio.Task[MaskReport]) -> bool:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", seeds(0))
+@pytest.mark.parametrize("seed", seeds(0, 34_980_704))
 def test_rows_that_move_are_in_every_answer_or_there_is_none(seed: int, spare_engines: EnginePool) -> None:
-    """AA6, AA9: in whichever order rows are copied, masked and deleted, and whoever dies meanwhile."""
+    """AA6, AA9: in whichever order rows are copied, masked and deleted, and whoever dies meanwhile.
+
+    With the second seed, a node dies before its newest members could be fetched.
+    """
     with DistributionTestHelper(seed=seed, engines=spare_engines) as distribution:
         MovingDay(distribution, seed).run(STEPS)

@@ -350,6 +350,8 @@ def _find_all_versions(view: View, usable: frozenset[str]) -> dict[str, int]:
 def _covers(unavailable: Mark, mark: Mark) -> bool:
     """Return whether the entry for a node that does not answer names all members of a mark."""
     named = unavailable["members"]
+    if any(named.values()) and not mark["members"] and "table" not in mark:  # it may have members that nobody knows
+        return False
     return unavailable["node"] == mark["node"] and all(
         not named.get(level) or {*members} <= {*named[level]} for level, members in mark["members"].items()
     )
