@@ -141,6 +141,8 @@ def test_decisions_that_two_earlier_disks_lack_come_back_from_the_third(third: s
             node.pause()
             shutil.copytree(node.folder / "data", tmp_path / f"{node.name}-snapshot")
             node.resume()
+        for number in range(10 if third == "keeps running" else 0):  # its revisions stay ahead of those of the others
+            write_rules(a, f"lost {number}")
         write_rules(a, "new")
         assert a.put(f"{NAME}?index=0", {"value": "users/1"}).is_success
         until_copied(c, "names/ada")
@@ -164,6 +166,8 @@ def test_decisions_that_two_earlier_disks_lack_come_back_from_the_third(third: s
             assert "old snapshots" in health(c)
             assert "names/ada" in (c.folder / "data/conflicts/earlier-disks.jsonl").read_text()
         nodes.until_tolerates(1)
+        if third != "starts with them":
+            assert [each.name for each in (a, b, c) if "old snapshots" in each.log()] == [c.name], nodes.describe()
         a.kill_machine()
         until(lambda: rules(c) == {"new"}, "the third one's copy is that of the others", nodes.describe)
 

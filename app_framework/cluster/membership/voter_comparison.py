@@ -135,8 +135,6 @@ async def record_start(store: ConsensusStore, start: str) -> None:
 async def find_fork(store: ConsensusStore, known: Snapshot, *, after: int = 0) -> int | None:
     """Return a revision after which the store and a copy have different histories; None if they have the same.
 
-    It reads single entries, which the leading server answers. A listing may come from this node's own server.
-
     Args:
         store: the store.
         known: the copy, which was taken before the call.

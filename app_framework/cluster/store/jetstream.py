@@ -43,7 +43,9 @@ from app_framework.cluster.store.jetstream_api import (
     group_members,
 )
 from app_framework.cluster.store.jetstream_write import WriteCall, operation_id
+from app_framework.cluster.store.replica_check import ReplicaCheck
 from app_framework.cluster.store.retry_backoff import NOT_SENT_WAIT_S, RetryBackoff
+from app_framework.cluster.store.snapshot import VOTER_STARTS
 from app_framework.cluster.store.stream_follower import StreamFollower, WatchProgress
 from app_framework.messaging.errors import PayloadTooLargeError
 from app_framework.messaging.messenger import Messenger
@@ -111,6 +113,7 @@ class JetStreamConsensusStore(ConsensusStore):
         self._entries = f"{prefix}.entry."
         self._marks = f"{prefix}.mark"
         self._followers: set[StreamFollower] = set()
+        self._replica_check = ReplicaCheck(self._subject(VOTER_STARTS), self._read_from_leader)
         self._known: dict[str, _Known] = {}
         self._confirmed_s = float("-inf")
         """The time at which this node sent the last message that a majority has stored."""
@@ -375,6 +378,10 @@ class JetStreamConsensusStore(ConsensusStore):
         self._learn(found)
         return found
 
+    async def _read_from_leader(self, subjects: Sequence[str]) -> list[Stored | None]:
+        backoff = self._backoff()
+        return await _gathered([self._last(each, backoff) for each in subjects])
+
     async def _confirm(self, subject: str, found: Stored | None, backoff: RetryBackoff) -> int:
         """Write a mark that is accepted only if a subject still has the message that was read.
 
@@ -393,8 +400,8 @@ class JetStreamConsensusStore(ConsensusStore):
     async def _listing(self, prefix: str, mark: int) -> tuple[dict[str, Stored], int]:
         """Return the newest message of every key at one moment not before a mark, and the position of that moment.
 
-        Any replica may answer. The listing is complete when no message is pending, and new enough when it contains the
-        mark.
+        Any replica with the history of the leader may answer. The listing is complete when no message is pending, and
+        new enough when it contains the mark.
         """
         found: dict[str, Stored] = {}
         follower = self._follower((*self._subjects(prefix), self._marks))
@@ -434,7 +441,7 @@ class JetStreamConsensusStore(ConsensusStore):
         return subject[len(self._entries) :]
 
     def _follower(self, subjects: Sequence[str], after: int = 0) -> StreamFollower:
-        return StreamFollower(self._api, subjects, after, all_subjects=f"{self.prefix}.>")
+        return StreamFollower(self._api, subjects, after, all_subjects=f"{self.prefix}.>", check=self._replica_check)
 
     def _is_below(self, prefix: str, subject: str) -> bool:
         """Return whether a subject is that of an entry whose key is the prefix or begins with it."""

@@ -14,11 +14,13 @@ import secrets
 from collections.abc import AsyncGenerator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from typing import Any
 
 from app_framework._internal.background import wait_briefly
 from app_framework.cluster.errors import NoAnswerError, NoQuorumError
 from app_framework.cluster.store.interface import Change
 from app_framework.cluster.store.jetstream_api import JetStreamApi, RefusedError, Stored
+from app_framework.cluster.store.replica_check import RecordedStarts, ReplicaCheck
 from app_framework.errors import FrameworkError
 from app_framework.messaging.bus import Handler, Message, Subscription
 from app_framework.messaging.errors import MessengerError
@@ -67,16 +69,26 @@ class StreamFollower:
         after: the sequence number before the first wanted message.
         all_subjects: a subject that includes them all. With many messages it is faster to receive those of other
             subjects, too.
+        check: tells which servers may deliver the messages. Without it, any may.
 
     Attributes:
         last: the sequence number of the last yielded message.
     """
 
-    def __init__(self, api: JetStreamApi, subjects: Sequence[str], after: int = 0, *, all_subjects: str = "") -> None:
+    def __init__(
+        self,
+        api: JetStreamApi,
+        subjects: Sequence[str],
+        after: int = 0,
+        *,
+        all_subjects: str = "",
+        check: ReplicaCheck | None = None,
+    ) -> None:
         self.last = after
         self._api = api
         self._subjects = tuple(subjects)
         self._all_subjects = all_subjects
+        self._check = check
         self._closed = asyncio.Event()
         self._arrived: asyncio.Queue[Message | None] = asyncio.Queue()
 
@@ -84,7 +96,7 @@ class StreamFollower:
         """Yield the messages, and None after each batch. A batch ends after `BATCH` messages or about `ROUND_S`."""
         pause_s = PAUSE_S[0]
         while not self._closed.is_set():
-            name = _new_name()
+            name = f"af-{secrets.token_hex(8)}"
             arrived: asyncio.Queue[Message | None] = asyncio.Queue()
             self._arrived = arrived
             subscription: Subscription | None = None
@@ -92,12 +104,7 @@ class StreamFollower:
                 inbox = self._api.messenger.bus.new_inbox()
                 subscription = await self._api.messenger.bus.subscribe(inbox, _into(arrived), pending_max=8 * BATCH)
                 # In its own context, so that a watch from a handler does not end with the deadline of that call.
-                waiting = await asyncio.create_task(self._create(name), context=contextvars.Context())
-                if waiting > FILTERED_MAX and len(self._subjects) > 1 and self._all_subjects:
-                    self._subjects = (self._all_subjects,)
-                    await self._forget(name, None)
-                    name = _new_name()
-                    await asyncio.create_task(self._create(name), context=contextvars.Context())
+                await asyncio.create_task(self._create(name), context=contextvars.Context())
                 number = 0
                 while not self._closed.is_set():
                     await self._ask_for_more(name, inbox)
@@ -121,18 +128,36 @@ class StreamFollower:
         self._closed.set()
         self._arrived.put_nowait(None)
 
-    async def _create(self, name: str) -> int:
-        """Create a consumer, and return the number of messages that wait for it."""
-        created = await self._api.request(
+    async def _create(self, name: str) -> None:
+        """Create a consumer that begins after the last message, on a server with the history of the leader."""
+        starts = await self._check.read_starts() if self._check else RecordedStarts()
+        consumer = await self._configure(name, "create", self._subjects)
+        server = consumer.get("cluster", {}).get("leader")
+        if server and starts.subjects and server not in starts.servers:
+            # Only this consumer reaches this server, so it counts the starts before it gets its own subjects back.
+            if (await self._configure(name, "update", starts.subjects))["num_pending"] < len(starts.subjects):
+                raise _BrokenError(f"server {server} lacks entries of the leader")
+            starts.servers.add(server)
+            await self._configure(name, "update", self._subjects)
+        if self.last:
+            reset = f"CONSUMER.RESET.{self._api.stream}.{name}"
+            consumer = await self._api.request(reset, {"seq": self.last + 1}, timeout_s=CREATE_TIMEOUT_S)
+        if consumer["num_pending"] > FILTERED_MAX and len(self._subjects) > 1 and self._all_subjects:
+            self._subjects = (self._all_subjects,)
+            await self._configure(name, "update", self._subjects)
+
+    async def _configure(self, name: str, action: str, subjects: Sequence[str]) -> Mapping[str, Any]:
+        """Create or update a consumer, and return its state."""
+        return await self._api.request(
             f"CONSUMER.CREATE.{self._api.stream}.{name}",
             {
                 "stream_name": self._api.stream,
+                "action": action,
                 "config": {
                     "name": name,
-                    "deliver_policy": "by_start_sequence",
-                    "opt_start_seq": self.last + 1,
+                    "deliver_policy": "all",
                     "ack_policy": "none",
-                    "filter_subjects": self._subjects,
+                    "filter_subjects": subjects,
                     "mem_storage": True,
                     "num_replicas": 1,
                     "inactive_threshold": int(KEPT_S * _NANOSECONDS),
@@ -140,7 +165,6 @@ class StreamFollower:
             },
             timeout_s=CREATE_TIMEOUT_S,
         )
-        return int(created.get("num_pending", 0))
 
     async def _ask_for_more(self, name: str, inbox: str) -> None:
         request = {
@@ -159,10 +183,6 @@ class StreamFollower:
                 await subscription.unsubscribe()
             if self._api.messenger.connected:
                 await self._api.messenger.bus.publish(f"$JS.API.CONSUMER.DELETE.{self._api.stream}.{name}")
-
-
-def _new_name() -> str:
-    return f"af-{secrets.token_hex(8)}"
 
 
 class WatchProgress:
