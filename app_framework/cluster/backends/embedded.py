@@ -54,6 +54,7 @@ FAILED_WRITES = ("JetStream not enabled", "write error", "not running")
 """Parts of what a server reports when it has stopped to vote because of a failed write. It needs a restart then."""
 CORRUPT = "corrupt"
 """Part of what a server reports when it cannot read the files of a Raft group."""
+UNKNOWN = "its health is not known"
 
 
 class EmbeddedBackend(ClusterBackend):
@@ -163,16 +164,18 @@ class EmbeddedBackend(ClusterBackend):
         They have no vote any more, so their restart takes none from a majority that still works.
         """
         servers, now_s = self._running(), asyncio.get_running_loop().time()
-        repair, waiting = self._repairs(), ""
+        repair = self._repairs()
         for slot, name in tuple(servers.names.items()):
             is_checked = name in names and name not in repair.damages
-            complaint = await self._read_complaint(slot) if is_checked else ""
-            if CORRUPT in complaint:
+            complaint = await self._read_complaint(slot) if is_checked else UNKNOWN
+            if not complaint:
+                repair.fetching.discard(name)
+            elif CORRUPT in complaint:
                 repair.report(name, complaint)
             if name in repair.damages:
                 async with self._changing:
                     if servers.names.get(slot) == name:
-                        waiting = await repair.advance(slot) or waiting
+                        await repair.advance(slot)
                 continue
             if not any(sign in complaint for sign in FAILED_WRITES):
                 continue
@@ -183,7 +186,7 @@ class EmbeddedBackend(ClusterBackend):
                     self._mended_s[name] = now_s
                     _logger.warning("the disk of voter %s accepts data again, so the server is restarted", name)
                     await servers.restart(slot)
-        return waiting
+        return next(filter(None, map(repair.explain, servers.names)), "")
 
     def prune_routes(self, listed: Collection[str]) -> None:
         """Stop dialling removed servers."""
@@ -201,7 +204,7 @@ class EmbeddedBackend(ClusterBackend):
     async def _read_complaint(self, slot: str) -> str:
         """Return why a voting server is not healthy. One that does not answer may just be starting."""
         if slot not in self._running():  # the leader has just removed it
-            return ""
+            return UNKNOWN
         server = self._running()[slot]
         if not server.running and CORRUPT in server.reason:
             return server.reason
@@ -209,7 +212,7 @@ class EmbeddedBackend(ClusterBackend):
             which = {"server_name": server.settings.name, "exact_match": True}
             health = (await self._ask_system("$SYS.REQ.SERVER.PING.HEALTHZ", which)).get("data", {})
             return str(health.get("error", ""))
-        return ""
+        return UNKNOWN
 
     async def drop_servers(self, keep: Sequence[str]) -> None:
         """Stop the voting servers except these, and delete the folders of the stopped ones."""

@@ -83,7 +83,7 @@ class ClusterBackend(ABC):
         """Restart the voting servers of this node that a failed write has stopped, and repair damaged ones.
 
         Returns:
-            Why one of them does not vote, with its disk; empty if there is nothing to report.
+            Why the cluster cannot count on one of them, with its disk; empty if there is nothing to report.
         """
         return ""
 

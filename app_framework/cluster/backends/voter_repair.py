@@ -52,10 +52,12 @@ class VoterRepair:
 
     Attributes:
         damages: the damage of each server, by its name.
+        fetching: the names of the servers that have begun empty, and do not have all decisions yet.
     """
 
     def __init__(self, servers: ServerSet, binary: Path, confirm: Callable[[], Awaitable[object]]) -> None:
         self.damages: dict[str, Damage] = {}
+        self.fetching: set[str] = set()
         self._servers = servers
         self._binary = binary
         self._confirm = confirm
@@ -79,13 +81,13 @@ class VoterRepair:
             can_vote = can_vote and self.damages.get(name, Damage("", True)).can_vote
             self.damages[name] = Damage(reason, can_vote, expected)
 
-    async def advance(self, slot: str) -> str:
-        """Take the next step for a damaged server, and return why it does not vote; empty if it does."""
+    async def advance(self, slot: str) -> None:
+        """Take the next step for a damaged server, if one is due."""
         settings, now_s = self._servers[slot].settings, asyncio.get_running_loop().time()
         damage = self.damages[settings.name]
         if not damage.is_suspended:
             if damage.can_vote and damage.switches_s and not await self._is_due_again(settings, damage, now_s):
-                return ""
+                return
             await self._servers.suspend(slot)
             # The time varies, so that two servers which need each other's vote do not keep in step.
             damage.is_suspended, damage.switches_s = True, now_s + ALONE_S * (1 + random.random() / 2)  # noqa: S311
@@ -93,12 +95,21 @@ class VoterRepair:
             await asyncio.to_thread(_set_store_aside, settings.directory)
             if await self._start(slot):
                 del self.damages[settings.name]
+                self.fetching.add(settings.name)
                 _logger.info("voter %s begins empty; its files are in %s", settings.name, settings.directory / DAMAGED)
-                return ""
         elif damage.can_vote and now_s >= damage.switches_s:
             damage.is_suspended, damage.switches_s = False, now_s + 2 * ALONE_S
             damage.can_vote = await self._start(slot)
-            return ""
+
+    def explain(self, slot: str) -> str:
+        """Return why the cluster cannot count on a server; empty if it can.
+
+        That includes one that votes with doubtful files, because it may stop again at any moment.
+        """
+        settings = self._servers[slot].settings
+        if (damage := self.damages.get(settings.name)) is None:
+            is_fetching = settings.name in self.fetching
+            return f"{DAMAGED_FILES}, and is fetching new ones from the other voting nodes" if is_fetching else ""
         trouble = f"{DAMAGED_FILES} in {settings.directory / 'store'} ({brief(damage.reason)})"
         if damage.can_vote:
             return f"{trouble}. It waits a few seconds for the other voting nodes, then recovers automatically"
