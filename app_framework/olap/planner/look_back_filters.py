@@ -21,7 +21,7 @@ Walk = Shift | Cumulative | DateShift | Closing
 
 
 def left_behind(
-    filters: Iterable[Condition], walk: Walk, shown: Iterable[Level], moves: Sequence[DateShift] = ()
+    filters: Iterable[Condition], walk: Walk, shown: Iterable[Level], moves: Sequence[DateShift], *, is_moved: bool
 ) -> dict[Condition, Condition | None]:
     """Return the filters that do not hold along the way of a measure, each with what is left of it.
 
@@ -30,9 +30,11 @@ def left_behind(
         walk: the calculation.
         shown: the levels on its path that the query shows.
         moves: the shifts around the measure, which also move what is left of a filter.
+        is_moved: whether the cells have the days of another period, which may lie before the start of a filter.
     """
     path = tuple(shown)
     passed = {level.full_name for level in path if level.date or not is_placed(path)} | walk.ignored
+    keeps_start = isinstance(walk, Shift) and _looks_ahead(walk) and not is_moved
     found: dict[Condition, Condition | None] = {}
     for one in filters:
         if all(level.full_name in passed or decides(path, level) for level in read_by(one)):
@@ -40,6 +42,8 @@ def left_behind(
         elif (dates := _dates_below(one, walk)) is not None:
             end = None if _looks_ahead(walk) else _move_end(dates, moves)
             found[one] = None if end is None else Predicate(read_by(one)[0], Between(None, end, below=dates.below))
+            if keeps_start and dates.low is not None:
+                found[one] = Predicate(read_by(one)[0], Between(dates.low, above=dates.above))
     return {one: left for one, left in found.items() if left != one}
 
 

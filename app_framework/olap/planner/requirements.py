@@ -717,7 +717,8 @@ class CalculationPlan:
         self, cuboid: Cuboid, walk: Walk, path: Iterable[Key], moves: Sequence[DateShift] = ()
     ) -> tuple[tuple[Condition, ...], tuple[tuple[Condition, Condition], ...]]:
         """Return the filters that do not hold where a measure looks back, and those of which only a part does."""
-        left = left_behind(cuboid.held(self.filters), walk, (key.level for key in path), moves)
+        is_moved = bool(cuboid.moves_along(walk.level))
+        left = left_behind(cuboid.held(self.filters), walk, (key.level for key in path), moves, is_moved=is_moved)
         return tuple(one for one, end in left.items() if not end), tuple((one, end) for one, end in left.items() if end)
 
     def _require_own_total(self, view: CuboidView, name: str, measure: CalculatedMeasure) -> bool:

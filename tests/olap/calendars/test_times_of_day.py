@@ -86,6 +86,26 @@ def test_a_month_without_its_year_is_proved_past_the_start_of_a_range(words):
         assert prove(tester.cube, query, {"month": 2}).value == 11_110_000
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "days", [{"from": "2023-12-04", "to": "2024-02-03"}, {"above": "2023-12-01"}, ["2023-12-04", "2024-02-03"]], ids=str
+)
+def test_a_shift_to_the_next_month_keeps_the_start_of_a_range(days):
+    with open_cube(LEVELS, {"next": {"shift": "amount", "level": "month", "offset": -1}}) as tester:
+        assert dict(tester.query(["next"], ["month"], where={"day": days}).rows)[2] == 1100, "without 1 December"
+
+
+@pytest.mark.slow
+def test_the_next_month_of_a_month_ago_is_the_whole_month_in_any_range():
+    measures = {
+        "next": {"shift": "amount", "level": "month", "offset": -1},
+        "same": {"date_shift": "next", "level": "day", "by": "P1M"},
+    }
+    with open_cube(LEVELS, measures) as tester:
+        rows = tester.query(["same"], ["year", "month"], where={"day": {"from": "2024-01-03"}}).rows
+        assert rows == [(2024, 1, 11_110_000), (2024, 2, 100_000_000)]
+
+
 def test_a_balance_along_times_is_carried_to_days_without_rows_by_one_along_days():
     measures = {"latest": {"closing": "amount", "level": "moment"}, "daily": {"closing": "latest", "level": "day"}}
     with open_cube(LEVELS, measures) as tester:
