@@ -121,6 +121,14 @@ def pytest_collection() -> Generator[None, object, object]:
         gc.enable()
 
 
+@pytest.fixture(scope="session", autouse=True)
+def _temporary_root_of_nested_runs(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+    """A pytest that a test starts would delete the folders of earlier suites when it ends, which can take minutes."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("PYTEST_DEBUG_TEMPROOT", str(tmp_path_factory.mktemp("nested")))
+        yield
+
+
 @pytest.fixture(scope="module", autouse=True)
 def _collected_garbage() -> Iterator[None]:
     """Collect the garbage of each file, and never look at the rest again. It grows to millions of objects."""

@@ -93,4 +93,5 @@ def clean_environment() -> dict[str, str]:
         "COLUMNS": "110",
         "BROWSER": "true",  # a program that does nothing
         "CHECKOUT": str(ROOT),
+        "PYTEST_DEBUG_TEMPROOT": os.environ["PYTEST_DEBUG_TEMPROOT"],
     }
