@@ -61,7 +61,7 @@ def test_listings_and_watches_avoid_a_server_whose_history_the_majority_has_lost
 
         *restored, kept = cluster.servers
         await settled(lambda: record_start(store, "first"))
-        for _ in range(READERS):  # all servers pass the check for now
+        for _ in range(READERS):  # the store must later forget that these servers passed
             await settled(store.entries)
         for server in restored:
             cluster.pause(server)
