@@ -9,7 +9,6 @@ from datetime import timedelta
 from statistics import median
 from typing import Any
 
-import psutil
 import psycopg
 import sqlalchemy as sa
 from fastapi import APIRouter
@@ -80,6 +79,8 @@ class Worker:
                 await self._messages.publish(Job(number=number))
 
     async def measure_ms(self, run_jobs: Callable[[], Awaitable[None]]) -> float:
+        import psutil  # only `make peers` installs it, and the tests import this module
+
         async with self._engine.connect() as connection:
             self._server = psutil.Process(await connection.scalar(sa.text("SELECT pg_backend_pid()"))).parents()[0]
         self._count, self._marks, self._done = 0, [], asyncio.Event()
@@ -88,6 +89,8 @@ class Worker:
         return (self._marks[1] - self._marks[0]) * 1000 / (JOBS - UNTIMED)
 
     def _read_server_s(self) -> float:
+        import psutil
+
         used_s = 0.0
         for each in (*self._server.children(), self._server):
             with contextlib.suppress(psutil.NoSuchProcess):  # its time has gone to its parent

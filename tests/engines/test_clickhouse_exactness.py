@@ -8,7 +8,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import pytest
-import yaml
 
 from app_framework.boot import ApplicationContext
 from app_framework.database.engine.duckdb import MEMORY, Engine
@@ -16,35 +15,14 @@ from app_framework.engines.comparison import are_equal
 from app_framework.engines.errors import EngineUnavailableError
 from app_framework.olap import QueryError
 from app_framework.olap.model.aggregation import AGGREGATIONS
-from app_framework.testing import ContextRunner
-from tests.engines.test_clickhouse_types import ADDRESS, asked, runner
+from tests.engines.one_table import asked, over
 from tests.examples import sample
 
 if TYPE_CHECKING:
     from clickhouse_connect.driver.client import Client
 
 clickhouse_connect = pytest.importorskip("clickhouse_connect", reason="needs clickhouse-connect: make peers")
-
-
-@pytest.fixture(scope="module")
-def client() -> Iterator[Client]:
-    """A ClickHouse with an empty database `exact`."""
-    found = clickhouse_connect.get_client(dsn=ADDRESS)
-    found.command("CREATE DATABASE exact")
-    yield found
-    found.command("DROP DATABASE exact")
-    found.close()
-
-
-def over(source: Mapping[str, str], dimensions: object = None, **engine: object) -> ContextRunner:
-    """Return an application with a cube over a table with the columns `id` and `v`."""
-    cube = {"dimensions": dimensions or {"Id": ["id"]}, "measures": {"n": {"count": "*"}, "total": {"sum": "v"}}}
-    settings = {
-        "database": {"tables": {"facts": {"source": dict(source)}}},
-        "schemas": {"S": {"base": "facts", "cubes": {"c": cube}}},
-        **({"engines": {"w": {"url": ADDRESS, **engine}}} if "engine" in source else {}),
-    }
-    return runner.yaml(yaml.safe_dump(settings))
+pytest.importorskip("chdb", reason="needs chdb: make peers")
 
 
 # -- table engines and profiles ----------------------------------------------------------------------------------------

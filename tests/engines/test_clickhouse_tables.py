@@ -1,7 +1,5 @@
 """Tables of ClickHouse with keys in several partitions, with bytes that are not UTF-8, and with unsupported types."""
 
-# ruff: noqa: F811 - fixtures
-
 from __future__ import annotations
 
 from typing import Any
@@ -9,8 +7,7 @@ from typing import Any
 import pytest
 
 from app_framework.olap import Drillthrough, Manager, QueryError
-from tests.engines.test_clickhouse_exactness import client, over  # noqa: F401 - fixtures
-from tests.engines.test_clickhouse_types import asked
+from tests.engines.one_table import asked, over
 
 pytestmark = pytest.mark.slow
 SETTING = "merge-across-partitions"

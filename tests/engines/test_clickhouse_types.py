@@ -10,22 +10,19 @@ import pytest
 import yaml
 
 from app_framework.boot import ApplicationContext
-from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.database.engine.duckdb import MEMORY, Engine
 from app_framework.database.errors import QueryTimeoutError
-from app_framework.engines.autoconfigure import EnginesAutoConfiguration
 from app_framework.engines.comparison import are_equal
 from app_framework.engines.errors import RowsReadError
-from app_framework.olap import CubeQuery, Drillthrough, Manager, MeasureOverflowError, QueryError
-from app_framework.olap.autoconfigure import OlapAutoConfiguration
+from app_framework.olap import Drillthrough, Manager, MeasureOverflowError, QueryError
 from app_framework.olap.model.aggregation import AGGREGATIONS
 from app_framework.testing import ContextRunner
 from app_framework.verify.conditions import in_json
+from tests.engines.one_table import ADDRESS, asked, runner
 
 clickhouse_connect = pytest.importorskip("clickhouse_connect", reason="needs clickhouse-connect: make peers")
 pytest.importorskip("chdb", reason="needs chdb: make peers")
 
-ADDRESS = "chdb://memory"
 ROWS = 100
 COLUMNS = {
     "id": ("Int64", "i"),
@@ -60,7 +57,6 @@ EXPRESSIONS = (
     *("status IS NULL", "CASE WHEN id > 50 THEN 'late' ELSE 'early' END", "status IS DISTINCT FROM 'low'"),
     *("id IN (1, 2, NULL)", "id NOT IN (1, NULL)", 'make_date(2020, "select" + 1, 1)', '"Full Name" = \'a"b\''),
 )
-runner = ContextRunner(auto=[DatabaseAutoConfiguration, EnginesAutoConfiguration, OlapAutoConfiguration])
 
 
 def quoted(name: str) -> str:
@@ -111,11 +107,6 @@ def clickhouse(file: Path) -> Iterator[ApplicationContext]:
     """The cube with its rows in ClickHouse."""
     with over({"engine": "warehouse/my facts"}).run() as context:
         yield context
-
-
-def asked(context: ApplicationContext, **question: object) -> list[tuple[object, ...]]:
-    """Return the rows of an answer."""
-    return [*context[Manager].query_sync("c", CubeQuery.parse({"measures": ["n"], **question})).rows]
 
 
 @pytest.mark.slow
