@@ -20,7 +20,7 @@ from tests.new_environment import NewEnvironment
 pytestmark = pytest.mark.acceptance
 
 ROOT = Path(__file__).parents[2]
-RELEASES = ("7fca3526", "22e24a60", "2bc56839", "9775bd7")
+RELEASES = ("c95dbd22", "7fca3526", "22e24a60", "2bc56839", "9775bd7")
 ANSWERED_S = 60.0
 START_S = 180.0
 MODEL = """
