@@ -27,6 +27,7 @@ from hypothesis.internal.conjecture import providers
 from app_framework._internal.engine_reuse import reusing_engines
 from app_framework.security import properties as security
 from app_framework.security.password import Cost
+from tests import tools
 from tests.brief_report import BriefReport
 from tests.open_connections import OpenConnections
 
@@ -70,8 +71,6 @@ ENGINE_REUSE = {
 }
 """By folder. In all others, only the test tools reuse engines, as they do for users."""
 
-TOOLS_MUST_BE_HERE = os.environ.get("CI", "").lower() in {"1", "true", "yes"}
-
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     """Add the options for runs that a suite has no time for."""
@@ -99,6 +98,9 @@ def pytest_configure(config: pytest.Config) -> None:
         providers._get_local_constants = lambda: providers._local_constants
     cache, patch = TemporaryDirectory(prefix="cache-", ignore_cleanup_errors=True), pytest.MonkeyPatch()
     patch.setenv("XDG_CACHE_HOME", cache.name)
+    if tools.MODE == "hidden":
+        patch.setattr("app_framework.testing.sql._DEBIAN_FOLDER", Path(cache.name, "postgresql"))
+        patch.delenv("APP_TEST_SQL_URL", raising=False)
     if (mode := config.getoption("--rewrites")) != "auto":
         from app_framework.olap import Rewrites
 
@@ -183,7 +185,7 @@ def spare_engines(_spare_engines: EnginePool) -> EnginePool:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """In CI, turn the skip of a test whose tool is missing into a failure."""
+    """With `SUITE_TOOLS=required`, turn the skip of a test whose tool is missing into a failure."""
     report = yield
     fail_if_tool_is_missing(report)
     return report
@@ -200,6 +202,6 @@ def pytest_make_collect_report() -> Generator[None, pytest.CollectReport, pytest
 def fail_if_tool_is_missing(report: pytest.TestReport | pytest.CollectReport) -> None:
     """A skip names a missing tool by a reason that starts with "needs "; elsewhere it stays a skip."""
     reason = str(report.longrepr[2]) if isinstance(report.longrepr, tuple) else ""
-    if TOOLS_MUST_BE_HERE and report.skipped and reason.removeprefix("Skipped: ").startswith("needs "):
+    if tools.MODE == "required" and report.skipped and reason.removeprefix("Skipped: ").startswith("needs "):
         report.outcome = "failed"
         report.longrepr = f"a tool of the suite is missing: {reason}"

@@ -28,6 +28,7 @@ from app_framework.errors import FrameworkError
 
 ADDRESS = "APP_TEST_SQL_URL"
 """The variable with the address of a running server, which tests use instead of starting one."""
+_DEBIAN_FOLDER = Path("/usr/lib/postgresql")
 
 
 class PostgresServer:
@@ -43,7 +44,7 @@ class PostgresServer:
     def __init__(self, folder: Path) -> None:
         if (user := find_user_id()) is None:
             raise unittest.SkipTest(f"needs a running PostgreSQL on Windows: set {ADDRESS} to its address")
-        installed = sorted(Path("/usr/lib/postgresql").glob("*/bin/pg_ctl"), key=lambda path: int(path.parts[-3]))
+        installed = sorted(_DEBIAN_FOLDER.glob("*/bin/pg_ctl"), key=lambda path: int(path.parts[-3]))
         program = shutil.which("pg_ctl") or next(map(str, reversed(installed)), None)
         if program is None:
             raise unittest.SkipTest(f"needs PostgreSQL, or its address in {ADDRESS}: apt-get install postgresql")

@@ -13,8 +13,8 @@ from websockets.exceptions import ConnectionClosed
 from websockets.sync.client import connect
 
 from tests.acceptance.cluster import AF, ClusterNode, until
+from tests.acceptance.former_releases import former_af as former_af
 from tests.acceptance.processes import af
-from tests.acceptance.test_upgrade import former_af as former_af
 from tests.login.fake_provider import LOGOUT, FakeProvider, fake_provider
 from tests.login.test_end_of_access import ANA, allow_program
 from tests.login.test_openid_connect import GROUPS, ME, is_logged_in, log_in, new_browser

@@ -17,7 +17,7 @@ from app_framework.boot.management.health_service import HealthReport, HealthSer
 from app_framework.boot.management.metrics import Metrics
 from app_framework.boot.task_supervisor import ENDED_MAX
 from app_framework.testing import ContextRunner
-from tests.boot.test_application import Process
+from tests.boot.application_process import Process
 
 
 async def background_view(context: ApplicationContext) -> list[dict[str, object]]:

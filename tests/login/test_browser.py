@@ -11,7 +11,7 @@ from tests.chromium import FLAGS, PATH, needs_chromium
 from tests.login import test_company
 from tests.login.test_company import issuer as issuer
 from tests.login.test_sessions import runner
-from tests.studio.test_accessibility import complaints
+from tests.studio.actions.accessibility import complaints
 
 pytestmark = [pytest.mark.browser, needs_chromium]
 

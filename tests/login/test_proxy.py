@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import os
 import re
-import shutil
 import socket
 import subprocess
 import threading
@@ -27,11 +25,12 @@ from tests.acceptance.cluster import until
 from tests.chromium import chromium as chromium, needs_chromium, window
 from tests.login.fake_provider import FakeProvider, fake_provider
 from tests.login.test_openid_connect import GROUPS, new_browser
+from tests.studio.actions.views import choose, save
 from tests.studio.pivot_page import Pivot
 from tests.studio.shop import AUTO, MODEL, ROWS
-from tests.studio.test_views import choose, save
+from tests.tools import find_server
 
-NGINX = shutil.which("nginx", path=f"{os.environ.get('PATH', '')}:/usr/sbin")
+NGINX = find_server("nginx")
 pytestmark = pytest.mark.skipif(NGINX is None, reason="needs nginx: apt-get install nginx-light")
 PREFIX = "/apps/shop"
 CONFIGURATION = """

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import os
+import shutil
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import ExitStack
 from functools import cache
@@ -19,6 +21,7 @@ from app_framework.messaging.messenger import Messenger, MessengerLimits
 from app_framework.messaging.server import NatsServer
 from app_framework.messaging.server_binary import find_binary
 from app_framework.messaging.server_config import NatsServerSettings
+from tests.tools import SERVER_FOLDERS
 
 PATIENCE_S = 120.0
 """The time after which a conversation counts as stuck."""
@@ -67,9 +70,9 @@ class Wire:
 
 def find_old_binary() -> Path:
     """Return Debian's nats-server, which is too old for a cluster."""
-    if not (program := Path("/usr/sbin/nats-server")).exists():
+    if not (program := shutil.which("nats-server", path=os.pathsep.join(SERVER_FOLDERS))):
         pytest.skip("needs Debian's NATS server: apt-get install nats-server")
-    return program
+    return Path(program)
 
 
 def start_server(folder: Path, name: str, credentials: NatsCredentials | None = None) -> NatsServer:

@@ -15,8 +15,8 @@ from app_framework.cli.program import program
 from app_framework.messaging import MemoryNetwork, Messages, message, on_message
 from app_framework.outbox import targets
 from app_framework.testing import Client, MessageTester, fresh_database
+from tests.outbox.order_feed import FEED
 from tests.outbox.shop import JetStream, OrderPlaced, Orders, make_runner, query, read_health, wait_until
-from tests.outbox.test_forwarding import FEED
 
 pytestmark = pytest.mark.slow
 

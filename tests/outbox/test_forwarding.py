@@ -10,6 +10,7 @@ import pytest
 from app_framework.messaging import MemoryNetwork, Messenger
 from app_framework.testing import Client, MessageTester
 from tests.docs.page import blocks
+from tests.outbox.order_feed import FEED
 from tests.outbox.shop import (
     Invoices,
     JetStream,
@@ -20,17 +21,6 @@ from tests.outbox.shop import (
     make_runner,
     wait_until,
 )
-
-FEED = """
-database.tables.sales: {columns: {number: integer, customer: varchar}, key: customer}
-schemas:
-  Shop:
-    base: sales
-    cubes:
-      sales: {dimensions: {customer: [customer]}, measures: {total: {sum: number}}}
-feeds.sales: {table: sales, subject: orders.placed}
-messaging: {forward: {cube: [orders.placed]}, subjects: {cube: orders.placed}}
-"""
 
 
 @pytest.mark.slow

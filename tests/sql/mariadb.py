@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import getpass
-import os
 import secrets
-import shutil
 import subprocess
 import tempfile
 import time
@@ -17,11 +15,13 @@ import pytest
 from sqlalchemy import URL, NullPool, create_engine, make_url
 from sqlalchemy.exc import OperationalError
 
+from tests.tools import find_server
+
 
 @contextmanager
 def run_mariadb(*settings: str) -> Iterator[str]:
     """Yield the address of a new server, which listens only on a socket in its folder."""
-    program = shutil.which("mariadbd", path=f"{os.environ['PATH']}{os.pathsep}/usr/sbin")
+    program = find_server("mariadbd")
     if program is None:
         pytest.skip("needs MariaDB: apt-get install mariadb-server")
     with tempfile.TemporaryDirectory(prefix="mariadb-") as folder:  # the path of a socket has at most 107 characters

@@ -1,7 +1,6 @@
 """PgBouncer in front of a test's database."""
 
 import os
-import shutil
 import socket
 import subprocess
 import tempfile
@@ -13,12 +12,13 @@ from pathlib import Path
 import pytest
 
 from app_framework.sql.database import read_address
+from tests.tools import find_server
 
 
 @contextmanager
 def run_pgbouncer(address: str, driver: str = "psycopg") -> Iterator[str]:
     """Yield the address of a database behind PgBouncer in transaction mode, which uses its connections in turn."""
-    program = shutil.which("pgbouncer", path=f"{os.environ['PATH']}:/usr/sbin")
+    program = find_server("pgbouncer")
     if program is None:
         pytest.skip("needs PgBouncer: apt-get install pgbouncer")
     url = read_address(address)

@@ -25,6 +25,7 @@ from app_framework.sql.autoconfigure import SqlAutoConfiguration
 from app_framework.sql.errors import UnreachableDatabaseError
 from app_framework.testing import ContextRunner
 from tests.certificates import Certificates
+from tests.tools import find_server
 
 runner = ContextRunner(auto=[SqlAutoConfiguration])
 drivers = pytest.mark.parametrize("driver", ["psycopg", "asyncpg"])
@@ -42,7 +43,7 @@ class Pooler:
 @pytest.fixture(scope="module")
 def pooler(postgres_address: str) -> Iterator[Pooler]:
     """PgBouncer that requires TLS, and gives each transaction another one of two connections."""
-    program = shutil.which("pgbouncer", path=f"{os.environ['PATH']}:/usr/sbin")
+    program = find_server("pgbouncer")
     if program is None:
         pytest.skip("needs PgBouncer: apt-get install pgbouncer")
     url = make_url(postgres_address)

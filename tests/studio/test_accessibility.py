@@ -6,26 +6,22 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from pathlib import Path
 from urllib.parse import quote
 
 import httpx
 import pytest
-from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import Browser, Page, expect
 
 from app_framework.documents.autoconfigure import DocumentsAutoConfiguration
 from app_framework.testing import ContextRunner
 from tests.chromium import needs_chromium, window
+from tests.studio.actions.accessibility import complaints
 from tests.studio.pivot_page import address_of
 from tests.studio.shop import AUTO, MODEL, ROWS
 
 pytestmark = [pytest.mark.browser, needs_chromium]
-RULES = {
-    "runOnly": ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa", "best-practice"],
-    "resultTypes": ["violations"],  # the others take time to describe
-}
 PIVOT = address_of(rows=["version", "item"], columns=["month"], values=["lines", "revenue"], where={"city": "Oslo"})
 CARDS = [{"cube": "sales", "view": "Lines", "as": each} for each in ("figure", "chart", "table")]
 PAGES = {
@@ -79,12 +75,6 @@ def page(request: pytest.FixtureRequest, chromium: Browser, url: str) -> Iterato
     scheme = "dark" if request.param == "dark" else "light"
     with window(chromium, viewport=size, color_scheme=scheme) as page:
         yield page
-
-
-def complaints(page: Page) -> Mapping[str, list[str]]:
-    """What axe-core finds on a page: each rule with the elements that break it."""
-    found = Axe().run(page, options=RULES).response["violations"]
-    return {each["id"]: [node["html"][:160] for node in each["nodes"]] for each in found}
 
 
 @pytest.mark.parametrize("name", PAGES)

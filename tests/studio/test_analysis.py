@@ -18,10 +18,10 @@ from playwright.sync_api import Browser, Locator, Page, expect
 from app_framework.client import connect
 from tests.chromium import SIZE, needs_chromium, window
 from tests.examples import sample
+from tests.studio.actions.accessibility import complaints
+from tests.studio.actions.views import save
 from tests.studio.orders import MEASURES, ORDERS, Order, between, run_shop
 from tests.studio.pivot_page import Pivot
-from tests.studio.test_accessibility import complaints
-from tests.studio.test_views import save
 
 pytestmark = [pytest.mark.browser, needs_chromium]
 

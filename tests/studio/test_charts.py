@@ -7,7 +7,6 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
-from xml.etree import ElementTree
 
 import pytest
 from playwright.sync_api import Browser, Page, Route, expect
@@ -16,11 +15,11 @@ from app_framework.client import Client
 from app_framework.client.charts import ChartKind
 from app_framework.client.topology import TopologyCache
 from tests.chromium import needs_chromium, window
+from tests.studio.actions.charts import draw, export, exported_text
 from tests.studio.pivot_page import Pivot
 from tests.studio.store import MARKUP, SALES, run_store
 
 pytestmark = [pytest.mark.browser, needs_chromium]
-FIGURE = "plot => ({data: plot.data, layout: plot.layout})"
 
 
 @pytest.fixture(scope="module")
@@ -33,25 +32,6 @@ def url(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
 def page(chromium: Browser, url: str) -> Iterator[Page]:
     with window(chromium, viewport={"width": 1400, "height": 900}) as page:
         yield page
-
-
-def draw(page: Page, url: str, **layout: object) -> Any:
-    """Open a layout, and return the traces and the layout that plotly.js has drawn."""
-    page.evaluate("document.querySelector('[data-testid=chart]')?.removeAttribute('aria-busy')")
-    Pivot(page, url).open(**layout)
-    expect(page.get_by_test_id("chart")).to_have_attribute("aria-busy", "false")
-    return page.locator(".js-plotly-plot").evaluate(FIGURE)
-
-
-def export(page: Page, kind: str) -> bytes:
-    page.get_by_role("button", name="Export").click()
-    with page.expect_download() as download:
-        page.get_by_role("menuitem", name=f"Chart as {kind}").click()
-    return download.value.path().read_bytes()
-
-
-def exported_text(page: Page) -> str:
-    return "".join(ElementTree.fromstring(export(page, "SVG")).itertext())
 
 
 def test_the_table_does_not_wait_for_the_chart_library(page: Page, url: str) -> None:

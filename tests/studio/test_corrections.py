@@ -18,9 +18,9 @@ from app_framework.inference.autoconfigure import InferenceConfiguration
 from app_framework.testing import ContextRunner
 from tests.chromium import needs_chromium, window
 from tests.cli.test_run import node
+from tests.studio.actions.accessibility import RULES
 from tests.studio.pivot_page import Pivot
 from tests.studio.shop import AUTO
-from tests.studio.test_accessibility import RULES
 
 SALES = """day,product,employee_id,unit_price,quantity,balance
 2024-12-30,Nail,1,2.5,1e2,10.5

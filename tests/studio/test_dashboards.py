@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterator
-from urllib.parse import urlencode
 
 import httpx
 import pytest
-from playwright.sync_api import Browser, Locator, Page, expect
+from playwright.sync_api import Browser, Page, expect
 
 from tests.chromium import needs_chromium, window
+from tests.studio.actions.dashboards import card, choose, open_dashboard
 from tests.studio.store import SALES, run_store
 
 pytestmark = [pytest.mark.browser, needs_chromium]
@@ -30,19 +29,6 @@ def url(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
 def page(chromium: Browser, url: str) -> Iterator[Page]:
     with window(chromium) as page:
         yield page
-
-
-def open_dashboard(page: Page, url: str, **state: object) -> None:
-    page.goto(f"{url}/studio/dashboards#" + urlencode({key: json.dumps(each) for key, each in state.items()}))
-
-
-def card(page: Page, name: str) -> Locator:
-    return page.get_by_role("article", name=name, exact=True)
-
-
-def choose(page: Page, button: str, choice: str) -> None:
-    page.get_by_role("button", name=button).click()
-    page.get_by_role("menuitem", name=choice, exact=True).click()
 
 
 @pytest.mark.slow

@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-import json
 import re
 from collections import Counter
 from collections.abc import Callable, Iterator
 from datetime import date
-from urllib.parse import urlencode
 
 import pytest
-from playwright.sync_api import Browser, Locator, Page, Route, expect
+from playwright.sync_api import Browser, Page, Route, expect
 
 from tests.chromium import needs_chromium, window
+from tests.studio.actions.overview import open_overview, tile
 from tests.studio.pivot_page import Pivot
 from tests.studio.store import MARKUP, SALES, Sale, run_store
 
@@ -35,14 +34,6 @@ def url(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
 def page(chromium: Browser, url: str) -> Iterator[Page]:
     with window(chromium) as page:
         yield page
-
-
-def open_overview(page: Page, url: str, **state: object) -> None:
-    page.goto(f"{url}/studio/cubes/sales/overview#" + urlencode({key: json.dumps(each) for key, each in state.items()}))
-
-
-def tile(page: Page, name: str) -> Locator:
-    return page.get_by_role("region", name=name, exact=True)
 
 
 def amount(kept: Callable[[Sale], bool]) -> int:

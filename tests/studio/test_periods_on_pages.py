@@ -10,12 +10,12 @@ from playwright.sync_api import Browser, Page, expect
 from python_calamine import load_workbook
 
 from tests.chromium import needs_chromium, window
+from tests.studio.actions.accessibility import complaints
+from tests.studio.actions.charts import draw, exported_text
+from tests.studio.actions.dashboards import card, choose, open_dashboard
+from tests.studio.actions.overview import open_overview, tile
 from tests.studio.pivot_page import Pivot, address_of
 from tests.studio.steady import run_steady_shop
-from tests.studio.test_accessibility import complaints
-from tests.studio.test_charts import draw, exported_text
-from tests.studio.test_dashboards import card, choose, open_dashboard
-from tests.studio.test_overview import open_overview, tile
 
 pytestmark = [pytest.mark.browser, needs_chromium]
 WEEKS: dict[str, Any] = {

@@ -11,8 +11,8 @@ from playwright.sync_api import Page, expect
 from app_framework.boot import Clock
 from tests.chromium import needs_chromium
 from tests.olap.test_relative_dates import SetClock
+from tests.studio.actions.views import choose, save, shop
 from tests.studio.pivot_page import Pivot
-from tests.studio.test_views import choose, save, shop
 
 pytestmark = [pytest.mark.browser, needs_chromium]
 

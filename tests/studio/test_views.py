@@ -7,39 +7,15 @@ from pathlib import Path
 
 import httpx
 import pytest
-from playwright.sync_api import Browser, Page, Route, expect
+from playwright.sync_api import Browser, Route, expect
 
 from app_framework.documents.autoconfigure import DocumentsAutoConfiguration
-from app_framework.testing import ContextRunner
 from tests.chromium import needs_chromium, window
+from tests.studio.actions.views import choose, save, shop
 from tests.studio.pivot_page import Pivot
-from tests.studio.shop import AUTO, MODEL, ROWS
 
 pytestmark = [pytest.mark.browser, needs_chromium]
 QUERY = "**/databases/Studio/query"
-
-
-def shop(folder: Path, *more: type) -> ContextRunner:
-    """A node with the cube of the shop."""
-    (folder / "sales.csv").write_text(ROWS)
-    (folder / "application.yml").write_text(MODEL)
-    runner = ContextRunner([*AUTO, *more]).directory(folder)
-    return runner.properties({"server.port": 0, "app.data-dir": folder / "data"})
-
-
-def save(pivot: Pivot, name: str) -> None:
-    """Save what the page shows as a view."""
-    pivot.page.get_by_role("button", name="Views").click()
-    pivot.page.get_by_role("menuitem", name="Save this view").click()
-    pivot.page.get_by_label("Enter its name").fill(name)
-    pivot.page.get_by_role("dialog").get_by_role("button", name="Save", exact=True).click()
-    expect(pivot.page.get_by_test_id("told")).to_contain_text(f"Saved \N{LEFT DOUBLE QUOTATION MARK}{name}")
-
-
-def choose(page: Page, button: str, choice: str) -> None:
-    """Click a choice in the menu of a button."""
-    page.get_by_role("button", name=button).click()
-    page.get_by_role("menuitem", name=choice).click()
 
 
 def test_views_of_a_node_are_on_one_page_with_shared_filters(tmp_path: Path, chromium: Browser) -> None:

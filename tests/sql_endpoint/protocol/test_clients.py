@@ -3,9 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import os
-import shutil
-import subprocess
 from collections.abc import Iterator
 from datetime import date
 
@@ -18,6 +15,7 @@ import pytest
 from psycopg.rows import scalar_row
 
 from tests.sql_endpoint.duckdb_statements import AnyLogin, sql_server
+from tests.sql_endpoint.protocol.psql import psql
 
 ROWS = "SELECT range AS n, 'flight ' || range AS name, DATE '2024-01-01' + range::int AS day FROM range({})"
 
@@ -26,21 +24,6 @@ ROWS = "SELECT range AS n, 'flight ' || range AS name, DATE '2024-01-01' + range
 def url() -> Iterator[str]:
     with sql_server() as server:
         yield f"postgresql://ana@127.0.0.1:{server.port}/app"
-
-
-def psql(url: str, *commands: str) -> str:
-    if shutil.which("psql") is None:
-        pytest.skip("needs psql: apt-get install postgresql-client")
-    options = [word for command in commands for word in ("-c", command)]
-    done = subprocess.run(
-        ["psql", "-X", url, "-v", "VERBOSITY=verbose", *options],
-        capture_output=True,
-        text=True,
-        env={**os.environ, "PGPASSWORD": "-", "PGTZ": "Europe/Vienna"},
-        check=False,
-        timeout=60,
-    )
-    return done.stdout + done.stderr
 
 
 def test_psql_shows_rows_and_errors(url: str) -> None:

@@ -10,7 +10,7 @@ from app_framework.testing import Client, MessageTester
 from app_framework.web.studio.application.section import BASE, PAGES
 from tests.chromium import needs_chromium, window
 from tests.outbox.shop import Invoices, list_billed
-from tests.studio.test_accessibility import complaints
+from tests.studio.actions.accessibility import complaints
 from tests.web.application_pages.busy_shop import MARKUP, run_shop
 
 pytestmark = [pytest.mark.browser, needs_chromium]

@@ -1,0 +1,30 @@
+"""Earlier releases, installed from the history of the repository."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.new_environment import NewEnvironment
+
+ROOT = Path(__file__).parents[2]
+RELEASES = ("c95dbd22", "7fca3526", "22e24a60", "2bc56839", "9775bd7")
+
+
+@pytest.fixture(scope="module", params=RELEASES)
+def former_af(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Install a release from the history of the repository, and return its command."""
+    folder = tmp_path_factory.mktemp("release")
+    archive = subprocess.run(["git", "-C", str(ROOT), "archive", request.param], capture_output=True, check=False)
+    if archive.returncode:
+        pytest.skip("needs the history of the repository: git fetch --unshallow")
+    (folder / "source").mkdir()
+    subprocess.run(["tar", "-x", "-C", str(folder / "source")], input=archive.stdout, check=True)
+    environment = NewEnvironment(folder / "environment")
+    environment.run("pip install --no-deps . ./starters/server", folder / "source")
+    program = "nats-server"
+    (environment.commands / program).symlink_to(Path(sys.executable).with_name(program))
+    return environment.commands / "af"
