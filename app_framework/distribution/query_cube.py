@@ -42,6 +42,7 @@ from app_framework.distribution.writing.cube_writer import CubeCommit, CubeWrite
 from app_framework.distribution.writing.guard import WriteGuard
 from app_framework.distribution.writing.table_write import Caller, TableWrite
 from app_framework.errors import ServiceUnavailableError
+from app_framework.olap.base_cube import ForwardingCube
 from app_framework.olap.errors import QueryError, QueryProblem, WriteRefusedError
 from app_framework.olap.model.aggregation import AGGREGATIONS, Aggregations
 from app_framework.olap.query import CubeQuery
@@ -72,7 +73,7 @@ T = TypeVar("T")
 QueryCubeState = Literal["closed", "started", "stopped"]
 
 
-class QueryCube:
+class QueryCube(ForwardingCube):
     """A cube over the data cubes of some applications; implements `app_framework.olap.manager.Queryable`.
 
     Args:
@@ -98,6 +99,8 @@ class QueryCube:
     Attributes:
         state: ``closed``, ``started`` or ``stopped``.
     """
+
+    _is_part = False
 
     def __init__(
         self,
@@ -491,16 +494,13 @@ class QueryCube:
             await registry.writes.accept(id_)
 
     async def _forward_write(self, write: CubeWrite, body: bytes) -> CubeCommit:
-        """Carry out an encoded write of `AsyncCube`."""
         forwarded = TableWrite(write.table, write.branch, write.format, body)
         return await CubeWriter(self._started.registry).write(forwarded, write.node)
 
     async def _forward_branch_change(self, change: BranchChange) -> dict[str, int]:
-        """Create or delete a branch for a component, and return its version by node."""
         return await BranchWriter(self._started.registry, change, None).run()
 
     async def _forward_branch_request(self, change: BranchChange, sender: Principal | None) -> dict[str, int]:
-        """Do the same for the sender of a request, whose rights each node checks."""
         return await BranchWriter(self._started.registry, change, Caller.of(sender)).run()
 
     # -- for other packages --------------------------------------------------------------------------------------------
@@ -511,6 +511,10 @@ class QueryCube:
         return RelativeDates(
             self, self._clock, lambda query: self._started.registry.view.federated.defined.model_for(query)[0]
         )
+
+    @property
+    def _rows_max(self) -> int:
+        return self.limits.rows_max
 
     async def _catch_up(self, query: CubeQuery) -> None:
         await self._started.views.catch_up(query)
@@ -651,7 +655,7 @@ class ReadableQueryCube(QueryCube):
         part: the readable part.
     """
 
-    is_part = True
+    _is_part = True
 
     def __init__(self, whole: QueryCube, part: ReadablePart) -> None:
         self._whole = whole

@@ -1,12 +1,11 @@
-"""The state of a cube beside its model and its versions, for callers that keep answers.
-
-Cubes of other packages need not have the members that these functions look for.
-"""
+"""The state of a cube beside its model and its versions, for callers that keep answers."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING
+
+from app_framework.olap.base_cube import as_base
 
 if TYPE_CHECKING:
     from app_framework._internal.marks import Mark
@@ -16,20 +15,18 @@ if TYPE_CHECKING:
 
 def read_state(cube: Queryable) -> str:
     """Return a text that changes with the model, and whenever the same versions may give other marks."""
-    return cube.fingerprint + getattr(cube, "_condition", "")
+    return cube.fingerprint + as_base(cube)._condition
 
 
 def has_same_rows(cube: Queryable, query: CubeQuery, old: Mapping[str, int], new: Mapping[str, int]) -> bool:
     """Return whether it is certain that no table of a query has changed from some versions of master to later ones."""
-    compare = getattr(cube, "_has_same_rows", None)
     is_later = old.keys() == new.keys() and all(old[node] <= new[node] for node in old)
-    return bool(compare and is_later and compare(query, old, new))
+    return is_later and as_base(cube)._has_same_rows(query, old, new)
 
 
 async def catch_up(cube: Queryable, query: CubeQuery) -> None:
     """Wait until a cube knows the commits that a query must see. Call it before looking for a kept answer."""
-    if wait := getattr(cube, "_catch_up", None):
-        await wait(query)
+    await as_base(cube)._catch_up(query)
 
 
 class MarkedMembers(tuple[object, ...]):

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Protocol, TypeAlias, cast
 from app_framework._internal.recent import RecentValues
 from app_framework.database.versions.branches import MASTER
 from app_framework.errors import UserError, near_matches
+from app_framework.olap.base_cube import as_base
 from app_framework.olap.errors import QueryError, QueryProblem, TooLargeError, TooManyQuestionsError, UnknownCubeError
 from app_framework.olap.long_queries import is_long
 from app_framework.olap.scenarios.level import BRANCH_LEVEL, is_in_branch, uses_branch_level
@@ -228,7 +229,7 @@ class Manager:
         from app_framework.security.closed_tables import NO_BRANCHES
 
         found = self.cube(cube)
-        rows_max = getattr(found, "rows_max", self.batch_rows_max)
+        rows_max = as_base(found)._rows_max or self.batch_rows_max
         return cast("Queryable", SideBySide(found, self._closed_branches or NO_BRANCHES, rows_max))
 
     def read(self, cube: str, document: object) -> CubeQuery:

@@ -31,6 +31,7 @@ from app_framework.client.description import Document
 from app_framework.client.errors import MissingLibraryError, ProblemError
 from app_framework.client.text import missing_text
 from app_framework.errors import FrameworkError, UserError
+from app_framework.olap.base_cube import ForwardingCube, as_base
 from app_framework.olap.errors import INVALID_REQUEST, QueryError, QueryProblem, WriteRefusedError
 from app_framework.olap.freshness import catch_up, list_marks, write_marks
 from app_framework.olap.local_writes import check_local_write
@@ -187,9 +188,8 @@ class NodeCubeAccess(CubeAccess):
         found = self._manager.cube(cube)
         self._check_rules(cube, write.table)
         body = await asyncio.to_thread(write.encode) if write.is_long else write.encode()
-        if forward := getattr(found, "_forward_write", None):
-            forwarded: CubeCommit = await forward(write, body)
-            return forwarded
+        if isinstance(base := as_base(found), ForwardingCube):
+            return await base._forward_write(write, body)
         local = check_local_write(self._whole, cube, write.table, write.node)
         table = local.database.tables[write.table]
         try:
@@ -211,8 +211,8 @@ class NodeCubeAccess(CubeAccess):
         if any(each == cube or self._whole._tables_behind(each) for each in restricting):  # a branch has all tables
             text = "security.cube-rules show you only a part of this data, so you cannot change its branches."
             raise WriteRefusedError(text, "FORBIDDEN")
-        if forward := getattr(found, "_forward_branch_change", None):
-            await forward(change)
+        if isinstance(base := as_base(found), ForwardingCube):
+            await base._forward_branch_change(change)
         else:
             await change_local_branch(self._whole, cube, change)
 

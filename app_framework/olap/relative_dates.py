@@ -19,6 +19,7 @@ from app_framework._internal.recent import RecentValues
 from app_framework._internal.relative_period import LATEST, RELATIVE, RelativePeriod, span_of
 from app_framework._internal.time_zones import load_zone
 from app_framework.errors import ServiceUnavailableError, UserError
+from app_framework.olap.base_cube import as_base
 from app_framework.olap.calendars.placeholders import LAST_DAY, is_placeholder
 from app_framework.olap.date_levels import DateLevels, DayLevels
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
@@ -336,7 +337,7 @@ def has_periods(query: CubeQuery) -> bool:
 
 def dates_of(cube: Queryable) -> RelativeDates | None:
     """Return the resolver of a cube, None for a cube of user code."""
-    return getattr(cube, "_dates", None)
+    return as_base(cube)._dates
 
 
 async def pin_periods(cube: Queryable, query: CubeQuery) -> CubeQuery:

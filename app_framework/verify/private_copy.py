@@ -15,6 +15,7 @@ from app_framework.database.errors import ModelError
 from app_framework.database.model.changes import Condition, Delete, Insert
 from app_framework.database.model.quoting import names, quote
 from app_framework.database.model.schema import Table
+from app_framework.olap.base_cube import as_base
 from app_framework.olap.cube import Cube
 from app_framework.olap.model.calculation import Lookup
 from app_framework.olap.model.cube_model import CalculatedMeasure
@@ -83,7 +84,7 @@ class PrivateCopy:
         self._database.commit([Insert(name, found) for name, found in rows.items()])
         self.cube = Cube(cube.model, self._database)
         # The definition of a part also has what its user must not see, so no other model is built from it.
-        self._definition = None if getattr(cube, "is_part", False) else cube.model.definition
+        self._definition = None if as_base(cube)._is_part else cube.model.definition
         self._variants: dict[Variant, Cube | None] = {"same": self.cube}
         self.changes = [self._add_rows, self._remove_rows]
 

@@ -16,6 +16,7 @@ from app_framework.database.errors import EngineError
 from app_framework.database.expressions.parser import ExpressionParser
 from app_framework.database.model.quoting import literal, quote
 from app_framework.database.versions.branches import MASTER
+from app_framework.olap.base_cube import as_base
 from app_framework.olap.cube import Cube
 from app_framework.olap.model.dimension import Level
 from app_framework.olap.relative_dates import dates_of
@@ -81,7 +82,7 @@ class RawRows:
         Raises:
             NotVerifiedError: the rows of the cube are not one kind of facts.
         """
-        is_part = getattr(cube, "is_part", False)
+        is_part = as_base(cube)._is_part
         periods = {level.full_name: level.period for level in list_levels(cube)}
         if not isinstance(cube, Cube):
             merged = definition_of(cast("QueryCube", cube))

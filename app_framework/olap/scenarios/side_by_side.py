@@ -8,8 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -19,6 +18,7 @@ from app_framework._internal.background import loop_time_s
 from app_framework.database.errors import QueryTimeoutError
 from app_framework.database.versions.branches import MASTER
 from app_framework.errors import ServiceUnavailableError, UserError
+from app_framework.olap.base_cube import BaseCube, as_base
 from app_framework.olap.cellset import CellSet
 from app_framework.olap.cube import MEMBERS_MAX, Cube, milliseconds_since
 from app_framework.olap.errors import UNKNOWN_BRANCH, UNKNOWN_VERSION, QueryError, QueryProblem
@@ -50,12 +50,15 @@ ANNOUNCEMENT_S = 0.05
 
 
 @dataclass(frozen=True, slots=True)
-class SideBySide:
+class SideBySide(BaseCube):
     """A cube with the level `@branch`. It has the methods of `Queryable` that take a request."""
 
     cube: Queryable
     closed: ClosedBranches
     rows_max: int  # for the answers of all branches together
+
+    _condition = ""  # it is a part of the fingerprint
+    _dates = None  # the latest day with data may differ between branches
 
     @property
     def name(self) -> str:
@@ -69,7 +72,7 @@ class SideBySide:
 
     def list_branches(self) -> list[str]:
         """Return the members of the level, master first."""
-        names: Iterable[str] = getattr(self.cube, "_list_branches", tuple)() if self.closed.may_list else ()
+        names = as_base(self.cube)._list_branches() if self.closed.may_list else ()
         return [MASTER, *sorted(name for name in names if name not in self.closed.names)]
 
     async def members(
@@ -134,10 +137,7 @@ class SideBySide:
 
     def query_sync(self, query: CubeQuery) -> CellSet:
         """Answer a query and block this thread until then."""
-        with ThreadPoolExecutor(1) as pool:  # this thread may have an event loop
-            run = getattr(self.cube, "_run_from_thread", lambda work: pool.submit(asyncio.run, work).result())
-            cells: CellSet = run(self.query(query))
-        return cells
+        return self._run_from_thread(self.query(query))
 
     async def explain(self, query: CubeQuery) -> dict[str, object]:
         """Return how each branch is answered."""
@@ -171,6 +171,26 @@ class SideBySide:
         """Return the rows like `drillthrough`, and block this thread until then."""
         return self.cube.drillthrough_sync(self._narrow_cell(cell))
 
+    @property
+    def _is_part(self) -> bool:
+        return as_base(self.cube)._is_part
+
+    @property
+    def _rows_max(self) -> int:
+        return self.rows_max
+
+    def _has_same_rows(self, query: CubeQuery, old: Mapping[str, int], new: Mapping[str, int]) -> bool:
+        return False
+
+    def _list_branches(self) -> list[str]:
+        return self.list_branches()[1:]
+
+    def _open_batch(self, queries: Sequence[CubeQuery]) -> None:
+        return None
+
+    def _run_from_thread(self, work: Coroutine[Any, Any, T]) -> T:
+        return as_base(self.cube)._run_from_thread(work)
+
     def _narrow_cell(self, cell: Drillthrough) -> Drillthrough:
         query, coordinates = cell.query, dict(cell.coordinates)
         if BRANCH_LEVEL in coordinates:
@@ -193,7 +213,7 @@ class SideBySide:
         """Wait for the commits that a query must see. The version of a plain node may be that of any branch."""
         least = query.min_version
         await catch_up(self.cube, query._copy_with(branch=BRANCH_LEVEL, min_version=pick_versions(least, MASTER)))
-        for name in self.list_branches()[1:]:
+        for name in self._list_branches():
             await catch_up(self.cube, query._copy_with(branch=name, min_version=pick_versions(least, name)))
 
     async def _prepare(self, query: CubeQuery) -> CellSet | None:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, cast
 from app_framework.database.expressions.parser import Name
 from app_framework.database.model.datatype import VARCHAR
 from app_framework.database.model.quoting import quote
+from app_framework.olap.base_cube import as_base
 from app_framework.olap.cube import Cube
 from app_framework.olap.query import CubeQuery
 from app_framework.verify.columns import NaiveColumns
@@ -63,7 +64,7 @@ def _find_local(cube: Cube, base: str, place: str, tree: TreeDefinition) -> Naiv
         ).sql
 
     values = ", ".join(f"CAST({read(text)} AS VARCHAR)" for text in (own, tree.parent, tree.name, tree.sign))
-    kind, is_part = table.columns[own].type, getattr(cube, "is_part", False)
+    kind, is_part = table.columns[own].type, as_base(cube)._is_part
     members = VARCHAR if tree.name or kind.family == "text" else kind
     select = f"SELECT {values} FROM {quote(name)} WHERE {quote(own)} IS NOT NULL"
     return NaiveTree(place, (path, tree.key, tree.parent), select, kind.numeric, None if is_part else key, members)

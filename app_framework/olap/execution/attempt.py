@@ -1,0 +1,49 @@
+"""The fallback from shortcuts to the plain statement, for cubes and data cubes."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, TypeVar
+
+from app_framework.database.errors import EngineError, ResultTooLargeError
+from app_framework.olap.planner.bitmaps import hindered_by
+
+if TYPE_CHECKING:
+    from app_framework.olap.aggregates.aggregate import Aggregate
+
+T = TypeVar("T")
+
+
+@dataclass(slots=True)
+class Attempt:
+    """The shortcuts that a read may take. Each can fail where the plain statement would not.
+
+    An aggregate may be impossible to correct. A rewrite may need more memory, or compute a value of a row that a filter
+    leaves out.
+    """
+
+    among: Sequence[Aggregate] | None = None  # the aggregates that may answer; None for all
+    may_rewrite: bool = True
+    has_rewritten: bool = False  # set by the read
+
+    def run(self, read: Callable[[], T]) -> T:
+        """Repeat a read with fewer shortcuts until it succeeds, or fails for another reason."""
+        while True:
+            try:
+                return read()
+            except (EngineError, ResultTooLargeError) as error:
+                if not self.fall_back(error):
+                    raise
+
+    def fall_back(self, error: EngineError | ResultTooLargeError) -> bool:
+        """Give up the shortcut that may have caused an error, and return whether there was one."""
+        from app_framework.olap.aggregates.correction import is_uncorrectable
+
+        if self.among is None and is_uncorrectable(error):
+            self.among = ()
+            return True
+        if self.may_rewrite and self.has_rewritten and hindered_by(error):
+            self.may_rewrite = False
+            return True
+        return False

@@ -1,0 +1,65 @@
+"""The search for the level or measure that made a statement fail."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext
+from typing import TYPE_CHECKING
+
+from app_framework.database.errors import EngineError
+from app_framework.olap.cube import ROWS_MAX
+from app_framework.olap.errors import (
+    INVALID_QUERY,
+    MeasureOverflowError,
+    QueryError,
+    QueryProblem,
+)
+from app_framework.olap.function_run import running_functions
+from app_framework.olap.planner.cells import TOO_MANY_MEMBERS
+from app_framework.olap.planner.statement import write_sql
+
+if TYPE_CHECKING:
+    from app_framework.database.engine.duckdb import Cursor
+    from app_framework.olap.planner.plan import QueryPlan
+    from app_framework.olap.planner.stages import AggregateRows
+
+
+Aggregating = Callable[["Cursor"], AbstractContextManager["AggregateRows | None"]]
+
+
+def diagnose(
+    cursor: Cursor, plan: QueryPlan, error: EngineError, aggregating: Aggregating = lambda _: nullcontext()
+) -> Exception:
+    """Return the error that names the level or measure that cannot be computed.
+
+    It is called only after an error, and runs the levels and then each measure alone.
+    """
+    if error.kind != "value":
+        return error
+    if TOO_MANY_MEMBERS in error.reason:
+        return QueryError.of([QueryProblem(INVALID_QUERY, "all-members", f"{TOO_MANY_MEMBERS}; filter them.")])
+    if (failed := _failure(cursor, plan.only(), aggregating)) is not None:
+        return QueryError.of([QueryProblem(INVALID_QUERY, "levels", f"a level cannot be computed: {failed.reason}")])
+    for position, measure in enumerate(plan.computed):
+        if (failed := _failure(cursor, plan.only(measure), aggregating)) is not None:
+            field = f"measures[{position}]" if position < len(plan.measures) else f"having.{measure.name}"
+            return MeasureOverflowError(measure.name, field, failed.reason)
+    return _without_values(error, plan)
+
+
+def _failure(cursor: Cursor, plan: QueryPlan, aggregating: Aggregating) -> EngineError | None:
+    try:
+        with running_functions(cursor, plan, ROWS_MAX) as run, aggregating(cursor) as aggregate:
+            statement = write_sql(plan, run_functions=run, aggregate=aggregate)
+            # The hash makes the engine compute every column, but only one number is returned.
+            cursor.rows(f"SELECT bit_xor(hash(answer)) FROM ({statement}) AS answer", statement.parameters)  # noqa: S608
+    except EngineError as error:
+        if error.kind == "interrupted":  # the time is over, which is no mistake of the query
+            raise
+        return _without_values(error, plan)
+    return None
+
+
+def _without_values(error: EngineError, plan: QueryPlan) -> EngineError:
+    """Return the error without its reason if that may quote the value of a row that the user must not read."""
+    return error if plan.tree.rule is None else EngineError(error.path, "a value does not fit its type", error.kind)

@@ -1,0 +1,94 @@
+"""The reader of cubes whose rows are in an engine, such as ClickHouse or Spark."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import AbstractContextManager, ExitStack
+from typing import TYPE_CHECKING
+
+from typing_extensions import override
+
+from app_framework.database.versions.branches import MASTER
+from app_framework.olap.errors import (
+    INVALID_QUERY,
+    QueryProblem,
+)
+from app_framework.olap.execution.attempt import Attempt
+from app_framework.olap.execution.cube_reader import CubeReader, PlanCache
+from app_framework.olap.execution.drillthrough import RowPlan, RowSet, open_rows
+from app_framework.olap.planner.statement import Statement
+
+if TYPE_CHECKING:
+    from app_framework.database import RowStream
+    from app_framework.database.engine.duckdb import Cursor
+    from app_framework.database.versions.history import DataView
+    from app_framework.olap.cube import Cube
+    from app_framework.olap.execution.external_engine import OutsideRows
+    from app_framework.olap.model.cube_model import CubeModel
+    from app_framework.olap.planner.plan import QueryPlan
+    from app_framework.olap.planner.stages import AggregateRows
+    from app_framework.olap.query import CubeQuery
+
+
+class EngineReader(CubeReader):
+    """Reads tables of an engine. Those of the same names on this node are empty, so no statement may read them."""
+
+    def __init__(self, cube: Cube, rows: OutsideRows) -> None:
+        super().__init__(cube)
+        self._rows = rows
+
+    @override
+    def share_memory(self, whole: CubeReader) -> None:
+        """Do nothing, because the shared `OutsideRows` have all caches."""
+
+    @override
+    def check_state(self, query: CubeQuery) -> list[QueryProblem]:
+        if query.version is not None or query.branch != MASTER:
+            field = "branch" if query.version is None else "version"
+            text = f"engine {self._rows.engine!r} keeps no versions. Leave out `{field}`."
+            return [QueryProblem(INVALID_QUERY, field, text)]
+        self._database.require_complete(join.table.name for join in self._cube.model.joins.joins.values())
+        self._require_version(query, max(self._rows.version, self._database.version))
+        return []
+
+    @override
+    def list_branches(self) -> Collection[str]:
+        return ()
+
+    @override
+    def find_versions(self, query: CubeQuery | None) -> Mapping[str, int]:
+        return {self._cube.node: self._rows.version}
+
+    @override
+    def is_unchanged(self, table: str, since: int) -> bool:
+        return False
+
+    @override
+    async def find_untouched(self, plan: QueryPlan, query: CubeQuery, since: int, changed: frozenset[str]) -> None:
+        return None
+
+    @override
+    def _aggregating(self, query: CubeQuery, cursor: Cursor) -> AbstractContextManager[AggregateRows]:
+        return self._rows.aggregating(cursor, query.timeout_s, self._model_for(query))
+
+    @override
+    def _open_rows(self, stream: RowStream, view: DataView, plan: RowPlan, query: CubeQuery) -> RowSet:
+        rows = open_rows(
+            plan, self._rows.reading(stream, self._model_for(query)), view, self._cube.node, self._cube.rows_max
+        )
+        rows.versions = {self._cube.node: self._rows.version}
+        return rows
+
+    @override
+    def _optimize(
+        self, inputs: ExitStack, cursor: Cursor, view: DataView, plan: QueryPlan, branch: str, attempt: Attempt
+    ) -> tuple[QueryPlan, Sequence[PlanCache]]:
+        return plan.at(view.sources), ()
+
+    @override
+    def _admit_statement(self, cursor: Cursor, view: DataView, statement: Statement) -> int:
+        self._rows.check(cursor, statement.text)
+        return self._rows.version
+
+    def _model_for(self, query: CubeQuery) -> CubeModel:
+        return self._cube._model_for(self._cube._dates.expand(query).query)[0]

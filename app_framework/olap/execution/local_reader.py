@@ -1,0 +1,171 @@
+"""The reader of cubes whose rows are in the database of this node, with all its shortcuts."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import AbstractContextManager, ExitStack, nullcontext
+from functools import partial
+from typing import TYPE_CHECKING
+
+from typing_extensions import override
+
+from app_framework.database.errors import EngineError, VersionGoneError
+from app_framework.database.versions.branches import MASTER
+from app_framework.errors import near_matches
+from app_framework.olap.errors import (
+    UNKNOWN_BRANCH,
+    UNKNOWN_VERSION,
+    QueryProblem,
+)
+from app_framework.olap.execution.attempt import Attempt
+from app_framework.olap.execution.cube_reader import CubeReader, PlanCache
+from app_framework.olap.execution.drillthrough import RowPlan, RowSet, open_rows
+from app_framework.olap.execution.kept_calendars import CalendarReader, KeptCalendars
+from app_framework.olap.execution.kept_keys import KeptKeys, KeyReader, has_few_keys, list_key_columns
+from app_framework.olap.execution.kept_trees import KeptTrees, TreeReader
+from app_framework.olap.optimizer.optimizer import Optimizer
+from app_framework.olap.planner.bitmaps import BITMAPS_FROM, DistinctBitmaps
+from app_framework.olap.planner.statement import Statement, may_be_untouched, write_touched
+
+if TYPE_CHECKING:
+    from app_framework.database import RowStream
+    from app_framework.database.engine.duckdb import Cursor
+    from app_framework.database.versions.history import DataView
+    from app_framework.olap.aggregates.aggregate import Aggregate
+    from app_framework.olap.cube import Cube
+    from app_framework.olap.optimizer.statistics import Run
+    from app_framework.olap.planner.plan import QueryPlan
+    from app_framework.olap.query import CubeQuery
+
+
+class LocalReader(CubeReader):
+    """Reads the tables and aggregates of this node."""
+
+    def __init__(self, cube: Cube) -> None:
+        super().__init__(cube)
+        self.optimizer = Optimizer(cube.database, cube.model.joins, cube.rewrites)
+        self.keys = KeptKeys(cube.database)
+        self._trees = KeptTrees(cube.database)
+        self._calendars = KeptCalendars()
+        rows_min = BITMAPS_FROM if cube._bitmaps_from is None else cube._bitmaps_from
+        self._bitmaps = DistinctBitmaps(rows_min, cube.database.limits)
+
+    @override
+    def share_memory(self, whole: CubeReader) -> None:
+        assert isinstance(whole, LocalReader), "a part has its rows where the whole cube has them"
+        # Keys are kept apart for each rule.
+        self.optimizer, self.keys, self._trees = whole.optimizer, whole.keys, whole._trees
+
+    @override
+    def check_state(self, query: CubeQuery) -> list[QueryProblem]:
+        self._database.require_complete(join.table.name for join in self._cube.model.joins.joins.values())
+        problems: list[QueryProblem] = []
+        own, kept, branches = self._cube.node, self._database.versions, self._database.branches
+        self._require_version(query, max([kept[-1], *(each.version for each in branches.values())]))
+        if query.branch in branches:
+            kept = tuple(branches[query.branch]._list_states(kept))
+        elif query.branch != MASTER:
+            near = near_matches(query.branch, [MASTER, *branches]) or (MASTER,)
+            problems.append(QueryProblem(UNKNOWN_BRANCH, "branch", f"there is no branch {query.branch!r}.", near))
+        if isinstance(query.version, Mapping):
+            for node in query.version.keys() - {own}:
+                text = f"this cube has no data of node {node!r}, only of {own!r}."
+                problems.append(QueryProblem(UNKNOWN_VERSION, f"version.{node}", text, near_matches(node, [own])))
+        version = self.find_requested(query)
+        if version is not None and version not in kept:
+            several = f"{kept[0]} to {kept[-1]}" if len(kept) > 1 else f"{kept[-1]}"
+            text = f"version {version} is not kept by node {own!r}; kept: {several} (`database.versions.keep`)."
+            problems.append(QueryProblem(UNKNOWN_VERSION, "version", text))
+        return problems
+
+    @override
+    def list_branches(self) -> Collection[str]:
+        return self._database.branches
+
+    @override
+    def find_versions(self, query: CubeQuery | None) -> Mapping[str, int]:
+        if query is None or query.version is None:
+            branch = self._database.branches.get(query.branch) if query else None
+            return {self._cube.node: branch.version if branch else self._database.version}
+        return {self._cube.node: query.version} if isinstance(query.version, int) else dict(query.version)
+
+    @override
+    def is_unchanged(self, table: str, since: int) -> bool:
+        return self._database.changes(table).last <= since
+
+    @override
+    async def find_untouched(
+        self, plan: QueryPlan, query: CubeQuery, since: int, changed: frozenset[str]
+    ) -> int | None:
+        # The changed rows are compared in UTC.
+        if query.branch != MASTER or plan.time_zone or not may_be_untouched(plan, changed):
+            return None
+
+        def look(cursor: Cursor) -> int | None:
+            def seen(rows: DataView) -> int | None:
+                statement = write_touched(plan, rows.sources)
+                touched = cursor.rows(statement.text, statement.parameters)[0][0]
+                return None if touched else rows.version
+
+            return self._database.read_changes(cursor, seen, since)
+
+        try:
+            return await self._database.submit_job(look, query.timeout_s).wait()
+        except (VersionGoneError, EngineError):
+            return None
+
+    def route(
+        self, plan: QueryPlan, view: DataView, branch: str, run: Run, among: Sequence[Aggregate] | None = None
+    ) -> AbstractContextManager[QueryPlan]:
+        """Return the plan over the rows of a view, or over aggregates that cover it."""
+        plan = plan.at(view.sources)
+        # Aggregates group by the calendar of UTC.
+        if branch == MASTER and not plan.time_zone and (aggregates := self._cube._answering) is not None:
+            return aggregates.routed(plan, view, run, among)
+        return nullcontext(plan)
+
+    @override
+    def _aggregating(self, query: CubeQuery, cursor: Cursor) -> AbstractContextManager[None]:
+        return nullcontext()
+
+    @override
+    def _open_rows(self, stream: RowStream, view: DataView, plan: RowPlan, query: CubeQuery) -> RowSet:
+        return open_rows(plan, stream, view, self._cube.node, self._cube.rows_max)
+
+    @override
+    def _optimize(
+        self, inputs: ExitStack, cursor: Cursor, view: DataView, plan: QueryPlan, branch: str, attempt: Attempt
+    ) -> tuple[QueryPlan, Sequence[PlanCache]]:
+        caches: list[PlanCache] = []
+
+        def use(cache: PlanCache, plan: QueryPlan) -> QueryPlan:
+            caches.append(cache)
+            return inputs.enter_context(cache.prepare(plan))
+
+        if plan.calculations is not None and plan.calculations.calendars and not plan.measured:
+            among = [*(self._cube._answering or ())] if attempt.among is None else attempt.among
+            route = partial(self.route, view=view, branch=branch, run=cursor.rows, among=among)
+            plain = use(CalendarReader(self._calendars, cursor, (branch, view.version), route), plan.at(view.sources))
+        else:
+            plain = inputs.enter_context(self.route(plan, view, branch, cursor.rows, attempt.among))
+        if not attempt.may_rewrite:
+            return plain, caches
+
+        attempt.has_rewritten = True  # the statements that choose a rewrite may fail, too
+        plan, applies = plain, self.optimizer.rewrites.applies
+        is_large = partial(self.optimizer.statistics.is_large, cursor.rows)
+        if list_key_columns(plan) and applies("kept-keys", pays=has_few_keys(plan) and is_large()):
+            plan = use(KeyReader(self.keys, cursor, view, branch), plan)
+        else:
+            has_tree = plan.of_rows and any(join.flat for join in plan.joins)
+            if has_tree and branch == MASTER and applies("kept-trees", pays=is_large()):
+                plan = use(TreeReader(self._trees, cursor, view.version), plan)
+            if not view.sources and plan.of_rows and any(each.aggregation.counts_distinct for each in plan.aggregates):
+                plan = self._bitmaps.chosen(plan, cursor, view.version)
+            plan = self.optimizer.rewrite_plan(plan, cursor.rows, view)
+        attempt.has_rewritten = plan is not plain
+        return plan, caches
+
+    @override
+    def _admit_statement(self, cursor: Cursor, view: DataView, statement: Statement) -> int:
+        return view.version
