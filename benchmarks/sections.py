@@ -24,7 +24,7 @@ from benchmarks.concurrency import dashboard, kept_answers, many_clients
 from benchmarks.configuration import large_configuration
 from benchmarks.covered import kept_aggregates
 from benchmarks.cube import cube_queries
-from benchmarks.cube_rules import restricted_queries
+from benchmarks.cube_rules import many_access_rules, restricted_queries
 from benchmarks.cubejs import cubejs
 from benchmarks.distribution import two_nodes
 from benchmarks.distribution_streams import large_partials
@@ -153,6 +153,7 @@ that reads Parquet files, and needs Java 17.""",
             "kept": Comparison(kept_answers),
             "covered": Comparison(covered_queries),
             "cube-rules": Comparison(restricted_queries),
+            "access-rules": Comparison(many_access_rules),
             "component-query": Comparison(lambda _: component_queries()),
             "answers": Comparison(large_answers, 20),
             "sql": Comparison(sql_over_the_wire),

@@ -13,8 +13,8 @@ True
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Collection, Iterable, Iterator
-from dataclasses import dataclass, field, replace
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
 from enum import Enum
 from functools import cached_property
 from typing import Any, Final, Literal, TypeAlias
@@ -68,10 +68,12 @@ class AccessRule:
     has_role: bool = True
     owner: Literal["application", "node"] | None = None
     _matches: re.Pattern[str] | None = field(default=None, init=False, repr=False, compare=False)
+    _prefix: str = field(default="", init=False, repr=False, compare=False)  # the path before its first wildcard
 
     def __post_init__(self) -> None:
         if not is_path(self.path):
             raise ValueError(f"{self.path!r} is not a path: {PATH_FORM}")
+        object.__setattr__(self, "_prefix", self.path.partition("*")[0].rstrip("/"))
 
     def _compile(self) -> re.Pattern[str]:
         """Compile the path on first use. A node without logins uses few of its rules."""
@@ -85,6 +87,11 @@ class AccessRule:
         """The first step of the path, or None if it is a wildcard."""
         first = self.path[1:].partition("/")[0]
         return None if first in _STEPS else first
+
+    @property
+    def _is_for_reading(self) -> bool:
+        """Whether the rule gives several paths to readers or to anyone."""
+        return self.has_role and self.needs in (ANYONE, Role.READER) and "*" in self.path
 
     def leads(self, method: str, path: str) -> bool:
         """Return whether the rule applies to a request. A HEAD request counts as GET."""
@@ -305,39 +312,27 @@ class AccessRules:
             path: the decoded path, or the template of a route: ``/cubes/{cube}/query``.
         """
         path = path.removesuffix("\n")  # a router ignores it
-        needs: Needs = Role.READER if method in READS else Role.WRITER
-        for rule in self._by_first.get(path[1:].partition("/")[0], self._by_first[None]):
-            if rule.leads(method, path):
-                needs = rule.needs
-                break
+        rule = self._first_rule(method, path)
+        needs = rule.needs if rule else Role.READER if method in READS else Role.WRITER
         return _stricter(needs, self.restriction(method, path)) if self._own or self._restricted else needs
+
+    def _first_rule(self, method: str, path: str) -> AccessRule | None:
+        return _find_first(self._by_first.get(path[1:].partition("/")[0], self._by_first[None]), method, path)
 
     def missing_groups(self, groups: Collection[str], method: str, path: str) -> frozenset[str]:
         """Return the groups of which a request needs one, if its sender has none of them.
 
         Groups are required for the same paths as the role of a rule would be, such as all routes that read a cube.
         """
-        for wanted, rules in self._by_groups.items():
-            if wanted.isdisjoint(groups) and rules.restriction(method, path.removesuffix("\n")) is not ANYONE:
+        for wanted in self._list_groups(method, path):
+            if wanted.isdisjoint(groups):
                 return wanted
         return frozenset()
 
-    @cached_property
-    def _by_groups(self) -> dict[frozenset[str], AccessRules]:
-        """For each set of groups, rules that require a role exactly where one of the groups is required."""
-        return {
-            groups: AccessRules(
-                [
-                    replace(rule, needs=Role.ADMIN if rule.groups == groups else ANYONE, has_role=True)
-                    for rule in self._given
-                ],
-                (),
-                self._parts,
-                self._databases,
-                self._tables,
-            )
-            for groups in dict.fromkeys(rule.groups for rule in self._given if rule.groups)
-        }
+    def _list_groups(self, method: str, path: str) -> tuple[frozenset[str], ...]:
+        """Return the sets of groups that a request needs. Its sender must be in one group of each set."""
+        rules = self._list_deciding(self._given, method, path.removesuffix("\n"))
+        return tuple(rule.groups for rule in rules if rule and rule.groups)
 
     def incomplete(self) -> Iterator[tuple[str, str]]:
         """Yield the path of each rule that protects only the path of a cube, database, table or branch.
@@ -357,41 +352,53 @@ class AccessRules:
 
     def restriction(self, method: str, path: str) -> Needs:
         """Return the role that rules of the application require for the data of a request, `ANYONE` without any."""
-        found = _CUBE.match(path)
-        if found is None:
-            within = _STORE.match(path)
-            needs = self._own_needs(method, path)
-            if within is None:
-                return needs
+        if self._restricted and (within := _STORE.match(path)):
             rule = self._own_rule(method, path)
             is_opened = rule is not None and rule.names(within["name"])  # not by `/**`
             if not is_opened and self._feeds_restricted(within["kind"], within["name"]):
                 return Role.ADMIN
-            # A page of the Studio shows what the path without /studio returns.
-            needs = _stricter(needs, self._own_needs(method, path.removeprefix("/studio")))
-            step, _, item = (within["rest"] or "").partition("/")
-            if step == _CONTENT[within["kind"]] and item:
-                return needs
-            methods = _READ if method in READS or within["rest"] in ONLY_READ_BY_POST else _WRITES
-            if step in _READ_BY_POST:
-                methods = _READ | methods
-            return _stricter(needs, self._content(within["kind"], within["name"], methods))
-        cube, step = found["cube"], found["step"]
-        if step in _NUMBERS:
-            method, path = "POST", f"/cubes/{cube}/query"
-        elif found["studio"]:
-            method, path = "GET", f"/cubes/{cube}"
-        rule = self._own_rule(method, path)
-        needs = rule.needs if rule else ANYONE
-        if rule is None or not rule.names(cube):
-            for part in self._parts(cube):
-                needs = _stricter(needs, self._own_needs(method, path.replace(f"/cubes/{cube}", f"/cubes/{part}", 1)))
-        for name in (cube, *self._parts(cube)):
-            for database in self._databases(name):
-                needs = _stricter(needs, self._content("databases", database, _READ))
-            for table in self._tables(name):
-                needs = _stricter(needs, self._content("tables", table, _READ))
+        needs: Needs = ANYONE
+        for rule in filter(None, self._list_deciding(self._own, method, path)):
+            needs = _stricter(needs, rule.needs)
         return needs
+
+    def _list_deciding(self, rules: Sequence[AccessRule], method: str, path: str) -> Iterator[AccessRule | None]:
+        """Yield the rule for a request, and those for the data behind it. None stands for data without a rule."""
+        if not rules:
+            return
+        if found := _CUBE.match(path):
+            cube = found["cube"]
+            if found["step"] in _NUMBERS:
+                method, path = "POST", f"/cubes/{cube}/query"
+            elif found["studio"]:
+                method, path = "GET", f"/cubes/{cube}"
+            yield from self._list_for_cube(rules, cube, method, path)
+            return
+        yield _find_first(rules, method, path)
+        if within := _STORE.match(path):
+            # A page of the Studio shows what the path without /studio returns.
+            if path.startswith("/studio"):
+                yield _find_first(rules, method, path.removeprefix("/studio"))
+            step, _, item = (within["rest"] or "").partition("/")
+            if step != _CONTENT[within["kind"]] or not item:
+                methods = _READ if method in READS or within["rest"] in ONLY_READ_BY_POST else _WRITES
+                if step in _READ_BY_POST:
+                    methods = _READ | methods
+                yield from _list_for_content(rules, within["kind"], within["name"], methods)
+
+    def _list_for_cube(
+        self, rules: Sequence[AccessRule], cube: str, method: str, path: str
+    ) -> Iterator[AccessRule | None]:
+        rule, parts = _find_first(rules, method, path), self._parts(cube)
+        yield rule
+        if rule is None or not rule.names(cube):
+            for part in parts:
+                yield _find_first(rules, method, path.replace(f"/cubes/{cube}", f"/cubes/{part}", 1))
+        for name in (cube, *parts):
+            for database in self._databases(name):
+                yield from _list_for_content(rules, "databases", database, _READ)
+            for table in self._tables(name):
+                yield from _list_for_content(rules, "tables", table, _READ)
 
     def _feeds_restricted(self, kind: str, name: str) -> bool:
         """Return whether a database or keyed table has rows of a cube of which users may read only a part."""
@@ -400,19 +407,8 @@ class AccessRules:
         read = self._databases if kind == "databases" else self._tables
         return any(name in read(cube) for cube in self._restricted)
 
-    def _content(self, kind: str, name: str, methods: frozenset[str]) -> Needs:
-        """Return the strictest role that the rules require for any document of a database, or entry of a table."""
-        needs: Needs = ANYONE
-        for rule in self._own:
-            if (not rule.methods or rule.methods & methods) and rule.is_within(kind, name, _CONTENT[kind]):
-                needs = _stricter(needs, rule.needs)
-                holds_for_all = rule.path.endswith("/**") and rule.path.count("/") <= _CONTENT_DEPTH
-                if holds_for_all and (not rule.methods or rule.methods >= methods):
-                    break  # later rules apply to none of them
-        return needs
-
     def _own_rule(self, method: str, path: str) -> AccessRule | None:
-        return next((rule for rule in self._own if rule.leads(method, path)), None)
+        return _find_first(self._own, method, path)
 
     def _own_needs(self, method: str, path: str) -> Needs:
         rule = self._own_rule(method, path)
@@ -420,6 +416,25 @@ class AccessRules:
 
     def __repr__(self) -> str:
         return f"<AccessRules {len(self.table)} rules>"
+
+
+def _find_first(rules: Iterable[AccessRule], method: str, path: str) -> AccessRule | None:
+    for rule in rules:
+        if path.startswith(rule._prefix) and rule.leads(method, path):
+            return rule
+    return None
+
+
+def _list_for_content(
+    rules: Iterable[AccessRule], kind: str, name: str, methods: frozenset[str]
+) -> Iterator[AccessRule]:
+    """Yield the rules for any document of a database, or entry of a table."""
+    for rule in rules:
+        if (not rule.methods or rule.methods & methods) and rule.is_within(kind, name, _CONTENT[kind]):
+            yield rule
+            holds_for_all = rule.path.endswith("/**") and rule.path.count("/") <= _CONTENT_DEPTH
+            if holds_for_all and (not rule.methods or rule.methods >= methods):
+                return  # later rules apply to none of them
 
 
 def _stricter(one: Needs, other: Needs) -> Needs:

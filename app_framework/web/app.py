@@ -22,6 +22,7 @@ from app_framework.boot import Application, ApplicationContext, EndpointRegistry
 from app_framework.boot.actuator import RouteMapping
 from app_framework.errors import FrameworkError
 from app_framework.security import AccessRule, DataUse
+from app_framework.security.rule_owners import NodeRules
 from app_framework.web.declarations import check_declarations
 from app_framework.web.studio.asset_files import find_assets
 
@@ -313,6 +314,10 @@ class RouterLifespans(Lifecycle):
         owners.read_routes_again()
         if owners.is_shared:
             self.app._check_routes()
+        if isinstance(rules := self.app.settings.access_rules, NodeRules):
+            from app_framework.web.application.start_warnings import log_opened_writes
+
+            log_opened_writes(rules, self.context[EndpointRegistry])
 
     async def stop(self) -> None:
         """Leave the lifespans in reverse order."""

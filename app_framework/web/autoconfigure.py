@@ -47,7 +47,7 @@ from app_framework.security.access_rules import LOGIN
 from app_framework.security.data_use import DataDeclarations
 from app_framework.security.errors import TlsFileError
 from app_framework.security.health import CertificateHealth
-from app_framework.security.lineage import Lineage, find_sources
+from app_framework.security.lineage import CubeSources, Lineage
 from app_framework.security.node_certificate import NodeCertificate
 from app_framework.security.properties import AuditProperties
 from app_framework.security.rule_owners import ApplicationRules, NodeRules
@@ -212,13 +212,14 @@ class WebAutoConfiguration(RequestComponents):
 
         inner = actuator_rules(registry.base_path, registry.endpoints, registry.additional_paths)
         inner += LOGIN if sessions is not None else ()
+        sources = CubeSources(lineages)
         every = (
             (access_rules or AccessRules())
             .with_actuator(inner)
-            .with_parts(functools.partial(find_sources, lineages, "cube"))
-            .with_databases(functools.partial(find_sources, lineages, "document database"))
-            .with_tables(functools.partial(find_sources, lineages, "keyed table"))
-            .with_cube_rules(cube_rules or CubeRules(), functools.partial(find_sources, lineages, "table"))
+            .with_parts(functools.partial(sources.find, "cube"))
+            .with_databases(functools.partial(sources.find, "document database"))
+            .with_tables(functools.partial(sources.find, "keyed table"))
+            .with_cube_rules(cube_rules or CubeRules(), functools.partial(sources.find, "table"))
         )
         owners = Owners(
             context,
@@ -239,6 +240,7 @@ class WebAutoConfiguration(RequestComponents):
             defaults=[rule for each in routes for rule in each.access_rules],
             declarations=DataDeclarations([DATA_USE, *(each.data_use for each in routes)]),
             admin_paths=[f"{registry.base_path}/{each.id}" for each in registry.exposed if each.needs_admin],
+            read_version=sources.read_version,
         )
         if authenticator is not None:
             _warn_of_incomplete_rules(rules)

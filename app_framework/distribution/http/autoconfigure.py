@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Callable, Iterable
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from app_framework._internal.lazy_exports import lazy_exports
@@ -106,14 +107,32 @@ def _make_distribution_finder(context: ApplicationContext) -> Callable[[], Distr
 def _trace_query_cubes(
     context: ApplicationContext, kind: DataKind, read: Callable[[QueryCube], Iterable[str]]
 ) -> Lineage:
-    find = functools.cache(_make_distribution_finder(context))
+    cubes = _QueryCubes(context)
 
     def list_names(cube: str) -> Iterable[str]:
-        distribution = find()
-        found = distribution.query_cubes.get(cube) if distribution else None
+        found = cubes.distribution.query_cubes.get(cube) if cubes.distribution else None
         return read(found) if found else ()
 
-    return Lineage("cube", kind, list_names)
+    return Lineage("cube", kind, list_names, cubes)
+
+
+@dataclass(frozen=True)
+class _QueryCubes:
+    """Reads the state that the lineage of query cubes depends on. Commits do not change it."""
+
+    context: ApplicationContext
+
+    def __call__(self) -> object:
+        cubes = self.distribution.query_cubes.values() if self.distribution else ()
+        return [
+            (cube, cube.sources, *known.announced, *view.published, *view.required)
+            for cube in cubes
+            if (known := cube._registry) is not None and (view := known.view.newest) is not None
+        ]
+
+    @functools.cached_property
+    def distribution(self) -> Distribution | None:
+        return _make_distribution_finder(self.context)()
 
 
 def _list_sources(cube: QueryCube, prefix: str) -> list[str]:

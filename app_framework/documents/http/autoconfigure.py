@@ -32,8 +32,10 @@ if TYPE_CHECKING:
 
     from app_framework.backup.schedule import BackupSchedule
     from app_framework.database.feeding.table_feed import TableFeed
+    from app_framework.documents.autoconfigure import DocumentTables
     from app_framework.documents.databases import DocumentDatabases
     from app_framework.documents.tasks.ongoing_task import TaskSource
+    from app_framework.documents.tasks.table_tasks import TableTasks
 
 if not TYPE_CHECKING:
     __getattr__, __dir__ = lazy_exports(globals())
@@ -183,12 +185,14 @@ class DocumentsHttpAutoConfiguration:
     @bean
     def document_lineage(self, context: ApplicationContext) -> Lineage:
         """The document database that each analytic table follows."""
-        return Lineage("table", "document database", functools.partial(_list_followed, context, "documents"))
+        feeds = _Feeds(context)
+        return Lineage("table", "document database", functools.partial(feeds.list_followed, "documents"), feeds)
 
     @bean
     def entry_lineage(self, context: ApplicationContext) -> Lineage:
         """The keyed table that each analytic table follows."""
-        return Lineage("table", "keyed table", functools.partial(_list_followed, context, "table"))
+        feeds = _Feeds(context)
+        return Lineage("table", "keyed table", functools.partial(feeds.list_followed, "table"), feeds)
 
 
 def _document_read() -> Callable[..., Awaitable[Response]]:
@@ -197,14 +201,27 @@ def _document_read() -> Callable[..., Awaitable[Response]]:
     return read_directly
 
 
-def _list_followed(context: ApplicationContext, setting: str, table: str) -> list[str]:
-    """Return the database or keyed table that a setting in the source of an analytic table names."""
-    if context.is_late(DOCUMENTS):
-        return []
-    from app_framework.documents.autoconfigure import DocumentTables
-    from app_framework.documents.tasks.table_tasks import TableTasks
+class _Feeds:
+    """Lists the feeds that fill analytic tables with documents or entries. Tasks add some while the node runs."""
 
-    every: list[Sequence[TableFeed]] = [each.feeds for each in context.all(DocumentTables)]
-    every += [each.feeds for each in context.all(TableTasks)]
-    sources = (feed.source_name for feeds in every for feed in feeds if feed.table == table)
-    return [source[setting].partition("/")[0] for source in sources if setting in source]
+    def __init__(self, context: ApplicationContext) -> None:
+        self._context = context
+        self._found: tuple[object, Sequence[DocumentTables | TableTasks]] = None, ()
+
+    def __call__(self) -> list[TableFeed]:
+        if self._found[0] is not (assembly := self._context._assembly):  # late components replace it
+            self._found = assembly, self._find_owners()
+        return [feed for each in self._found[1] for feed in each.feeds]
+
+    def list_followed(self, setting: str, table: str) -> list[str]:
+        """Return the database or keyed table that a setting in the source of an analytic table names."""
+        sources = (feed.source_name for feed in self() if feed.table == table)
+        return [source[setting].partition("/")[0] for source in sources if setting in source]
+
+    def _find_owners(self) -> Sequence[DocumentTables | TableTasks]:
+        if self._context.is_late(DOCUMENTS):
+            return ()
+        from app_framework.documents.autoconfigure import DocumentTables
+        from app_framework.documents.tasks.table_tasks import TableTasks
+
+        return [*self._context.all(DocumentTables), *self._context.all(TableTasks)]

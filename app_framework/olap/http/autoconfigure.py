@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from functools import lru_cache
+from functools import cache, lru_cache
 from typing import TYPE_CHECKING, Any
 
 from app_framework._internal.lazy_exports import lazy_exports
@@ -145,12 +145,8 @@ class OlapHttpAutoConfiguration:
     @bean
     def cube_lineage(self, context: ApplicationContext) -> Lineage:
         """The analytic tables of this node behind each cube."""
-
-        def list_tables(cube: str) -> Iterable[str]:
-            tables: Iterable[str] = context[_manager_type()]._tables_behind(cube)
-            return tables
-
-        return Lineage("cube", "table", list_tables)
+        find: Callable[[], Manager] = cache(lambda: context[_manager_type()])
+        return Lineage("cube", "table", lambda cube: find()._tables_behind(cube), lambda: find()._current)
 
 
 def _cube_query() -> Callable[[Request, str], Awaitable[Response]]:

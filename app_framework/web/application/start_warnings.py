@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import logging
+import re
 from typing import TYPE_CHECKING
 
 from app_framework.security import AccessRule, AccessRules, Role
-from app_framework.security.rule_owners import Reach
+from app_framework.security.rule_owners import NodeRules, Reach
 
 if TYPE_CHECKING:
+    from app_framework.boot import EndpointRegistry
     from app_framework.web.application.ownership import Owners
 
 _logger = logging.getLogger(__name__)
+_THROUGH_CUBE = re.compile(r"/cubes/[^/]+/(tables|branches)\b")
+"""The writes that also need the rights of the same route below `/database`."""
 
 
 def warn_of_unclear_access(owners: Owners, rules: AccessRules | None) -> None:
@@ -29,6 +33,30 @@ def warn_of_unclear_access(owners: Owners, rules: AccessRules | None) -> None:
             guarded.path,
             guarded.guards[0],
         )
+
+
+def log_opened_writes(rules: NodeRules, registry: EndpointRegistry) -> None:
+    """List the changes on the node that each wildcard gives to readers or to anyone."""
+    endpoints = [("POST", f"{registry.base_path}/{each.id}") for each in registry.exposed if each.writable]
+    for rule in rules._given:
+        writes = [*rules.list_opened_writes(rule, endpoints)]
+        if not writes:
+            continue
+        shown = rule.path, rule.needs.value, ", ".join(map(" ".join, writes))
+        if all(_THROUGH_CUBE.match(path) for _, path in writes):
+            _logger.info(
+                "the access rule for %s (role: %s) also covers these writes, which still need the rights of "
+                "/database/tables and /database/branches: %s",
+                *shown,
+            )
+        elif rule.methods:
+            _logger.info("the access rule for %s (role: %s) opens these writes: %s", *shown)
+        else:
+            _logger.warning(
+                "the access rule for %s (role: %s) also opens these writes: %s. List the `methods` that it is meant "
+                "for, such as [GET]",
+                *shown,
+            )
 
 
 def _warn_of_rule(owners: Owners, rule: AccessRule) -> None:

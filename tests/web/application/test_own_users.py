@@ -101,7 +101,7 @@ def test_a_rule_can_say_whom_it_is_for(owner: str, statuses: list[int], caplog: 
     with serving([blog()], {**EVERYTHING, "for": owner}, has_cubes=True) as client:
         asked = ("/api/articles", None), ("/cubes/sales/query", QUERY), (ROWS, [{"city": "Graz", "amount": 1}])
         assert [client.post(path, json=body).status_code for path, body in asked] == statuses
-    assert "access rule" not in caplog.text
+    assert "to say whose routes" not in caplog.text
 
 
 def test_rules_for_the_node_keep_working_beside_those_of_the_application() -> None:
