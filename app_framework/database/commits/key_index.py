@@ -21,10 +21,10 @@ from typing import TYPE_CHECKING
 
 from app_framework.database.engine.query_pool import PendingResult, QueryPool
 from app_framework.database.engine.scratch import Scratch
-from app_framework.database.model.quoting import names, quote
+from app_framework.database.model.quoting import ROW_NUMBER, names, quote
 from app_framework.database.model.rows import Row, whole
 from app_framework.database.model.schema import TableSchema
-from app_framework.database.versions.history import Effect, match_rowids, present_rows
+from app_framework.database.versions.history import ID, Effect, match_rowids, present_rows
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor, Engine
@@ -135,7 +135,7 @@ class KeyQuery:
 
     columns: tuple[str, ...]  # the columns of the table with which the keys are compared
     values: Sequence[str]  # an expression for each column
-    source: str = ""  # the relation of these expressions, with the column "#row"; empty for a single key
+    source: str = ""  # the relation of these expressions, with the column `ROW_NUMBER`; empty for a single key
     parameters: Sequence[object] = ()  # the values of $1, $2 and so on
 
     @classmethod
@@ -145,7 +145,7 @@ class KeyQuery:
         if len(keys) == 1:
             return cls(columns, [f"TRY_CAST(${n} AS {kind})" for n, kind in types], "", keys[0])
         lists = ", ".join(f'TRY_CAST(unnest(${n}) AS {kind}) AS "#{n}"' for n, kind in types)
-        source = f'(SELECT {lists}, unnest(range(${len(types) + 1})) AS "#row") AS sought'
+        source = f"(SELECT {lists}, unnest(range(${len(types) + 1})) AS {quote(ROW_NUMBER)}) AS sought"
         return cls(
             columns, [f'sought."#{n}"' for n, _ in types], source, [*map(list, zip(*keys, strict=True)), len(keys)]
         )
@@ -157,12 +157,12 @@ class KeyQuery:
         return cls(table.key, values, f"{batch} AS sought")
 
     def match(self, rows: str) -> str:
-        """Return the SQL of the "#rowid" of those rows that have one of the keys, and of the number of that key."""
+        """Return the SQL of the rowid and the number of the key, for `rows` that have their rowids in `ID`."""
         pairs = zip(self.columns, self.values, strict=True)
         same = " AND ".join(f"held.{quote(name)} = {value}" for name, value in pairs)
         if not self.source:
-            return f'SELECT "#rowid", 0 FROM ({rows}) AS held WHERE {same}'
-        return f'SELECT "#rowid", sought."#row" FROM ({rows}) AS held JOIN {self.source} ON {same}'
+            return f"SELECT {quote(ID)}, 0 FROM ({rows}) AS held WHERE {same}"
+        return f"SELECT {quote(ID)}, sought.{quote(ROW_NUMBER)} FROM ({rows}) AS held JOIN {self.source} ON {same}"
 
     def match_hash(self) -> str:
         """Return the condition for the entries of a run that may belong to the keys."""
@@ -197,7 +197,7 @@ class KeyIndex:
     def find_rows(self, cursor: Cursor, keys: KeyQuery) -> dict[int, int]:
         """Return the rowids of the rows with some keys, including rows of the open transaction."""
         self._lookups_needed -= 1
-        rows = f'SELECT rowid AS "#rowid", {names(self._columns)} FROM {present_rows(self.table)}'
+        rows = f"SELECT rowid AS {quote(ID)}, {names(self._columns)} FROM {present_rows(self.table)}"
         parts = [keys.match(f"{rows} WHERE rowid >= {self.runs[-1].end}" if self.runs else rows)]
         parts += [f"SELECT place, NULL FROM {run.name} WHERE {keys.match_hash()}" for run in self.runs]
         began_s = time.monotonic()

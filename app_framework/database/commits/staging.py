@@ -14,7 +14,7 @@ from app_framework._internal.row_json import include_index
 from app_framework.database.errors import DatabaseError, EngineError, InvalidRowsError, RowProblem, TooManyRejectedError
 from app_framework.database.model.changes import BadRow, IncomingRow, Insert
 from app_framework.database.model.columns import PROBLEMS_MAX, ColumnMatch, is_arrow
-from app_framework.database.model.quoting import names, quote
+from app_framework.database.model.quoting import ROW_NUMBER, names, quote
 from app_framework.database.model.rejected_rows import RejectedRow
 from app_framework.database.model.rows import ArrowStream, whole
 from app_framework.database.model.schema import Reference, TableSchema
@@ -27,13 +27,12 @@ from app_framework.errors import near_matches
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
 
-BATCH = '"#batch"'
+BATCH = '"##batch"'
 """The temporary table with the valid rows and their numbers."""
 
-INCOMING = '"#incoming"'
-STREAM = "#stream"
-ROW_NAME = "#row"
-ROW = f'"{ROW_NAME}"'
+INCOMING = '"##incoming"'
+STREAM = "##stream"
+ROW = quote(ROW_NUMBER)
 CHUNK_ROWS = 10_000
 COLUMN_CHARS_SHOWN = 1_000
 ROWS_BETWEEN_CHECKS = 500
@@ -142,7 +141,7 @@ class Staging:
             if self.direct:
                 self._destination.append(self._table, [row[1:] for row in rows])
             else:
-                self._cursor.append(f"temp.main.{BATCH}", [ROW_NAME, *self._table.columns], rows)
+                self._cursor.append(f"temp.main.{BATCH}", [ROW_NUMBER, *self._table.columns], rows)
         except EngineError as error:
             raise explain_unreadable(self._table.name, error) from error
 
@@ -236,8 +235,8 @@ class Staging:
         """Find the rows of the batch with the same values as an earlier row of the batch."""
         first = f"min({ROW}) OVER (PARTITION BY {names(columns)})"
         found = self._cursor.rows(
-            f"SELECT {ROW}, first, {_shown(columns)} FROM (SELECT *, {first} AS first FROM {BATCH}"
-            f" WHERE {_complete(columns)}) WHERE {ROW} <> first ORDER BY {ROW}{self._limit}"
+            f"SELECT {ROW}, {first}, {_shown(columns)} FROM {BATCH}"
+            f" WHERE {_complete(columns)} QUALIFY {ROW} <> {first} ORDER BY {ROW}{self._limit}"
         )
         return [
             (row, RowProblem(whole(row), "", f"{why} ({', '.join(columns)}) = ({', '.join(map(str, values))})"

@@ -113,8 +113,8 @@ class Transaction:
             found = self._indexes.find_rows(self._cursor, table, KeyQuery.of_batch(table, BATCH))
             self._remove(table, dict.fromkeys(found, target.version))
         else:
-            same = " AND ".join(f"batch.{quote(c)} = {quote(table.name)}.{quote(c)}" for c in table.key)
-            self._delete(table, Condition(f"EXISTS (SELECT 1 FROM {BATCH} AS batch WHERE {same})"), target)  # noqa: S608
+            same = " AND ".join(f"{BATCH}.{quote(c)} = {quote(table.name)}.{quote(c)}" for c in table.key)
+            self._delete(table, Condition(f"EXISTS (SELECT 1 FROM {BATCH} WHERE {same})"), target)  # noqa: S608
 
     def _delete(self, table: TableSchema, condition: Condition, target: Trunk | Overlay) -> int:
         if isinstance(target, Trunk) and (rowids := self._locate(table, condition)) is not None:

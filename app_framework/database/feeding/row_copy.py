@@ -21,6 +21,7 @@ from app_framework.database.model.values import ValueRefusedError, column_reader
 from app_framework.database.parsing.csv_layout import VALUE_CHARS_MAX
 from app_framework.database.parsing.text_file import literal_path
 from app_framework.database.reading.transfer import transferred
+from app_framework.database.versions.history import FROM, ID
 
 if TYPE_CHECKING:
     from app_framework.database.database import DatabaseLimits
@@ -33,7 +34,8 @@ PIECE = 1_000_000
 """The number of rows in one commit to an empty table. Other commits can be made in between."""
 
 _PIECE = '"#piece"'
-_READ, _DIFFERENT, _HELD, _HERE = '"#read"', '"#different"', "#held", '"#here"'
+_READ, _DIFFERENT, _HELD = '"#read"', '"#different"', "#held"
+_HERE, _HELD_KEY = quote(FROM), quote(ID)  # no table has columns with these names
 
 
 class RowCopy:
@@ -124,8 +126,10 @@ class RowCopy:
         count = self.count
         if count > PIECE:  # a commit checks only its own rows
             self._refuse_keys()
+        places = names(map(str, range(len(self._table.columns))))  # a column called rowid would hide the rowids
         for first in range(0, count, PIECE):
-            yield self._insert(f"{_READ} WHERE rowid >= {first} AND rowid < {first + PIECE}")
+            piece = f"FROM {_READ} AS read({places}) WHERE rowid >= {first} AND rowid < {first + PIECE}"
+            yield self._insert(f"({piece}) AS piece({names(self._table.columns)})")
 
     def differences(self, held: Cursor) -> list[Change]:
         """Return the changes after which the table has these rows and no others. There are none for equal rows.
@@ -140,19 +144,20 @@ class RowCopy:
         columns, key = self._table.columns, self._table.key
         same = " AND ".join(f"read.{quote(name)} = held.{quote(name)}" for name in key)
         equal = " AND ".join(f"read.{quote(name)} IS NOT DISTINCT FROM held.{quote(name)}" for name in columns)
-        keys = ", ".join(f"CAST(held.{quote(name)} AS VARCHAR) AS {quote(f'#{name}')}" for name in key)
+        keys = ", ".join(f"CAST(held.{quote(name)} AS VARCHAR)" for name in key)
         present = f"SELECT {names(columns)} FROM {quote(self._table.name)}"
         with transferred(present, held, self._cursor, _HELD) as rows:
             self._cursor.execute(
-                f"CREATE TABLE {_DIFFERENT} AS SELECT read.*, {keys} FROM (SELECT *, true AS {_HERE} FROM {_READ})"
-                f" AS read FULL JOIN ({rows}) AS held ON {same} WHERE NOT ({equal})"
+                f"CREATE TABLE {_DIFFERENT} AS SELECT read.*, [{keys}] AS {_HELD_KEY}"
+                f" FROM (SELECT *, true AS {_HERE} FROM {_READ}) AS read"
+                f" FULL JOIN ({rows}) AS held ON {same} WHERE NOT ({equal})"
             )
         came, gone = self._cursor.rows(f"SELECT count({_HERE}), count(*) - count({_HERE}) FROM {_DIFFERENT}")[0]
         if gone > KEYS_MAX:  # type: ignore[operator]
             return [Delete(self._table.name, Condition("true")), self._insert(_READ)]
         changes: list[Change] = []
         if gone:
-            listed = names(f"#{name}" for name in key)
+            listed = ", ".join(f"{_HELD_KEY}[{place + 1}]" for place in range(len(key)))
             left = self._cursor.rows(f"SELECT {listed} FROM {_DIFFERENT} WHERE {_HERE} IS NULL")
             changes.append(Delete(self._table.name, with_keys(self._table, left)))
         if came:

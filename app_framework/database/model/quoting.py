@@ -1,8 +1,18 @@
-"""Quoting of names and texts in SQL. All other values are bound as parameters."""
+"""Quoting of names and texts in SQL. All other values are bound as parameters.
+
+Our names stay apart from those of users by these rules:
+
+- Aliases and common table expressions beside a user's table begin with `#`, as no table, level or measure does.
+- Temporary and registered tables begin with `##`. They would hide `#T`, which has the rows of a table T.
+- A column may have almost any name. Do not add one to `SELECT *` over a user's table, except for `ROW_NUMBER`.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
+
+ROW_NUMBER = "#from"
+"""The column with the numbers of incoming rows. No table has this column, because the history reserves its name."""
 
 
 def quote(name: str) -> str:

@@ -8,11 +8,11 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from app_framework.database.files.source_file import FolderValues
-from app_framework.database.model.quoting import literal, literal_or_null, quote
+from app_framework.database.model.quoting import ROW_NUMBER, literal, literal_or_null, quote
 from app_framework.database.parsing.csv_layout import VALUE_CHARS_MAX
 
 SMALL_BYTES = 1 << 20
-ROW = "#row"
+ROW = ROW_NUMBER
 """The number of a row among the rows of its file, from 1."""
 
 

@@ -130,9 +130,10 @@ class Overlay:
             columns = names(table.columns)
             chosen = f"{quote(ID)} IN (SELECT {quote(ID)} FROM {self._left_out(table)})"
             removed = remove_rows(self._cursor, table, chosen, (), version, inserted=False)
+            # Rows keep their order without ORDER BY rowid, which would sort by a column with this name.
             added = self._cursor.count(
                 f"INSERT INTO {present_rows(table)} ({columns}, {quote(FROM)})"
-                f" SELECT {columns}, {version} FROM {self._added(table)} ORDER BY rowid"
+                f" SELECT {columns}, {version} FROM {self._added(table)}"
             )
             effects[name] = Effect(added, removed)
         self.remove()

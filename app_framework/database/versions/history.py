@@ -86,8 +86,8 @@ UNCHANGED = LastChanges()
 
 
 def present_rows(table: TableSchema) -> str:
-    """Return the table with the present rows, as SQL."""
-    return quote(PREFIX + table.name)
+    """Return the table with the present rows, as SQL. With its schema, no common table expression can hide it."""
+    return f"main.{quote(PREFIX + table.name)}"
 
 
 def removed_rows(table: TableSchema) -> str:
@@ -118,7 +118,7 @@ def tables_with_history(cursor: Cursor) -> frozenset[str]:
 def create_history(cursor: Cursor, table: TableSchema) -> None:
     """Create the history of a plain table."""
     columns = names(table.columns)
-    cursor.execute(f"ALTER TABLE {quote(table.name)} RENAME TO {present_rows(table)}")
+    cursor.execute(f"ALTER TABLE {quote(table.name)} RENAME TO {quote(PREFIX + table.name)}")
     cursor.execute(f"ALTER TABLE {present_rows(table)} ADD COLUMN {quote(FROM)} BIGINT")
     # Existing rows get their ids when a branch needs them. This takes time, and most tables have no branch.
     cursor.execute(f"ALTER TABLE {present_rows(table)} ADD COLUMN {quote(ID)} BIGINT")
@@ -126,7 +126,7 @@ def create_history(cursor: Cursor, table: TableSchema) -> None:
     cursor.execute(
         f"CREATE TABLE {removed_rows(table)} AS SELECT *, 0::BIGINT AS {quote(TO)} FROM {present_rows(table)} LIMIT 0"
     )
-    cursor.execute(f"CREATE VIEW {quote(table.name)} AS SELECT {columns} FROM {present_rows(table)}")
+    cursor.execute(f"CREATE VIEW {quote(table.name)} AS SELECT {columns} FROM {quote(PREFIX + table.name)}")
 
 
 def number_rows(cursor: Cursor, table: TableSchema) -> None:
