@@ -6,22 +6,22 @@ A filter selects members of a level or paths of a hierarchy. Members are convert
 from __future__ import annotations
 
 import json
-import math
-from collections.abc import Callable, Mapping, Sequence, Sized
+from collections.abc import Mapping, Sequence, Sized
 from copy import copy
 from dataclasses import dataclass, field, fields
-from datetime import UTC, date, datetime, time
-from decimal import MAX_EMAX, MAX_PREC, MIN_EMIN, ROUND_DOWN, Context, Decimal, InvalidOperation
+from datetime import date, datetime, time
+from decimal import MAX_EMAX, MAX_PREC, MIN_EMIN, ROUND_DOWN, Context, Decimal
 from functools import cache
 from types import MappingProxyType
 from typing import Any, Literal, TypeVar, cast, get_args
-from uuid import UUID
 from zoneinfo import available_timezones
 
 from app_framework._internal.format import seconds_of
 from app_framework._internal.relative_period import EXAMPLES, RELATIVE, RelativePeriod
 from app_framework._internal.time_zones import is_offset, load_zone
 from app_framework.database.model.datatype import DataType
+from app_framework.database.model.nanoseconds import add_nanoseconds, split_nanoseconds
+from app_framework.database.model.values import Value, ValueRefusedError, explain_misfit, parse_value
 from app_framework.database.versions.branches import MASTER
 from app_framework.errors import near_matches
 from app_framework.olap.errors import INVALID_QUERY, INVALID_REQUEST, ProblemList, QueryError, QueryProblem
@@ -550,10 +550,10 @@ def _option(value: object) -> object:
     return float(value) if isinstance(value, Decimal) else value
 
 
-Member = str | int | float | bool | Decimal | date | datetime | time | UUID
+Member = Value
 _EXACT = Context(prec=MAX_PREC, Emax=MAX_EMAX, Emin=MIN_EMIN)
 """An exact context, because the default context of decimals keeps only 28 digits."""
-DIGITS_MAX = 60
+_TIMESTAMP = DataType.parse("timestamp")
 
 
 class MemberError(ValueError):
@@ -566,29 +566,26 @@ def parse_member(value: object, kind: DataType) -> Member:
     Raises:
         MemberError: the value never fits: ``"1993"`` for a level of numbers, ``1993`` for one of dates.
     """
-    read = _READERS.get(kind.family)
-    member = read(value) if read else None
-    if member is None:
-        raise MemberError(f"{_shown(value)} is not a member of a level of type {kind.name}")
-    return member
+    try:
+        return parse_value(value, kind)
+    except ValueRefusedError:
+        raise MemberError(f"{_shown(value)} is not a member of a level of type {kind.name}") from None
 
 
 def in_time_zone(value: object, kind: DataType, zone: str) -> object:
     """Return a time without a zone as one in `zone`, if a level or measure of type `kind` has times with a zone."""
     if not zone or kind.family != "zoned":
         return value
-    moment = _timestamp(value)
-    return value if moment is None else moment.replace(tzinfo=load_zone(zone))
+    try:
+        moment, nanoseconds = split_nanoseconds(cast("datetime", parse_value(value, _TIMESTAMP)))
+    except ValueRefusedError:
+        return value
+    return add_nanoseconds(moment.replace(tzinfo=load_zone(zone)), nanoseconds)
 
 
 def member_fits(kind: DataType, member: object) -> bool:
     """Return whether a level of type `kind` can contain a member. If not, no row has it."""
-    if kind.family == "integer" and isinstance(member, int):
-        low, high = kind.integer_range
-        return low <= member <= high
-    if kind.family == "decimal" and isinstance(member, Decimal):
-        return has_width(kind, member) and at_scale(kind, member) == member
-    return True
+    return not explain_misfit(member, kind)
 
 
 def has_width(kind: DataType, number: Decimal) -> bool:
@@ -628,109 +625,9 @@ def is_unicode(text: str) -> bool:
     return True
 
 
-def _integer(value: object) -> int | None:
-    if isinstance(value, bool):
-        return None
-    if isinstance(value, int):
-        return value
-    if isinstance(value, Decimal) and (not value.is_finite() or value.adjusted() >= DIGITS_MAX):
-        return None  # writing out its digits might fill the memory
-    if isinstance(value, float | Decimal) and math.isfinite(value) and value == int(value):
-        return int(value)
-    return None
-
-
-def _decimal(value: object) -> Decimal | None:
-    if isinstance(value, bool) or not isinstance(value, int | float | Decimal | str):
-        return None
-    try:
-        # A JSON number arrives as a float. Its shortest text is what the client wrote.
-        number = Decimal(repr(value) if isinstance(value, float) else value)
-    except InvalidOperation:
-        return None
-    # A column holds 38 digits. Much larger numbers cannot be members and are slow to compare.
-    return number if number.is_finite() and -DIGITS_MAX < number.adjusted() < DIGITS_MAX else None
-
-
-def _float(value: object) -> float | None:
-    if isinstance(value, bool) or not isinstance(value, int | float | Decimal):
-        return None
-    try:
-        number = float(value)
-    except (OverflowError, ValueError):
-        return None
-    return math.nan if math.isnan(number) else number  # always the same object, because two NaN in a set are not equal
-
-
-def _text(value: object) -> str | None:
-    return value if isinstance(value, str) and is_unicode(value) else None
-
-
-def _boolean(value: object) -> bool | None:
-    return value if isinstance(value, bool) else None
-
-
-def _date(value: object) -> date | None:
-    if isinstance(value, datetime):
-        return None
-    if isinstance(value, date):
-        return value
-    return _iso(value, date.fromisoformat)
-
-
-def _time(value: object) -> time | None:
-    return value if isinstance(value, time) else _iso(value, time.fromisoformat)
-
-
-def _timestamp(value: object) -> datetime | None:
-    if isinstance(value, date) and not isinstance(value, datetime):
-        return datetime.combine(value, time())
-    moment = value if isinstance(value, datetime) else _iso(value, datetime.fromisoformat)
-    return moment if moment is None or moment.tzinfo is None else None
-
-
-def _zoned(value: object) -> datetime | None:
-    if isinstance(value, date) and not isinstance(value, datetime):
-        value = datetime.combine(value, time())
-    moment = value if isinstance(value, datetime) else _iso(value, datetime.fromisoformat)
-    if moment is None:
-        return None
-    try:
-        return moment.replace(tzinfo=UTC) if moment.tzinfo is None else moment.astimezone(UTC)
-    except OverflowError:  # the first and last days of the calendar do not exist in some time zones
-        return None
-
-
-def _uuid(value: object) -> UUID | None:
-    return value if isinstance(value, UUID) else _iso(value, UUID)
-
-
-def _iso(value: object, read: Callable[[str], T]) -> T | None:
-    if not isinstance(value, str):
-        return None
-    try:
-        return read(value)
-    except ValueError:
-        return None
-
-
 def _shown(value: object) -> str:
     text = repr(value)
     return text if len(text) <= 80 else f"{text[:77]}..."
-
-
-_READERS = {
-    "integer": _integer,
-    "decimal": _decimal,
-    "float": _float,
-    "text": _text,
-    "boolean": _boolean,
-    "date": _date,
-    "time": _time,
-    "timestamp": _timestamp,
-    "zoned": _zoned,
-    "uuid": _uuid,
-}
 
 
 MEMBERS_MAX = 10_000

@@ -25,6 +25,8 @@ _PLAIN_FEATURES = {
     "columnMapping", "deletionVectors", "timestampNtz", "v2Checkpoint", "vacuumProtocolCheck", "variantType",
 }  # fmt: skip
 """Features that leave data files plain Parquet, unless a column is mapped or a variant, or the file has a vector."""
+_NANOSECOND_YEARS = range(1678, 2262)
+"""The years that a predicate can name, because a scan reads its times as nanoseconds."""
 _STATISTICS_STEP = timedelta(milliseconds=1)
 """Writers cut the smallest and largest time of a file to this precision."""
 
@@ -118,6 +120,8 @@ def _write_predicate(predicate: Predicate) -> str:
     column, values = quote(predicate.column), predicate.values
     if not values:
         return f"({column} {operator})"
+    if any(isinstance(each, datetime) and each.year not in _NANOSECOND_YEARS for each in values):
+        return f"({column} IS NOT NULL)"
     if isinstance(values[0], datetime) and operator != "<":
         after = f"{column} > {_write_value(min(values) - _STATISTICS_STEP)}"
         until = f"{column} <= {_write_value(max(values))}"

@@ -25,7 +25,7 @@ class _LiteralWriter(ConditionWriter):
     def bind(self, value: object) -> str:
         """Return a value as SQL."""
         if isinstance(value, bool | int | Decimal):
-            return str(value)
+            return member_text(value)  # with an exponent, a decimal would be read as a double
         if isinstance(value, float):
             return f"CAST({literal(repr(value))} AS DOUBLE)"
         if isinstance(value, datetime):

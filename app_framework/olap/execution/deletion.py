@@ -61,8 +61,7 @@ def delete_where(table: TableSchema, where: Mapping[str, object]) -> Delete:
     keys = _list_keys(table, listed)
     if keys is None:
         return Delete(table.name, Condition(sql, parameters))
-    is_rounded = any(table.columns[name].type.family == "float" for name in table.key)
-    is_exact = len(where) == len(table.key) and not is_rounded
+    is_exact = len(where) == len(table.key)
     return Delete(table.name, KeyCondition(sql, parameters, columns=table.key, keys=keys, is_exact=is_exact))
 
 

@@ -15,12 +15,14 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
-from decimal import ROUND_CEILING, ROUND_FLOOR, Decimal
+from decimal import Decimal
 from itertools import groupby
-from typing import Protocol
+from typing import Any, Protocol
 
 from app_framework.database.model.datatype import DataType
+from app_framework.database.model.nanoseconds import FineTimestamp, split_nanoseconds
 from app_framework.database.model.quoting import quote
+from app_framework.database.model.values import NANOSECOND_RANGE
 from app_framework.olap.calendars.levels import is_left_whole
 from app_framework.olap.model.aggregation import Argument, PartialState, summand
 from app_framework.olap.model.cube_model import AggregateMeasure
@@ -105,8 +107,8 @@ class RowSource(Protocol):
     def under(self, levels: Sequence[Level], paths: str) -> str:
         """Return the SQL that tests whether a row's members are in `paths`, a query with the columns `m0`, `m1`, …."""
         own = map(self.level, levels)
-        same = " AND ".join(f"paths.m{i} IS NOT DISTINCT FROM {sql}" for i, sql in enumerate(own))
-        return f"EXISTS (SELECT 1 FROM ({paths}) AS paths WHERE {same})"
+        same = " AND ".join(f'"#paths".m{i} IS NOT DISTINCT FROM {sql}' for i, sql in enumerate(own))
+        return f'EXISTS (SELECT 1 FROM ({paths}) AS "#paths" WHERE {same})'
 
     def first(self, level: Level) -> str:
         """Return the SQL that tests whether a row has the first member of a level."""
@@ -182,6 +184,8 @@ class BaseRows(RowSource):
         return f"<BaseRows {self._tree.base.name}>"
 
 
+_BOUND_AS_TEXT = ("TIMESTAMP_NS", "UHUGEINT", "DECIMAL(38,38)")
+"""The types whose values would reach the engine in a type with fewer digits."""
 LIST_LONG = 20
 """The length from which a list is bound as one array. 10,000 question marks take seconds, an array milliseconds."""
 
@@ -237,7 +241,7 @@ class ConditionWriter:
         possible, sql = _possible(level.type, members), self._facts.level(level)
         parts = []
         if len(possible) == 1:
-            parts.append(f"{sql} = {self.bind(possible[0])}")
+            parts.append(f"{sql} = {self._bind_as(level.type, possible[0])}")
         elif possible:
             parts.append(self._facts.among(level, possible) or f"{sql} IN ({self._list(level.type, possible)})")
         if None in members:
@@ -258,7 +262,7 @@ class ConditionWriter:
 
     def _list(self, kind: DataType, members: Sequence[object]) -> str:
         if len(members) <= LIST_LONG:
-            return ", ".join(self.bind(member) for member in members)
+            return ", ".join(self._bind_as(kind, member) for member in members)
         return f"SELECT {self._array(kind, members)}"
 
     def _between(self, level: Level, bounds: Between) -> str:
@@ -270,13 +274,13 @@ class ConditionWriter:
         return f"({' AND '.join(parts)})"
 
     def _beyond(self, level: Level, sign: str, bound: object) -> str:
-        """Compare with a bound. A decimal is rounded to the column's type, as other types are compared as double."""
+        """Compare with a bound. The engine would round one that the type cannot hold, or fail."""
         kind, sql = level.type, self._facts.level(level)
-        if kind.family == "decimal" and isinstance(bound, Decimal):
-            bound = at_scale(kind, bound, ROUND_CEILING if sign in (">=", "<") else ROUND_FLOOR)
-            if not has_width(kind, bound):
-                return f"{sql} IS NOT NULL" if (bound < 0) == (sign in (">=", ">")) else "false"
-        return f"{sql} {sign} {self.bind(_clamped(kind, bound))}"
+        is_lower = sign in (">=", ">")
+        near = _approach(kind, bound)
+        if near is not bound and near != bound:
+            sign = (">=" if near > bound else ">") if is_lower else ("<" if near > bound else "<=")
+        return f"{sql} {sign} {self._bind_as(kind, near)}"
 
     def _any_path(self, condition: AnyPath) -> str:
         parts: list[str] = []
@@ -306,9 +310,14 @@ class ConditionWriter:
         self.parameters.append(_bindable(value))
         return "CAST(? AS TIMESTAMPTZ)" if isinstance(value, datetime) and value.tzinfo is not None else "?"
 
+    def _bind_as(self, kind: DataType, member: object) -> str:
+        if kind.sql in _BOUND_AS_TEXT:
+            return f"CAST({self.bind(member_text(member))} AS {kind.sql})"
+        return self.bind(member)
+
     def _array(self, kind: DataType, members: Sequence[object]) -> str:
-        # The engine gives all decimals in a list one type, in which some may lose digits.
-        texts = kind.family == "decimal"
+        # The engine gives all values in a list one type, in which some may lose digits.
+        texts = kind.family == "decimal" or kind.sql in _BOUND_AS_TEXT
         self.parameters.append([member_text(m) if texts and m is not None else _bindable(m) for m in members])
         # Compare a FLOAT column as DOUBLE, the type in which its members are written. Compare an ENUM as text, because
         # only its own members can be converted to it.
@@ -333,10 +342,20 @@ def _path_possible(levels: Sequence[Level], path: Sequence[object]) -> bool:
     return all(member is None or member_fits(level.type, member) for level, member in zip(levels, path, strict=True))
 
 
-def _clamped(kind: DataType, bound: object) -> object:
-    """Return a bound that the engine can bind. Numbers beyond 128 bits become the nearest number within."""
-    if kind.family == "integer" and isinstance(bound, int):
-        return max(-(2**127) + 1, min(2**127 - 1, bound))
+def _approach(kind: DataType, bound: Any) -> Any:
+    """Return a value that the engine compares exactly. No value of the type lies between it and the bound."""
+    if kind.family == "integer":
+        low, high = kind.integer_range if kind.name == "uint128" else (-(2**127), 2**127 - 1)
+        return max(low, min(high, bound))
+    if kind.family == "decimal":
+        largest = Decimal((bound < 0, (9,) * kind.width, -kind.scale))
+        return at_scale(kind, bound) if has_width(kind, bound) else largest
+    if kind.family == "float":
+        return float(bound)
+    if kind.sql == "TIMESTAMP_NS":
+        return max(NANOSECOND_RANGE[0], min(NANOSECOND_RANGE[1], bound))
+    if isinstance(bound, FineTimestamp):
+        return split_nanoseconds(bound)[0]
     return bound
 
 
