@@ -10,10 +10,11 @@ from decimal import Decimal, InvalidOperation
 from typing import Any, Literal, TypeAlias
 
 from app_framework.database.model.datatype import DataType, UnknownTypeError
+from app_framework.database.model.values import DIGITS_MAX
 from app_framework.errors import UserError, near_matches
 from app_framework.olap import CubeQuery, Order
 from app_framework.olap.model.level_names import named_levels
-from app_framework.olap.query import DIGITS_MAX, Between, Filter, In, NotIn, StartsWith
+from app_framework.olap.query import Between, Filter, In, NotIn, StartsWith
 
 Rows = Literal["rollup", "flat", "total"]
 

@@ -141,7 +141,7 @@ def _choose_writer(kind: DataType) -> Callable[[Any], str] | None:
 def _parse_integer(value: object, kind: DataType) -> int:
     if isinstance(value, int) and not isinstance(value, bool):
         return value
-    if isinstance(value, Decimal) and (not value.is_finite() or value.adjusted() >= _DIGITS_MAX):
+    if isinstance(value, Decimal) and (not value.is_finite() or value.adjusted() >= DIGITS_MAX):
         raise _not_a(value, kind)  # the digits of 1e999999999 would fill the memory
     if isinstance(value, float | Decimal) and math.isfinite(value) and value == int(value):
         return int(value)
@@ -162,7 +162,7 @@ def _parse_decimal(value: object, kind: DataType) -> Decimal:
     number = Decimal(repr(float(value)) if isinstance(value, float) else value)
     if not number.is_finite():
         raise _not_a(value, kind)
-    if abs(number.adjusted()) < _DIGITS_MAX:
+    if abs(number.adjusted()) < DIGITS_MAX:
         return number
     if number:  # no column comes near it, and it would be slow to compare
         raise ValueRefusedError(f"{shown(value)} {_check_decimal(number, kind)}")
@@ -368,7 +368,7 @@ _UNCHANGED: dict[str, Callable[[DataType, Sequence[object], type], bool]] = {
 """For each family, whether values can be bound without conversion if they all have the same type or are null."""
 
 _BITS_SHOWN_MAX = 1_000
-_DIGITS_MAX = 60
+DIGITS_MAX = 60
 NANOSECOND_RANGE = (
     datetime.fromisoformat("1677-09-22"),
     add_nanoseconds(datetime.fromisoformat("2262-04-11T23:47:16.854775"), 806),
