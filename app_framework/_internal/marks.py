@@ -5,7 +5,8 @@ Each mark has `node` and `members`. One without a `reason` stands for a node tha
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping
+from dataclasses import asdict, dataclass
 from typing import Any
 
 Mark = Mapping[str, Any]
@@ -18,15 +19,69 @@ DIFFERS = "differs"
 """The `table` of the node contradicts that of another node. With `members`, it has other facts than a replica."""
 BEHIND = "behind"
 """The `table` of the node has not followed its source `since` some time, or its newest version is not known."""
+LEFT_OUT = "left-out"
+"""The `table` lacks documents or entries of its source; see `LeftOut`."""
 LOST = "lost"
 """The node has started without commits that it had, and nobody has accepted that yet."""
 MISSED = "missed"
 """A write was made without the node, and may concern its rows."""
 
+DOCUMENTS = "the documents of "
+"""The beginning of the `source` of a table that follows a collection."""
 
-def lacks_rows(mark: Mark) -> bool:
-    """Return whether a mark says that rows are not counted. With the others, the numbers may well be right."""
-    return mark.get("reason") != DIFFERS and not mark.get("moving")
+
+@dataclass(frozen=True, slots=True)
+class LeftOut:
+    """The documents or entries of its source that a table lacks."""
+
+    table: str
+    source: str
+    count: int
+    conflicts: int  # the number of those that are in conflict. The others do not fit the columns.
+
+
+def mark_tables(
+    node: str, tables: Container[str], behind: Mapping[str, str], left_out: Iterable[LeftOut]
+) -> tuple[Mark, ...]:
+    """Return the marks of an answer that has read some tables of a node, given what its tables lack."""
+    gaps = [{"reason": BEHIND, "table": table, "since": since} for table, since in behind.items()]
+    gaps += [{"reason": LEFT_OUT, **asdict(each)} for each in left_out]
+    return tuple({"node": node, "members": {}, **gap} for gap in gaps if gap["table"] in tables)
+
+
+def merge_marks(marks: Iterable[Mark]) -> tuple[Mark, ...]:
+    """Return marks without repeats. Nodes that follow one source leave out the same rows, so one stands for all."""
+    others: list[Mark] = []
+    largest: dict[tuple[str, str], Mark] = {}
+    for mark in marks:
+        if "count" in mark:
+            key = mark["table"], mark["source"]
+            largest[key] = max(largest.get(key, mark), mark, key=lambda each: each["count"])
+        elif mark not in others:
+            others.append(mark)
+    return (*others, *largest.values())
+
+
+def count_left_out(marks: Iterable[Mark]) -> dict[str, int]:
+    """Return the number of documents or entries that are left out, by table."""
+    counts: dict[str, int] = {}
+    for mark in marks:
+        if "count" in mark:
+            counts[mark["table"]] = counts.get(mark["table"], 0) + mark["count"]
+    return counts
+
+
+def has_faults(marks: Iterable[Mark]) -> bool:
+    """Return whether marks say more than that rows are left out.
+
+    Those belong to a version of the data, and may stay for months. So they stop neither an answer nor its caching.
+    """
+    return any(mark.get("reason") != LEFT_OUT for mark in marks)
+
+
+def needs_consent(mark: Mark) -> bool:
+    """Return whether a mark is too serious for a warning, because any number of rows may be uncounted."""
+    return mark.get("reason") not in (DIFFERS, LEFT_OUT) and not mark.get("moving")
 
 
 def describe_marks(marks: Iterable[Mark], show: Callable[[object], str] = str) -> str:
@@ -52,6 +107,12 @@ def describe_mark(mark: Mark, show: Callable[[object], str] = str) -> str:
         return f"{node} is refused, so its rows{which} are not counted"
     if reason == DIFFERS:
         return f"{table} on {node} differs from that on other nodes{which}"
+    if reason == LEFT_OUT and "count" in mark:
+        causes = {"in conflict": mark["conflicts"], "not fitting the columns": mark["count"] - mark["conflicts"]}
+        why = ", ".join(f"{count:,} {cause}" for cause, count in causes.items() if count)
+        return f"{table} on {node} has left out {mark['count']:,} of {mark['source']} ({why})"
+    if reason == LEFT_OUT:
+        return f"{node} has left out rows that are in conflict or do not fit the columns"
     if reason == LOST:
         return f"{node} has lost commits, as with an old or empty disk"
     if reason == MISSED:

@@ -19,7 +19,7 @@ from app_framework.database.commits.commit_listener import CommitListener, Commi
 from app_framework.database.commits.commit_queue import CommitQueue, InlineCommitQueue
 from app_framework.database.commits.integrity import ReferenceCheck, check_rows
 from app_framework.database.commits.key_index import KeyIndexes
-from app_framework.database.commits.request import CommitRequest, check_few_rows
+from app_framework.database.commits.request import CommitRequest, RejectsRecorder, check_few_rows
 from app_framework.database.commits.writer import Writer
 from app_framework.database.engine.inline import InlinePool
 from app_framework.database.engine.postponed import PostponedStatements
@@ -36,6 +36,7 @@ from app_framework.database.errors import (
     UnknownTableError,
 )
 from app_framework.database.expressions.parser import ExpressionParser
+from app_framework.database.feeding.source_status import FollowedTables, SourceStatuses
 from app_framework.database.files.settings import RECOGNISED, FileSettings
 from app_framework.database.loading.table_loader import TableLoader
 from app_framework.database.model.changes import Change, Commit, Insert, OnError
@@ -56,7 +57,6 @@ from app_framework.errors import near_matches
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor, Engine
-    from app_framework.database.feeding.refresh import RefreshQueue
     from app_framework.database.files.formats import FileFormat
     from app_framework.database.reading.file_table import FileReader
 
@@ -135,6 +135,7 @@ class Database:
         self._scratch = Scratch()
         builder = pool(engine, threads=1, queue_size=BACKGROUND_JOBS_MAX, name="key index")
         self._indexes = KeyIndexes(engine, self._scratch, builder)
+        self._sources = SourceStatuses(self._snapshots, clock, self._tell_listeners)
         self._writer = Writer(
             self.tables,
             references,
@@ -142,6 +143,7 @@ class Database:
             clock,
             self._indexes,
             Checkpoints(engine, limits.log_bytes_max),
+            followed=FollowedTables(self._sources),
             keep=limits.versions_kept,
             branches_max=limits.branches_max,
             rejects=Rejects(rejects, limits.rejects_bytes_max, limits.rejected_rows_max) if rejects else None,
@@ -160,16 +162,8 @@ class Database:
         self._catalog: Cursor | None = None
         self._catalog_lock = threading.Lock()
         self._reopened: list[Callable[[], None]] = []
-        self._caught_up: set[str] = set()  # the tables that have had all rows of their source since the start
-        self._refresh_queues: dict[str, RefreshQueue] = {}  # of the tables that follow a source now
         self._found_version = 0  # the newest version of the file before it was opened
         self._written: set[str] = set()  # the tables with commits that no source has
-        self._incomplete: dict[str, str] = {}
-        self._source_ages: dict[str, Callable[[], float]] = {}  # by table, the seconds since its last success
-        self.left_out: dict[str, Mapping[str, int]] = {}
-        """For each table, the number of documents that it lacks because they are in conflict, by their collection."""
-        self.behind: Mapping[str, str] = {}
-        """The tables that cannot follow their source, each with the time since when, in ISO 8601."""
         self.published: set[str] = set()
         """The tables of data cubes, whose cells other nodes can query."""
         engine.reopening = self._reopening
@@ -350,19 +344,26 @@ class Database:
 
     def refuse_reads(self, table: str, reason: str) -> None:
         """Refuse queries of cubes that need a table, because it has only a part of its rows."""
-        self._incomplete[table] = reason
+        status = self._sources.get(table)
+        status.refusal = reason
+        self._sources.put(table, status)
 
     def allow_reads(self, table: str) -> None:
         """Answer queries of cubes that need a table again."""
-        self._incomplete.pop(table, None)
+        self._sources.get(table).refusal = None
 
-    def _report_behind(self, table: str, *, is_behind: bool) -> None:
-        """Record whether a table follows its source. Listeners learn of it, because it changes the marks of answers."""
-        if is_behind != (table in self.behind):
-            others = {name: since for name, since in self.behind.items() if name != table}
-            now = self._clock.now().isoformat(timespec="seconds").replace("+00:00", "Z")
-            self.behind = {**others, table: now} if is_behind else others
-            self._writer.feed.tell([CommitNews(MASTER, self.version, None)])
+    @property
+    def left_out(self) -> Mapping[str, Mapping[str, int]]:
+        """For each table, the number of documents or entries that are in conflict or do not fit, by their source."""
+        return {each.table: {each.source: each.count} for each in self._sources.list_left_out(self.tables)}
+
+    @property
+    def behind(self) -> Mapping[str, str]:
+        """The tables that are behind their source, each with the last time at which it was current, in ISO 8601."""
+        return self._sources.list_behind()
+
+    def _tell_listeners(self, news: Iterable[CommitNews]) -> None:
+        self._writer.feed.tell(news)
 
     def require_complete(self, tables: Iterable[str]) -> None:
         """Check that tables have all their rows.
@@ -370,10 +371,10 @@ class Database:
         Raises:
             IncompleteTableError: one of them has only a part of its rows.
         """
-        if self._incomplete:
+        if statuses := self._sources.by_table:
             for table in tables:
-                if (reason := self._incomplete.get(table)) is not None:
-                    if (queue := self._refresh_queues.get(table)) and queue.obstacle:
+                if (status := statuses.get(table)) and (reason := status.refusal) is not None:
+                    if (queue := status.refreshes) and queue.obstacle:
                         raise FailedCopyError(table, queue.obstacle)
                     raise IncompleteTableError(table, reason)
 
@@ -527,10 +528,12 @@ class Database:
         timeout_s: float | None = None,
         receipt: Receipt | None = None,
         new_version: bool = False,
+        record_rejects: RejectsRecorder | None = None,
     ) -> PendingResult[Commit]:
         """Submit changes that every copy of a table gets, such as those of its source. The table may be read-only."""
         self._writer.check(changes, on_error)
-        request = CommitRequest(check_few_rows(self.tables, changes), on_error, branch, receipt, new_version)
+        checked = check_few_rows(self.tables, changes)
+        request = CommitRequest(checked, on_error, branch, receipt, new_version, record_rejects)
         return self._commits.submit_commit(request, timeout_s or self.limits.commit_timeout_s)
 
     def commit(

@@ -15,7 +15,7 @@ from app_framework.database.usage import DatabaseUsage
 
 
 class DatabaseHealth(HealthIndicator):
-    """UP while the engine answers, UNKNOWN while a table cannot follow its source, and DOWN while `keep` is held up."""
+    """UP while the engine answers, UNKNOWN while a table lacks rows of its source, and DOWN while `keep` is held up."""
 
     def __init__(
         self, database: Database, lakes: Sequence[TableFeed] = (), retentions: Sequence[Retention] = ()
@@ -39,11 +39,16 @@ class DatabaseHealth(HealthIndicator):
             details["parts"] = parts
         if self._lakes:
             details["lakes"] = {feed.table: feed.report() for feed in self._lakes}
+        reasons = []
+        if behind := self._database.behind:
+            details["behind"] = behind
+            reasons.append(f"behind their source: {', '.join(behind)}")
+        if left_out := self._database._sources.list_left_out(self._database.tables):
+            details["leftOut"] = {each.table: each.count for each in left_out}
+            reasons.append(f"rows are left out of: {', '.join(each.table for each in left_out)}")
         if problems := [each.problem for each in self._retentions if each.problem]:
             return Health.down("; ".join(problems), **details)
-        if behind := self._database.behind:
-            return Health.unknown(reason=f"behind their source: {', '.join(behind)}", behind=behind, **details)
-        return Health.up(**details)
+        return Health.unknown(reason="; ".join(reasons), **details) if reasons else Health.up(**details)
 
 
 def add_metrics(metrics: Metrics, database: Database, tables: Mapping[str, TableProperties]) -> None:
@@ -61,11 +66,19 @@ def add_metrics(metrics: Metrics, database: Database, tables: Mapping[str, Table
     ):
         metrics.gauge(f"database.{name}", partial(usage.sizes.get, name), about, unit="bytes")
 
+    statuses = database._sources
+
     def read_age_s(table: str) -> float | None:
-        return read() if (read := database._source_ages.get(table)) else None
+        return statuses.read_age_s(statuses.get(table))
+
+    def read_behind(table: str) -> float | None:
+        return None if read_age_s(table) is None else float(table in database.behind)
+
+    def count_left_out(table: str) -> float | None:
+        return None if read_age_s(table) is None else sum(each.count for each in statuses.list_left_out({table}))
 
     def read_interval_s(table: str) -> float | None:
-        if table not in database._source_ages:
+        if read_age_s(table) is None:
             return None
         return source.every_s if (source := sources.get(table)) and not source.followed_by else 0.0
 
@@ -74,4 +87,6 @@ def add_metrics(metrics: Metrics, database: Database, tables: Mapping[str, Table
         gauge("database.table.rows", partial(usage.rows.get, name), "Rows in the newest version of master.")
         if name not in sources or sources[name]._is_mirrored:  # a task can fill a table without a source
             gauge("database.source.age", partial(read_age_s, name), "Time since the last success.", unit="seconds")
+            gauge("database.source.behind", partial(read_behind, name), "1 while answers are marked as behind.")
+            gauge("database.source.left.out", partial(count_left_out, name), "Documents or entries that are left out.")
             gauge("database.source.interval", partial(read_interval_s, name), "Polling interval.", unit="seconds")

@@ -448,7 +448,7 @@ class DataCube:
     def _check_caught_up(self) -> None:
         """Refuse to offer parts before the sources were read, because the disk of this node may be of any age."""
         for name in (*self._tables, *sorted(self._looked_up)):
-            if name in self._followed and name not in self._database._caught_up:
+            if name in self._followed and not self._database._sources.get(name).is_caught_up:
                 raise IncompleteTableError(name, "it has not caught up with its source since the start")
 
     def _read_stored(self) -> StoredVersions | None:

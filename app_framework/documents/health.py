@@ -81,5 +81,5 @@ def report_of(databases: DocumentDatabases, feeds: Sequence[TableFeed] = ()) -> 
         }
         for name, database in databases.items()
     }
-    tables = {feed.table: feed.report() | {"inConflict": len(feed.state.in_conflict)} for feed in feeds}
+    tables = {feed.table: feed.report() for feed in feeds}
     return {"databases": shown, "tables": tables}

@@ -107,7 +107,7 @@ class FeedsAutoConfiguration:
         problems = problems_of(properties.feeds, database.tables, messengers)
         tables = environment.bind(DatabaseProperties).tables
         followed = [name for name, each in tables.items() if each.source and each.source._is_mirrored]
-        read_only = dict.fromkeys(followed, "it follows its `source`. Write there") | database._writer.read_only
+        read_only = {**dict.fromkeys(followed, "it follows its `source`. Write there"), **database._writer.read_only}
         for name, declared in properties.feeds.items():
             if reason := read_only.get(declared.table):
                 text = f"a feed cannot change table {declared.table!r}: {reason}."

@@ -19,7 +19,7 @@ from typing_extensions import override
 from app_framework._internal.uninterrupted import in_thread
 from app_framework.database.database import BACKGROUND_TIMEOUT_S, Database
 from app_framework.database.feeding.row_copy import RowCopy
-from app_framework.database.feeding.table_feed import FAILURES_LOGGED, RETRY_S, TableFeed
+from app_framework.database.feeding.table_feed import RETRY_S, TableFeed
 from app_framework.database.model.changes import Change, Condition, Delete
 from app_framework.database.model.quoting import quote
 from app_framework.errors import ServiceUnavailableError
@@ -63,7 +63,6 @@ class SqlTableFeed(TableFeed):
         # With another query or other columns, other rows of the table may be outdated than the changed ones.
         described = f"{query.sql}\0{follows}\0{database.tables[table]}"
         self._query_id = hashlib.blake2b(described.encode(), digest_size=16).hexdigest()
-        self._is_stopping = False
 
     @property
     @override
@@ -96,27 +95,22 @@ class SqlTableFeed(TableFeed):
     def _continue(self, position: Mapping[str, Any]) -> bool:
         return bool(position["query"] == self._query_id)
 
-    async def _run(self) -> None:
-        failures = 0
-        while True:
-            try:
-                with self._refreshes.refreshing(lambda: bool(self.state.trouble)):
-                    trouble = await in_thread(self._take_from_valid_snapshot, copy_context(), self._name)
-                    if trouble and trouble != self.state.trouble:
-                        _logger.warning("table %r may lack changes: %s", self.table, trouble)
-                    self._report_trouble(trouble)
-                failures, self._refreshes.obstacle = 0, ""
-                self._complete()
-                self._report_caught_up()
-            except Exception as error:
-                if self._is_stopping:
-                    return
-                failures += 1
-                self._refreshes.obstacle = describe_obstacle(error, self._database.tables[self.table])
-                self._handle(error, failures + FAILURES_LOGGED)
-            await self._refreshes.pause(
-                min(RETRY_S * 2 ** min(failures, 16), RETRY_MAX_S) if failures else self._pause_s()
-            )
+    async def _read_source(self) -> None:
+        with self._reading():
+            trouble = await in_thread(self._take_from_valid_snapshot, copy_context(), self._name)
+        if trouble and trouble != self.state.trouble:
+            _logger.warning("table %r may lack changes: %s", self.table, trouble)
+        self._report(trouble)
+        self._refreshes.obstacle, self.state.is_caught_up = "", True
+        self._complete()
+
+    def _handle(self, error: Exception) -> None:
+        self._refreshes.obstacle = describe_obstacle(error, self._database.tables[self.table])
+        super()._handle(error)
+
+    async def _pause(self) -> None:
+        retry_s = min(RETRY_S * 2 ** min(self._failures, 16), RETRY_MAX_S)
+        await self._refreshes.pause(retry_s if self._failures else self._pause_s())
 
     def _pause_s(self) -> float:
         """Return the time until the next look."""

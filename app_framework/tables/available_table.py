@@ -33,7 +33,7 @@ from app_framework.documents.subjects import subject_of
 from app_framework.messaging.errors import MessengerError
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.service import Call, Service
-from app_framework.tables.changes import ANSWER_BYTES_MAX, Changes
+from app_framework.tables.changes import ANSWER_BYTES_MAX, Changes, ConflictedRow
 from app_framework.tables.engine import EndCheck, Keys
 from app_framework.tables.errors import PartitionUnavailableError, UnfinishedPurgeError, UnstableTableError
 from app_framework.tables.forwarding import READS, TIMEOUT_S, ForwardingEngine
@@ -291,7 +291,7 @@ class AvailableTables(ForwardingEngine):
     async def follow(self, record: TableRecord, positions: Mapping[int, FeedPosition]) -> AsyncGenerator[Changes, None]:
         """Yield the changes of a table as they happen; see `TableChanges.follow`.
 
-        All partitions have one position, because they share the log of a copy. An entry in conflict counts as removed.
+        All partitions have one position, because they share the log of a copy. An entry in conflict has no value.
         """
         name = database_of(record.name)
         id_ = self._databases.record(name).id
@@ -328,7 +328,8 @@ class AvailableTables(ForwardingEngine):
         for count, item in enumerate(items, 1):
             if isinstance(item, ChangedDocument) and not item.key.startswith(REQUEST_MARK):
                 version = resolve(item.versions, strategies).version if item.versions else None
-                rows.append(Row(item.key, number, version.body if version is not None else None))
+                kind = ConflictedRow if version is None and len(item.versions) > 1 else Row
+                rows.append(kind(item.key, number, version.body if version is not None else None))
                 size += len(rows[-1].value or "")
             if count >= CHANGES_AT_ONCE or size >= ANSWER_BYTES_MAX:
                 return rows, False

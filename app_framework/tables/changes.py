@@ -44,6 +44,12 @@ class SilentOwners(Changes):
         self.nodes = sorted(nodes)
 
 
+class ConflictedRow(Row):
+    """The row of an entry that has no single value, because it is in conflict."""
+
+    __slots__ = ()
+
+
 class TableChanges:
     """Sends the changes of this node's partitions, and receives those of all nodes.
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import aclosing, suppress
 from dataclasses import astuple, dataclass, field
 from typing import Any
@@ -12,10 +12,9 @@ from typing_extensions import override
 
 from app_framework.database.database import Database
 from app_framework.database.feeding.table_feed import RETRY_S
-from app_framework.database.model.changes import Condition, IncomingRow
 from app_framework.database.properties import ENTRY_KEY
-from app_framework.documents.tasks.table_feed import FieldTableFeed
-from app_framework.tables.changes import SILENT_S, TIMEOUT_S, SilentOwners
+from app_framework.documents.tasks.table_feed import COUNTED, FieldTableFeed
+from app_framework.tables.changes import SILENT_S, TIMEOUT_S, ConflictedRow, SilentOwners
 from app_framework.tables.keyed_tables import DEFAULT, KeyedTables
 from app_framework.tables.operations import REQUEST_MARK, EntryRow
 from app_framework.tables.partition import FeedPosition, PartitionChanges, Row
@@ -78,32 +77,31 @@ class KeyedTableFeed(FieldTableFeed):
         return {"table": self.source.table}
 
     def _continue(self, position: Mapping[str, Any]) -> bool:
-        self._table_id, self._is_empty = position["table"], False
+        record = self._tables.records.get(self.source.table)
+        if COUNTED not in position:
+            return record is None and not position["copying"]
+        self._table_id, self._is_empty, self._conflicts = position["table"], False, set(position["conflicts"])
         self._committed = {number: FeedPosition(*numbers) for number, *numbers in position["positions"]}
         self._read, self._copying = dict(self._committed), set(position["copying"])
-        record = self._tables.records.get(self.source.table)
         return not self._copying and (record is None or record.id == self._table_id)  # a restored one is copied again
 
     async def _run(self) -> None:
         self._tasks.start(self._refreshes.serve(self._await_end, self.expected), "refreshes")
         self._tasks.start(self._catch_up(), "catching up")
-        failures = 0
-        while True:
-            try:
-                async with aclosing(self._follow()) as steps:
-                    async for _ in steps:
-                        failures = 0
-            except Exception as error:
-                failures += 1
-                self._handle(error, failures)
-                self._read, self._pending = dict(self._committed), {}
-                await asyncio.sleep(RETRY_S)
+        await super()._run()
 
-    async def _follow(self) -> AsyncGenerator[None, None]:
-        """Take changes and report silent owners. Yield after each step that succeeds."""
+    def _handle(self, error: Exception) -> None:
+        self._read, self._pending = dict(self._committed), {}
+        super()._handle(error)
+
+    async def _pause(self) -> None:
+        await asyncio.sleep(RETRY_S if self._failures else 0)
+
+    async def _read_source(self) -> None:
+        """Take changes and report silent owners, until another keyed table has the name."""
         trouble = ""
         # An earlier failure is also over if no change comes, and no owner is reported as silent.
-        quiet = asyncio.get_running_loop().call_later(2 * SILENT_S, self._report_trouble, "")
+        quiet = asyncio.get_running_loop().call_later(2 * SILENT_S, self._report, "")
         try:
             async with aclosing(self._tables.changes(self.source.table, self._read, self._table_id)) as changes:
                 async for each in changes:
@@ -111,9 +109,9 @@ class KeyedTableFeed(FieldTableFeed):
                     if isinstance(each, SilentOwners):
                         trouble = f"no answer from {', '.join(each.nodes)}" if each.nodes else ""
                     else:
-                        await self._take(each)
-                    self._report_trouble(trouble)
-                    yield
+                        with self._reading():
+                            await self._take(each)
+                    self._report(trouble)
         finally:
             quiet.cancel()
 
@@ -123,7 +121,7 @@ class KeyedTableFeed(FieldTableFeed):
             with suppress(TimeoutError, *self.expected):
                 async with asyncio.timeout(TIMEOUT_S):
                     await self._await_end(needs_all=False)
-                self._report_caught_up()
+                self.state.is_caught_up = True
             await asyncio.sleep(RETRY_S)
 
     async def _await_end(self, *, needs_all: bool = True) -> None:
@@ -153,14 +151,16 @@ class KeyedTableFeed(FieldTableFeed):
             else:
                 self._pending.setdefault(number, []).extend(each.rows)
         if rows or copying != self._copying:
-            old = Condition("true") if self._is_empty else self._old_rows([row.key for row in rows])
-            new = await asyncio.to_thread(self._read_entries, rows)
+            latest = {row.key: row for row in rows}
+            conflicts = {key for key, row in latest.items() if isinstance(row, ConflictedRow)}
+            conflicts.update(() if self._is_empty else self._conflicts - latest.keys())
+            new = await asyncio.to_thread(self._read_entries, latest.values())
             position = {
                 "table": self._table_id,
                 "positions": [(number, *astuple(position)) for number, position in committed.items()],
                 "copying": sorted(copying),
             }
-            await self._commit_rows(new, old, self.source.where, position)
+            await self._commit_rows(new, None if self._is_empty else [*latest], conflicts, self.source.where, position)
             self._is_empty = False
         self._committed, self._copying = committed, copying
         self.state.taken += len(rows)
@@ -176,10 +176,10 @@ class KeyedTableFeed(FieldTableFeed):
         self._copying = set(range(partitions))
         self._refuse_reads()
 
-    def _read_entries(self, rows: Iterable[Row]) -> list[IncomingRow]:
-        """Return the rows of the analytic table for changed entries. The last change of a key counts."""
-        found: list[IncomingRow] = []
-        for row in {row.key: row for row in rows}.values():
+    def _read_entries(self, rows: Iterable[Row]) -> list[Mapping[str, object]]:
+        """Return the rows of the analytic table for changed entries."""
+        found: list[Mapping[str, object]] = []
+        for row in rows:
             entry = EntryRow.of(row)
             if entry is not None and not row.key.startswith(REQUEST_MARK):
                 value = entry.value if isinstance(entry.value, Mapping) else {"value": entry.value}

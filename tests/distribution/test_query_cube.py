@@ -12,9 +12,11 @@ from typing import Any
 
 import pytest
 
+from app_framework._internal.marks import LeftOut
 from app_framework._internal.trace import current_traceparent, with_traceparent
 from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.database import Database, Insert, Table
+from app_framework.database.feeding.source_status import SourceStatus
 from app_framework.distribution import DataCube, QueryCube
 from app_framework.distribution.errors import DataNodeUnavailableError
 from app_framework.distribution.limits import DistributionLimits
@@ -61,8 +63,9 @@ def test_answers_count_documents_in_conflict_once(
     wait, cube = world._node.living.wait, world.cube
     assert "leftOut" not in wait(cube.query(EVERYTHING)).to_dict()
     b = distribution.data_node("c", {"sales": [{"region": "Cork", "revenue": 1}]})
-    for node, found in ((a, {"Shop/Orders": 2, "Shop/Old": 1}), (b, {"Shop/Orders": 2})):
-        node.database.left_out["sales"] = found
+    c = distribution.data_node("d", {"sales": [{"region": "Kerry", "revenue": 1}]})
+    for node, source, count in ((a, "Shop/Orders", 2), (b, "Shop/Orders", 2), (c, "Shop/Old", 1)):
+        node.database._sources.put("sales", SourceStatus(left_out=[(0, LeftOut("sales", source, count, count))]))
     assert wait(cube.query(EVERYTHING)).to_dict()["leftOut"] == {"sales": 3}
     assert wait(cube.query_arrow(EVERYTHING)).left_out == {"sales": 3}
 

@@ -2,19 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
 
 from app_framework.database.commits.key_index import has_rowids
 from app_framework.database.commits.staging import RowReader
 from app_framework.database.model.changes import Change, Insert, OnError
+from app_framework.database.model.rejected_rows import RejectedRow
 from app_framework.database.model.schema import TableSchema
 from app_framework.database.model.values import Bound
 from app_framework.database.versions.receipt import Receipt
 
 FEW_ROWS = 256
 """The largest number of rows that are checked without a temporary table."""
+
+RejectsRecorder = Callable[[Sequence[RejectedRow], int], Sequence[Receipt]]
+"""Takes the rejected rows and the version of a running commit, and returns more receipts. With any, it is a version."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,6 +30,7 @@ class CommitRequest:
     branch: str
     receipt: Receipt | None
     new_version: bool
+    record_rejects: RejectsRecorder | None = None
 
 
 @dataclass(frozen=True, slots=True)

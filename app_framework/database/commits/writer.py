@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import threading
 import time
+from collections import ChainMap
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, TypeVar, cast
 
 from app_framework._internal.clock import Clock
 from app_framework.database.commits.checkpoints import Checkpoints
@@ -75,6 +76,7 @@ class Writer:
         clock: the time of commits.
         indexes: find the rows of keys.
         checkpoints: the schedule of checkpoints.
+        followed: the tables that follow a source at each moment, with the reason for refusing writes.
         keep: the number of versions that can be read.
         branches_max: the largest number of branches.
         rejects: the folder for rejected rows; None if rows cannot be rejected.
@@ -94,6 +96,7 @@ class Writer:
         indexes: KeyIndexes,
         checkpoints: Checkpoints,
         *,
+        followed: Mapping[str, str],
         keep: int,
         branches_max: int,
         rejects: Rejects | None = None,
@@ -116,11 +119,12 @@ class Writer:
         self.feed = CommitFeed()
         self.on_commit: Callable[[float], None] = lambda _: None
         """Called with the seconds that each committed transaction took."""
-        self.read_only = {
+        placed = {
             name: f"it is placed, and nodes only hold copies. Write to its source: {table.parts.source}"
             for name, table in tables.items()
             if table.parts is not None
         }
+        self.read_only: Mapping[str, str] = ChainMap(placed, cast("dict[str, str]", followed))
         """The tables that only their source changes in master, each with the reason and the cure."""
         self.is_provisional = False
         """Whether the next start would load the tables again."""
@@ -158,7 +162,7 @@ class Writer:
 
     def can_share(self, request: CommitRequest) -> bool:
         """Return whether a commit can share a transaction: it is quick, and can be repeated if another one fails."""
-        is_position = request.receipt is not None and request.receipt.replaces
+        is_position = request.record_rejects or (request.receipt is not None and request.receipt.replaces)
         return request.branch == MASTER and not is_position and all(map(self._is_quick, request.changes))
 
     def commit(
@@ -360,14 +364,16 @@ class Writer:
             self._check_followable(request.branch, {each.table for each in changes if not isinstance(each, Delete)})
         rejected_max = self._rejects.rows_max if self._rejects and request.on_error == "reject" else None
         rows = tuple(transaction.apply(change, target, rejected_max) for change in changes)
-        changed = frozenset(
-            change.table for change, count in zip(changes, rows, strict=True) if count or request.new_version
-        )
+        receipts = [*request.record_rejects(transaction.rejected, version)] if request.record_rejects else []
+        is_forced = request.new_version or bool(receipts)
+        changed = frozenset(change.table for change, count in zip(changes, rows, strict=True) if count or is_forced)
         if request.branch == MASTER and any(map(self.constraints.covers, changed)):
             transaction.flush()
             self.constraints.check(cursor, changed, version)
         if request.receipt is not None and changed:
-            Receipts(cursor).record(request.receipt, {change.table for change in changes}, version)
+            receipts.append(request.receipt)
+        for receipt in receipts:
+            Receipts(cursor).record(receipt, {change.table for change in changes}, version)
         return rows, changed
 
     def _check_followable(self, branch: str, tables: set[str]) -> None:

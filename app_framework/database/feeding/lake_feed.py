@@ -9,7 +9,7 @@ from contextlib import closing
 from typing import Any
 
 from app_framework.database.database import Database
-from app_framework.database.feeding.table_feed import FAILURES_LOGGED, TableFeed
+from app_framework.database.feeding.table_feed import TableFeed
 from app_framework.database.files.errors import FileRefusedError
 from app_framework.database.lakes.rows import streaming
 from app_framework.database.lakes.snapshot import LakeSnapshot, library_errors, name_feed, open_snapshot
@@ -35,7 +35,7 @@ class LakeFeed(TableFeed):
     def __init__(self, table: str, source: Source, every_s: float | None, database: Database) -> None:
         super().__init__(table, f"its {source.format.title()} table", name_feed(table), database)
         self._source = source
-        self._every_s = every_s
+        self._every_s = every_s or 0.0
         self._is_following = every_s is not None
         self._position: list[str] = []
         self._files: Set[str] | None = None  # the files whose rows the table has, if new ones can be added to them
@@ -65,18 +65,15 @@ class LakeFeed(TableFeed):
         self._position = position
         return True
 
-    async def _run(self) -> None:
+    async def _restore(self) -> None:
+        await super()._restore()
         self._complete()
-        self._report_caught_up()
-        while self._every_s is not None:
-            try:
-                with self._refreshes.refreshing():
-                    await asyncio.to_thread(self._follow)
-            except Exception as error:
-                self._handle(error, FAILURES_LOGGED)  # at once, because the next look may be hours away
-            else:
-                self._report_trouble("")
-            await self._refreshes.pause(self._every_s)
+        self.state.is_caught_up = True
+
+    async def _read_source(self) -> None:
+        with self._reading():
+            await asyncio.to_thread(self._follow)
+        self._report("")
 
     def _follow(self) -> None:
         snapshot = open_snapshot(self._source)

@@ -115,7 +115,7 @@ def _answer(results: Iterable[asyncio.Future[bool]], *, has_succeeded: bool) -> 
 
 
 def _list_queues(database: Database, tables: Iterable[str]) -> list[RefreshQueue]:
-    return [queue for name in sorted(tables) if (queue := database._refresh_queues.get(name))]
+    return [queue for name in sorted(tables) if (queue := database._sources.get(name).refreshes)]
 
 
 async def _await_all(queues: Iterable[RefreshQueue], timeout_s: float) -> None:

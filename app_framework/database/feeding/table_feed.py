@@ -6,15 +6,18 @@ import asyncio
 import json
 import logging
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from collections import defaultdict, deque
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager, nullcontext
 from datetime import UTC, datetime
+from statistics import median_low
 from typing import Any, ClassVar
 
-from app_framework._internal.background import BackgroundTasks, wait_briefly
+from app_framework._internal.background import BackgroundTasks, loop_time_s, wait_briefly
 from app_framework.database.database import Database
 from app_framework.database.errors import DatabaseError
 from app_framework.database.feeding.refresh import RefreshQueue
+from app_framework.database.feeding.source_status import SourceStatus
 from app_framework.database.model.changes import Commit
 from app_framework.database.versions.receipt import Receipt
 from app_framework.errors import ServiceUnavailableError, UserError
@@ -24,27 +27,19 @@ _logger = logging.getLogger("app_framework.database.table_feed")
 POSITION = "position"
 """The item of the receipt that has the position of the feed."""
 RETRY_S = 1.0
-FAILURES_LOGGED = 3
+GRACE_S = 10.0
+"""The time by which a reading may be late before the table is behind, so that a busy machine causes no marks."""
+READINGS_KEPT = 5
+"""The number of readings of each kind whose median is the usual time. One that has waited for a lock does not count."""
 FIRST_COPY_S = 5.0
 """The time that a start waits for the first copy of what tables follow. Queries answer 503 until it is complete."""
 
 
-@dataclass(slots=True)
-class TableFeedState:
-    """The numbers about a feed, for people."""
-
-    is_complete: bool = False  # whether the first copy is in the table
-    taken: int = 0  # the number of documents, entries or rows that were taken over since the start
-    commits: int = 0  # the number of versions that the feed has made
-    rejected: int = 0  # the number of rows that do not fit the columns
-    rejects: str = ""  # the file with the last of these rows
-    last_commit: datetime | None = None  # the time of the last version that the feed has made
-    in_conflict: set[str] = field(default_factory=set)  # the documents that are left out because of an open conflict
-    trouble: str = ""  # why the feed does not get further; empty if it does
-
-
 class TableFeed(ABC):
-    """Keeps a table equal to something that changes.
+    """Keeps a table equal to something that changes. It owns the loop and the status, and subclasses read the source.
+
+    The table is behind if a reading fails, or if none has succeeded for the interval, twice the usual time of a
+    reading, and `GRACE_S`.
 
     Args:
         table: the name of the table.
@@ -55,25 +50,36 @@ class TableFeed(ABC):
 
     expected: ClassVar[tuple[type[Exception], ...]] = (ServiceUnavailableError, UserError, DatabaseError)
     """The errors that end when their cause does, so that they are reported without a traceback."""
+    _is_polled: ClassVar[bool] = True
+    """Whether a query with `fresh` causes a reading. Other sources tell of their changes."""
     _is_pushed: ClassVar[bool] = False
-    """Whether the source sends its changes, so that the table is current until trouble is reported."""
+    """Whether the source also reports its own silence, so that the table is current while nothing arrives."""
+    _failures_tolerated: ClassVar[int] = 0
+    """The number of expected errors in a row that are not reported."""
     _quiet_start_s: ClassVar[float] = 0.0
     """The time after the start in which expected errors are reported, but not logged."""
     _is_following = True
     """Whether the table takes the changes of its source while the node runs."""
+    _every_s = 0.0
+    """The longest pause between two readings."""
     _refreshes: RefreshQueue
 
     def __init__(self, table: str, followed: str, name: str, database: Database) -> None:
         self.table = table
         self.followed = followed
-        self.state = TableFeedState()
+        self.state = SourceStatus(followed)
         self._name = name
         self._database = database
         self._tasks = BackgroundTasks(name)
-        self._completed = asyncio.Event()
+        self._ready = asyncio.Event()
         self._advanced = asyncio.Event()
-        self._succeeded_s = database._clock.monotonic_s()
-        self._quiet_until_s = self._succeeded_s + self._quiet_start_s
+        self._quiet_until_s = database._clock.monotonic_s() + self._quiet_start_s
+        self._failures = 0
+        self._deadline: asyncio.TimerHandle | None = None
+        # A reading that finds changes, or reads all rows, may take far longer than the many that find nothing.
+        self._durations_s = defaultdict[tuple[bool, bool], deque[float]](lambda: deque(maxlen=READINGS_KEPT))
+        self._reads_all = False  # whether this reading takes all rows of a source that usually gives only its changes
+        self._is_stopping = False
         self._is_logged = False
 
     @property
@@ -96,74 +102,131 @@ class TableFeed(ABC):
         """Take over the position of the last commit. Returns whether the first copy was complete."""
 
     @abstractmethod
-    async def _run(self) -> None:
-        """Follow the source until the feed stops."""
+    async def _read_source(self) -> None:
+        """Commit the changes of the source in a block of `_reading`, and call `_report` after it."""
 
     async def start(self) -> None:
         """Read the position of the last commit, and begin to follow the source."""
+        state, statuses = self.state, self._database._sources
+        state.refusal = statuses.get(self.table).refusal
+        statuses.put(self.table, state)
         if (parts := self._database.tables[self.table].parts) and not parts.own:
             self._complete()  # this node stores none of the rows
-            self._report_caught_up()
+            state.is_caught_up = True
             return
         self._refreshes = RefreshQueue(self.table)
+        state.refreshes = self._refreshes if self._is_following else None
+        state.current_s = self._database._clock.monotonic_s()
+        await self._restore()
         if self._is_following:
-            self._database._refresh_queues[self.table] = self._refreshes
-            reason = f"it follows {self.followed}, which would undo the change. Write to this source, or to a branch"
-            self._database._writer.read_only.setdefault(self.table, reason)
-        receipts = await self._database.receipts(self._name).wait()
-        if receipts and self._continue(json.loads(receipts[-1].digest)):
-            self._complete()
-        else:
+            self._tasks.start(self._run(), "changes")
+
+    async def _restore(self) -> None:
+        """Restore the status of the last commit."""
+        receipts, clock = await self._database.receipts(self._name).wait(), self._database._clock
+        if not (receipts and self._continue(json.loads(receipts[-1].digest))):
             self._refuse_reads()
-        self._database._source_ages[self.table] = self._read_age_s
-        self._tasks.start(self._run(), "changes")
+            return
+        self._complete()
+        if self._is_pushed or not self._is_following:
+            self._report("")
+            return
+        age_s = max(0.0, clock.now().timestamp() - stored_ns / 1e9) if (stored_ns := receipts[-1].changed_ns) else 0.0
+        self.state.current_s = clock.monotonic_s() - age_s
+        if self._is_polled and age_s > self._every_s:
+            self._ready.clear()  # the start waits, so that the first answer is current or marked
+        self._set_deadline(max(self._every_s + GRACE_S - age_s, FIRST_COPY_S if self._is_polled else GRACE_S))
 
     async def stop(self) -> None:
         """Stop after the current commit."""
+        self._is_stopping = True
         await self._tasks.stop()
-        if queue := self._database._refresh_queues.pop(self.table, None):
-            queue.close()
-            if not self._database.tables[self.table].parts:
-                del self._database._writer.read_only[self.table]
-        self._database._source_ages.pop(self.table, None)
-        self._database._report_behind(self.table, is_behind=False)
+        self._set_deadline(None)
+        if self.state.refreshes:
+            self.state.refreshes.close()
+        self.state.refreshes = self.state.current_s = None
+        self._database._sources.set_trouble(self.state, "")
 
     async def wait(self, timeout_s: float) -> None:
-        """Wait until the first copy is in the table, or until the time is over."""
-        await wait_briefly(self._completed, timeout_s)
+        """Wait until the table can be read and has its status, or until the time is over."""
+        await wait_briefly(self._ready, timeout_s)
 
-    def _handle(self, error: Exception, failures: int) -> None:
-        """Record a failure. The first ones are expected while a node starts."""
-        if isinstance(error, self.expected):
-            if failures >= FAILURES_LOGGED and str(error) != self.state.trouble:
-                self._report_trouble(str(error))
-            is_starting = self._database._clock.monotonic_s() < self._quiet_until_s
-            if failures >= FAILURES_LOGGED and not (self._is_logged or is_starting):
-                self._is_logged = True
-                _logger.warning("table %r does not get changes of %s now: %s", self.table, self.followed, error)
-        else:
-            self._report_trouble(type(error).__name__)
-            _logger.error("table %r does not follow %s", self.table, self.followed, exc_info=error)
+    async def _run(self) -> None:
+        """Follow the source until the feed stops."""
+        while True:
+            try:
+                with self._refreshes.refreshing(lambda: bool(self.state.trouble)) if self._is_polled else nullcontext():
+                    await self._read_source()
+            except Exception as error:
+                if self._is_stopping:
+                    return
+                self._failures += 1
+                self._handle(error)
+            if self.state.is_complete:
+                self._ready.set()
+            await self._pause()
 
-    def _report_trouble(self, trouble: str) -> None:
-        """Record why the table lacks changes, or with an empty text that it has them. Answers are marked meanwhile."""
-        if not trouble or self._is_current:
-            self._succeeded_s = self._database._clock.monotonic_s()
-        self.state.trouble, self._is_logged = trouble, False
-        self._database._report_behind(self.table, is_behind=bool(trouble))
+    async def _pause(self) -> None:
+        """Wait until the next reading is due."""
+        await self._refreshes.pause(self._every_s)
+
+    @contextmanager
+    def _reading(self) -> Iterator[None]:
+        """Measure a block that takes over changes."""
+        if self.state.is_quiet:
+            self._end_quiet()
+            self._set_deadline(self._patience_s)
+        began_s, commits, self._reads_all = loop_time_s(), self.state.commits, False
+        yield
+        self._durations_s[self.state.commits > commits, self._reads_all].append(loop_time_s() - began_s)
 
     @property
-    def _is_current(self) -> bool:
-        return self._is_pushed and self.state.is_complete and not self.state.trouble
+    def _patience_s(self) -> float:
+        return self._every_s + 2 * max(map(median_low, self._durations_s.values()), default=0.0) + GRACE_S
 
-    def _read_age_s(self) -> float:
-        """Return the time since the last success, or since the start. It also grows while an attempt hangs."""
-        return 0.0 if self._is_current else self._database._clock.monotonic_s() - self._succeeded_s
+    def _report(self, trouble: str) -> None:
+        """Record that the source has answered, and why the table may lack changes anyway; empty if it is current."""
+        self._failures = 0
+        if not trouble:
+            self.state.current_s = self._database._clock.monotonic_s()
+            self.state.is_quiet = self.state.is_complete and (self._is_pushed or not self._is_following)
+            self._set_deadline(None if self.state.is_quiet else self._patience_s)
+        self._set_trouble(trouble)
+
+    def _handle(self, error: Exception) -> None:
+        """Record a failure."""
+        if not isinstance(error, self.expected):
+            self._set_trouble(type(error).__name__)
+            _logger.error("table %r does not follow %s", self.table, self.followed, exc_info=error)
+        elif self._failures > self._failures_tolerated:
+            if str(error) != self.state.trouble:
+                self._set_trouble(str(error))
+            if not self._is_logged and self._database._clock.monotonic_s() >= self._quiet_until_s:
+                self._is_logged = True
+                _logger.warning("table %r does not get changes of %s now: %s", self.table, self.followed, error)
+
+    def _set_deadline(self, seconds: float | None) -> None:
+        if self._deadline is not None:
+            self._deadline.cancel()
+        self._deadline = None if seconds is None else asyncio.get_running_loop().call_later(seconds, self._report_late)
+
+    def _report_late(self) -> None:
+        """Record that the source has neither answered nor failed in time."""
+        if self.state.refusal is None and not self.state.trouble:
+            self._set_trouble(f"reading {self.followed} takes longer than usual. The source may be locked or busy")
+
+    def _set_trouble(self, trouble: str) -> None:
+        if trouble and self.state.is_quiet:
+            self._end_quiet()
+        self._is_logged = False
+        self._database._sources.set_trouble(self.state, trouble)
+
+    def _end_quiet(self) -> None:
+        self.state.current_s, self.state.is_quiet = self._database._clock.monotonic_s(), False
 
     def _complete(self) -> None:
-        self.state.is_complete = True
-        self._completed.set()
-        self._database.allow_reads(self.table)
+        self.state.is_complete, self.state.refusal = True, None
+        self._ready.set()
         self._advanced.set()
 
     async def _wait_until(self, has_arrived: Callable[[], bool]) -> None:
@@ -175,19 +238,15 @@ class TableFeed(ABC):
     @property
     def _must_catch_up(self) -> bool:
         """Whether parts of placed tables wait until this table has the changes from before the start."""
-        database = self._database
-        return self.table not in database._caught_up and any(each.parts for each in database.tables.values())
-
-    def _report_caught_up(self) -> None:
-        """Record that the table has everything that its source had at the start."""
-        self._database._caught_up.add(self.table)
+        return not self.state.is_caught_up and any(each.parts for each in self._database.tables.values())
 
     def _refuse_reads(self) -> None:
-        self._database.refuse_reads(self.table, f"{self.followed} are being copied")
+        self.state.refusal = f"{self.followed} are being copied"
 
     def _receipt(self, position: object) -> Receipt:
-        """Return the receipt that stores a position with a commit."""
-        return Receipt(self._name, POSITION, json.dumps(position), replaces=True)
+        """Return the receipt that stores a position with a commit. Its time tells the next start how old it is."""
+        now_ns = int(self._database._clock.now().timestamp() * 1e9)
+        return Receipt(self._name, POSITION, json.dumps(position), changed_ns=now_ns, replaces=True)
 
     def _count(self, commit: Commit) -> None:
         """Add a commit to the numbers of the feed."""

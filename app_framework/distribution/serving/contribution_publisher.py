@@ -142,7 +142,7 @@ class Publisher:
         )
         parts = [turn, masks_version, self._members_version, sorted(branches.items()), contribution.priority]
         since = self._find_last_change(before, version)
-        followed = tuple(sorted(self._tables & self._database._refresh_queues.keys()))
+        followed = tuple(sorted(name for name in self._tables if self._database._sources.get(name).refreshes))
         contribution = replace(contribution, joined=joined, behind=behind, unchanged_since=since, followed=followed)
         parts += [behind, following, followed, [each.changed for each in joined.values()]]
         text = json.dumps([*parts, contribution.outline.digest, contribution.application])

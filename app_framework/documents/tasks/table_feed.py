@@ -7,7 +7,7 @@ counts once.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from itertools import islice
 from typing import Any
@@ -16,11 +16,15 @@ from typing_extensions import override
 
 from app_framework._internal.background import wait_briefly
 from app_framework._internal.json_text import parse, write
+from app_framework._internal.marks import DOCUMENTS
 from app_framework.database.database import Database
+from app_framework.database.feeding.misfits import Misfits, drop_unwanted_misfits, round_to_scale
 from app_framework.database.feeding.table_feed import RETRY_S, TableFeed
 from app_framework.database.model.changes import Change, Condition, Delete, IncomingRow, Insert
 from app_framework.database.model.keys import KeyCondition, with_keys
+from app_framework.database.model.rejected_rows import RejectedRow
 from app_framework.database.properties import DOCUMENT_ID
+from app_framework.database.versions.receipt import Receipt
 from app_framework.documents.databases import DocumentDatabases
 from app_framework.documents.errors import OutdatedReplicaError
 from app_framework.documents.model.change_vector import EMPTY, ChangeVector
@@ -32,6 +36,8 @@ PIECE = 20_000
 """The number of documents in one commit of the first copy."""
 CHECK_S = 5.0
 """The time after which the feed looks for changes without being told of any."""
+COUNTED = "counted"
+"""A field of positions since release 0.6. Earlier ones have not recorded what they left out, so all is copied again."""
 DOCUMENT = "document."
 """The beginning of a path that leads to a field of the document, in a table with one row for each element of a list."""
 
@@ -59,6 +65,8 @@ class FieldTableFeed(TableFeed):
         database: the analytic database.
     """
 
+    _is_polled = False
+    _failures_tolerated = 2
     _quiet_start_s = 30.0  # the source may be on nodes that are still starting
 
     expected = (*TableFeed.expected, MessengerError, RemoteError)
@@ -68,27 +76,80 @@ class FieldTableFeed(TableFeed):
         self._id_column = id_column
         self._columns = [column for column in database.tables[table]._of_source.columns if column != id_column]
         self._is_filtered = False  # whether all rows satisfy `where`, which may have been different before the start
+        self._conflicts: Set[str] = set()
+        self._misfits: Misfits | None = None  # None while it is not known what is stored
+        schema = database.tables[table]
+        types = {name: schema.columns[name].type for name in self._columns if name not in schema.key}
+        self._rounded = {name: kind for name, kind in types.items() if kind.family == "decimal"}
 
-    def _complete(self) -> None:
-        self._report_conflicts(len(self.state.in_conflict))
-        super()._complete()
+    @override
+    def report(self) -> dict[str, object]:
+        found = self.state.find_left_out(self._database.version)
+        return {**super().report(), "leftOut": found.count if found else 0, "inConflict": len(self._conflicts)}
 
-    def _report_conflicts(self, count: int) -> None:
-        """Let answers say how many documents the table lacks."""
-        self._database.left_out.pop(self.table, None)
-        if count:
-            self._database.left_out[self.table] = {self.followed: count}
+    async def _restore(self) -> None:
+        misfits = await self._load_misfits()
+        await super()._restore()
+        if not misfits.history:  # earlier releases have stored only the conflicts
+            self.state.left_out = misfits.count_at(0, self.followed, len(self._conflicts), ()).history
+        if self.state.left_out:
+            self._database._sources.announce()
+
+    async def _load_misfits(self) -> Misfits:
+        self._misfits = await Misfits.load(self._database, self.table)
+        self.state.left_out = self._misfits.history
+        return self._misfits
 
     async def _commit_rows(
         self,
-        rows: Sequence[IncomingRow],
-        old: Condition,
+        rows: Sequence[Mapping[str, object]],
+        replaced: Sequence[str] | None,
+        conflicts: Set[str],
         where: str,
-        position: object | None,
-        *,
-        new_version: bool = False,
+        position: Mapping[str, object] | None,
     ) -> None:
-        """Replace old rows in one commit, together with the position after it."""
+        """Replace rows in one commit, which also stores the position after it and all that the table then lacks.
+
+        Args:
+            rows: the new rows.
+            replaced: the ids of the documents or entries whose rows are removed; None for all.
+            conflicts: all ids that are in conflict afterwards.
+            where: the condition that rows must satisfy; empty for none.
+            position: the position after the commit; None if the feed cannot continue there.
+        """
+        database = self._database
+        before = after = self._misfits or await self._load_misfits()
+        if where:
+            rows = await drop_unwanted_misfits(database, database.tables[self.table]._of_source, rows, where)
+
+        def record_rejects(rejected: Sequence[RejectedRow], version: int) -> list[Receipt]:
+            nonlocal after
+            ids = (str(rows[each.row - 1][self._id_column]) for each in rejected)
+            readable = [*database.versions, *(each.base for each in database.branches.values())]
+            after = before.update(replaced, ids).count_at(version, self.followed, len(conflicts), readable)
+            self.state.left_out = after.history  # before anybody can read the version
+            return after.list_receipts(before)
+
+        changes = self._list_changes(rows, replaced, where)
+        receipt = self._receipt({**position, "conflicts": sorted(conflicts), COUNTED: True}) if position else None
+        self._misfits = None
+        try:
+            commit = await database._submit_copy(
+                changes, on_error="reject", receipt=receipt, record_rejects=record_rejects
+            ).wait()
+        except Exception:
+            await self._load_misfits()
+            raise
+        self._misfits, self._conflicts = after, set(conflicts)
+        self._is_filtered |= not commit.repeated
+        self._count(commit)
+        if after.history != before.history:
+            database._sources.announce()
+
+    def _list_changes(self, rows: Sequence[IncomingRow], replaced: Sequence[str] | None, where: str) -> list[Change]:
+        old = Condition("true" if replaced is None else "false")
+        if replaced or (replaced is not None and not rows):
+            old = with_keys(self._database.tables[self.table], [(id_,) for id_ in replaced], (self._id_column,))
         changes: list[Change] = [Delete(self.table, old), Insert(self.table, rows)]
         if where:
             unwanted = f"({where}) IS NOT TRUE"
@@ -96,16 +157,7 @@ class FieldTableFeed(TableFeed):
                 changes.append(Delete(self.table, old.narrow(unwanted)))
             else:
                 changes.append(Delete(self.table, Condition(unwanted)))
-        receipt = None if position is None else self._receipt(position)
-        commit = await self._database._submit_copy(
-            changes, on_error="reject", receipt=receipt, new_version=new_version
-        ).wait()
-        self._is_filtered |= not commit.repeated
-        self._count(commit)
-
-    def _old_rows(self, ids: Sequence[str]) -> Condition:
-        """Return the condition for the rows that some documents or entries have now."""
-        return with_keys(self._database.tables[self.table], [(id_,) for id_ in ids], (self._id_column,))
+        return changes
 
     def _rows_of(
         self, id_: str, document: object, fields: Mapping[str, str], list_: str = ""
@@ -123,6 +175,8 @@ class FieldTableFeed(TableFeed):
                     row[column] = _plain(_at(document, path.removeprefix(DOCUMENT)))
                 else:
                     row[column] = _plain(_at(element, path))
+            for column, kind in self._rounded.items():
+                row[column] = round_to_scale(row[column], kind)
             yield row
 
 
@@ -137,12 +191,15 @@ class DocumentTableFeed(FieldTableFeed):
         task: the id of the task that fills the table, which begins anew with another one; empty for a configured table.
     """
 
+    _every_s = CHECK_S
+    _news: asyncio.Event
+
     def __init__(
         self, table: str, source: DocumentSource, databases: DocumentDatabases, database: Database, *, task: str = ""
     ) -> None:
         collection = f"{source.database}/{source.collection}"
         name = f"documents {collection} into {table}{task and f' by {task}'}"
-        super().__init__(table, f"the documents of {collection}", name, DOCUMENT_ID, database)
+        super().__init__(table, DOCUMENTS + collection, name, DOCUMENT_ID, database)
         self.source = source
         self._databases = databases
         self._cursors: Mapping[str, int] = {}
@@ -171,33 +228,36 @@ class DocumentTableFeed(FieldTableFeed):
     def _continue(self, position: Mapping[str, Any]) -> bool:
         self._database_id, self._cursors = position["database"], position["cursors"]
         self._seen = ChangeVector.parse(position["seen"])
-        self.state.in_conflict = set(position["conflicts"])
+        self._conflicts = set(position["conflicts"])
+        if COUNTED not in position:
+            self._begin_again()
         record = self._databases.records.get(self.source.database)
-        return record is None or record.is_deleted or record.id == self._database_id  # a restored one is copied again
+        # A restored database has another id, and is copied again.
+        return record is None or record.is_deleted or (record.id == self._database_id and COUNTED in position)
 
     async def _run(self) -> None:
-        failures = 0
-        with self._databases.local.news(self.source.database) as news:
-            self._tasks.start(self._refreshes.serve(lambda: self._await_replicas(news), self.expected), "refreshes")
-            while True:
-                news.clear()
-                try:
-                    while await self._take_page():
-                        pass
-                    if self._must_catch_up:
-                        await self._compare_with_replicas()
-                    self._report_trouble("")
-                    failures = 0
-                except Exception as error:
-                    failures += 1
-                    self._handle(error, failures)
-                await wait_briefly(news, RETRY_S if failures else CHECK_S)
+        with self._databases.local.news(self.source.database) as self._news:
+            self._tasks.start(self._refreshes.serve(self._await_replicas, self.expected), "refreshes")
+            await super()._run()
 
-    async def _await_replicas(self, news: asyncio.Event) -> None:
+    async def _read_source(self) -> None:
+        self._news.clear()
+        with self._reading():
+            has_taken = await self._take_page()
+        if has_taken:
+            self._news.set()  # there may be more
+        elif self._must_catch_up:
+            await self._compare_with_replicas()
+        self._report("")
+
+    async def _pause(self) -> None:
+        await wait_briefly(self._news, RETRY_S if self._failures else CHECK_S)
+
+    async def _await_replicas(self) -> None:
         """Wait until the table has the changes that any replica has now, because each of them accepts writes."""
         id_ = self._databases.record(self.source.database).id
         known = await self._databases._read_known(self.source.database)
-        news.set()
+        self._news.set()
         await self._wait_until(
             lambda: self.state.is_complete and self._database_id == id_ and all(map(self._seen.covers, known))
         )
@@ -211,13 +271,13 @@ class DocumentTableFeed(FieldTableFeed):
             n: self._awaited.get(n, each) for n, each in zip(nodes, known, strict=True) if each is not None
         }
         if all(map(self._seen.covers, self._awaited.values())):
-            self._report_caught_up()
+            self.state.is_caught_up = True
 
-    def _handle(self, error: Exception, failures: int) -> None:
+    def _handle(self, error: Exception) -> None:
         """Record a failure, and begin again if the position is too old."""
         if getattr(error, "code", "") == OutdatedReplicaError.code:
             self._begin_again()
-        super()._handle(error, failures)
+        super()._handle(error)
 
     def _begin_again(self) -> None:
         """Copy everything again. The table keeps its rows until the new ones begin to replace them."""
@@ -238,45 +298,36 @@ class DocumentTableFeed(FieldTableFeed):
     async def _commit(self, page: Page, strategies: Strategies) -> None:
         """Commit a page. The first copy may be large, so it is committed in pieces, and the last one completes it."""
         is_first = not len(self._seen)
-        conflicts = set() if is_first else set(self.state.in_conflict)
+        conflicts = set() if is_first else set(self._conflicts)
         items, size = iter(page.items), PIECE if is_first else None
         if is_first:
             self._refuse_reads()
-        old = Condition("true")
+        replaced: Sequence[str] | None = None
         while True:
             rows, ids = await asyncio.to_thread(self._read, islice(items, size), strategies, conflicts)
             is_last = size is None or len(ids) < size
-            if not is_first:
-                old = self._old_rows(ids)
-            position = self._position(page, conflicts) if is_last else None
-            # Answers are cached for a version, and contain the number of conflicts. So another number needs a version,
-            # and must be there before it.
-            is_changed = is_last and len(conflicts) != len(self.state.in_conflict)
-            if is_changed:
-                self._report_conflicts(len(conflicts))
-            await self._commit_rows(rows, old, self.source.where, position, new_version=is_changed)
+            position = self._position(page) if is_last else None
+            await self._commit_rows(rows, replaced if is_first else ids, conflicts, self.source.where, position)
             self.state.taken += len(ids)
             if is_last:
                 break
-            old = Condition("false")
+            replaced = ()
         self._cursors, self._seen = page.advance(self._cursors), self._seen.merge(page.seen)
-        self.state.in_conflict = conflicts
         self._complete()
 
-    def _position(self, page: Page, conflicts: Iterable[str]) -> Mapping[str, Any]:
+    def _position(self, page: Page) -> Mapping[str, Any]:
         """Return the position after a page."""
         return {
             "database": self._database_id,
             "cursors": page.advance(self._cursors),
             "seen": str(self._seen.merge(page.seen)),
-            "conflicts": sorted(conflicts),
         }
 
     def _read(
         self, items: Iterable[Item], strategies: Strategies, conflicts: set[str]
-    ) -> tuple[list[IncomingRow], list[str]]:
+    ) -> tuple[list[Mapping[str, object]], list[str]]:
         """Return the new rows, and the ids of all documents that have changed."""
-        rows: list[IncomingRow] = []
+        rows: list[Mapping[str, object]] = []
         ids: list[str] = []
         for item in items:
             if isinstance(item, Revision):

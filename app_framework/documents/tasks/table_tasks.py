@@ -143,7 +143,7 @@ class TableTasks(TaskSource):
             if key not in wanted or wanted[key][1].id != followed.task:
                 del self._followed[key]
                 await followed.feed.stop()
-                self._database.allow_reads(followed.feed.table)
+                self._database._sources.remove(followed.feed.table)
         for key in wanted.keys() - self._followed.keys():
             database, record = wanted[key]
             target = record.definition.target

@@ -169,6 +169,7 @@ class FollowingFeed(SqlTableFeed):
             self._may_read_all = False
             return self._read_all()
         self._adopt(state, recording)
+        self._reads_all |= bool(compared) or everything is not None
         agrees = everything is not None or (checksums is not None and self._query_table(checksums.table) == expected)
         if agrees:
             self.last_agreement, self._failed_comparison = began, ""

@@ -14,7 +14,7 @@ from typing import Any, TypeVar
 import duckdb
 import pyarrow as pa
 
-from app_framework._internal.marks import Mark, lacks_rows
+from app_framework._internal.marks import Mark, needs_consent
 from app_framework.errors import ServiceUnavailableError, UserError
 from app_framework.olap import CubeQuery, Drillthrough, Manager, QueryError
 from app_framework.olap.errors import IncompleteAnswerError
@@ -330,8 +330,8 @@ class CubeResults:
         return await self.in_thread(lambda: self._passing(table, question.left)) if question.left else table
 
     def _accept_marks(self, missing: Sequence[Mark]) -> None:
-        """Keep the marks of an answer. Tools hide warnings, so one that lacks rows needs the client's consent."""
-        if not self._allows_partial and any(map(lacks_rows, missing)):
+        """Keep the marks of an answer. Tools hide warnings, so serious ones need the client's consent."""
+        if not self._allows_partial and any(map(needs_consent, missing)):
             action = 'To read it anyway, run SET partial_answers = on, or send "partial": true to /sql.'
             raise IncompleteAnswerError(missing, action)
         self.missing += [each for each in missing if each not in self.missing]

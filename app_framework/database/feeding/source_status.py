@@ -1,0 +1,146 @@
+"""The status of each table that follows a source. Feeds write it, and answers, health and metrics read it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Container, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING
+
+from app_framework._internal.marks import LeftOut, Mark, mark_tables
+from app_framework.database.commits.commit_listener import CommitNews
+from app_framework.database.versions.branches import MASTER
+
+if TYPE_CHECKING:
+    from app_framework._internal.clock import Clock
+    from app_framework.database.feeding.refresh import RefreshQueue
+    from app_framework.database.versions.snapshot import Snapshots
+
+
+@dataclass(slots=True)
+class SourceStatus:
+    """Everything that is known about the difference between a table and its source."""
+
+    followed: str = ""  # the source, for messages
+    refreshes: RefreshQueue | None = None  # None unless the table takes the changes of its source now
+    is_complete: bool = False  # whether the first copy is in the table
+    refusal: str | None = None  # why the table cannot be read, such as a copy that is under way
+    is_caught_up: bool = False  # whether the table has had all rows of its source since the start
+    current_s: float | None = None  # the monotonic time at which it was last known to be current; None without a feed
+    is_quiet: bool = False  # whether a source that sends its changes has sent none since then
+    trouble: str = ""  # why the table is behind; empty if it is current
+    behind_since: str = ""  # with `trouble`, `current_s` in ISO 8601
+    left_out: Sequence[tuple[int, LeftOut]] = ()  # the documents that it lacks from each version on, oldest first
+    taken: int = 0  # the number of documents, entries or rows that were taken over since the start
+    commits: int = 0  # the number of versions that the feed has made
+    rejected: int = 0  # the number of rows that did not fit the columns since the start
+    rejects: str = ""  # the file with the last of these rows
+    last_commit: datetime | None = None  # the time of the last version that the feed has made
+
+    def find_left_out(self, version: int) -> LeftOut | None:
+        """Return the documents or entries that a version of the table lacks; None if it has all."""
+        found = next((each for first, each in reversed(self.left_out) if first <= version), None)
+        return found if found and found.count else None
+
+
+class SourceStatuses:
+    """The statuses of one database. Any thread may read them.
+
+    Args:
+        snapshots: the versions and branches of the database.
+        clock: the time of the database.
+        tell: sends news to the listeners of commits.
+
+    Attributes:
+        by_table: the statuses. The mapping is replaced and never changed.
+    """
+
+    def __init__(self, snapshots: Snapshots, clock: Clock, tell: Callable[[list[CommitNews]], None]) -> None:
+        self.by_table: Mapping[str, SourceStatus] = {}
+        self._snapshots = snapshots
+        self._clock = clock
+        self._tell = tell
+
+    def get(self, table: str) -> SourceStatus:
+        """Return the status of a table, or an empty one if it follows nothing."""
+        return self.by_table.get(table) or SourceStatus()
+
+    def put(self, table: str, status: SourceStatus) -> None:
+        """Set the status of a table."""
+        self.by_table = {**self.by_table, table: status}
+
+    def remove(self, table: str) -> None:
+        """Forget the status of a table that no longer has a source."""
+        self.by_table = {name: each for name, each in self.by_table.items() if name != table}
+        self.announce()
+
+    def set_trouble(self, status: SourceStatus, trouble: str) -> None:
+        """Record why a table is behind, or with an empty text that it is not."""
+        was_behind, status.trouble = bool(status.trouble), trouble
+        if was_behind != bool(trouble):
+            since = datetime.fromtimestamp(self._clock.now().timestamp() - (self.read_age_s(status) or 0.0), UTC)
+            status.behind_since = f"{since:%Y-%m-%dT%H:%M:%SZ}" if trouble else ""
+            self.announce()
+
+    def announce(self) -> None:
+        """Tell the listeners of commits that the marks of answers have changed, even if no row has."""
+        following = [name for name, branch in self._snapshots.branches.items() if branch.follows]
+        self._tell([CommitNews(name, self._snapshots.newest, None) for name in (MASTER, *following)])
+
+    def read_age_s(self, status: SourceStatus) -> float | None:
+        """Return the time since a table was last known to be current; None if it has no feed."""
+        if status.current_s is None:
+            return None
+        return 0.0 if status.is_quiet else self._clock.monotonic_s() - status.current_s
+
+    def list_behind(self) -> dict[str, str]:
+        """Return the tables that are behind, each with the time at which it was last known to be current."""
+        return {name: since for name, each in self.by_table.items() if (since := each.behind_since)}
+
+    def list_left_out(
+        self, tables: Container[str], branch: str = MASTER, version: int | None = None
+    ) -> tuple[LeftOut, ...]:
+        """Return what some tables lack in a version, by default the newest. A frozen branch lacks what its base did."""
+        version = self._find_frozen_base(branch) or version or self._snapshots.newest
+        found = (each.find_left_out(version) for name, each in self.by_table.items() if name in tables)
+        return tuple(filter(None, found))
+
+    def list_marks(
+        self, node: str, tables: Container[str], branch: str = MASTER, version: int | None = None
+    ) -> tuple[Mark, ...]:
+        """Return the marks of an answer that has read some tables. A frozen branch is never behind."""
+        behind = {} if self._find_frozen_base(branch) else self.list_behind()
+        return mark_tables(node, tables, behind, self.list_left_out(tables, branch, version))
+
+    @property
+    def has_gaps(self) -> bool:
+        """Whether any answer can have a mark."""
+        return any(each.trouble or each.left_out for each in self.by_table.values())
+
+    @property
+    def condition(self) -> str:
+        """A text that changes whenever the same rows get other marks."""
+        return f"{self.list_behind()}{self.list_left_out(self.by_table)}" if self.by_table and self.has_gaps else ""
+
+    def _find_frozen_base(self, name: str) -> int | None:
+        branch = self._snapshots.branches.get(name)
+        return None if branch is None or branch.follows else branch.base
+
+
+class FollowedTables(Mapping[str, str]):
+    """A view of the tables that take the changes of a source now, each with the reason why it refuses writes."""
+
+    def __init__(self, statuses: SourceStatuses) -> None:
+        self._statuses = statuses
+
+    def __getitem__(self, table: str) -> str:
+        status = self._statuses.by_table[table]
+        if status.refreshes is None:
+            raise KeyError(table)
+        return f"it follows {status.followed}, which would undo the change. Write to this source, or to a branch"
+
+    def __iter__(self) -> Iterator[str]:
+        return (name for name, each in self._statuses.by_table.items() if each.refreshes)
+
+    def __len__(self) -> int:
+        return sum(1 for _ in self)
