@@ -26,6 +26,7 @@ from app_framework.distribution.querying.routing import (
 from app_framework.olap.builder.row_formulas import split_formulas
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
 from app_framework.olap.model.dimension import Hierarchy, levels_of
+from app_framework.olap.model.part_level import PART_LEVEL
 from app_framework.olap.model.tree import find_owner
 from app_framework.olap.partial.arrangement import ApplicationPart
 from app_framework.olap.partial.distinct import KnownDictionaries
@@ -546,6 +547,7 @@ def _routed_by(
     computed = {
         level.name
         for level in table.levels
+        if level.name != PART_LEVEL  # the part of a row is stored with it
         if not outline.levels[level.name].text.replace("_", "").replace(".", "").isalnum()
         or "TIME ZONE" in outline.levels[level.name].type
     }
