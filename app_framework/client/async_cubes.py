@@ -27,6 +27,7 @@ from app_framework.client.query_document import (
     json_value,
     names,
     query_document,
+    read_order,
 )
 from app_framework.client.text import missing_text
 
@@ -123,10 +124,18 @@ def _write_cell(
     columns: Names = (),
     where: Where | None = None,
     limit: int | None = None,
+    order: Order = (),
     **more: Unpack[ReadOptions],
 ) -> Document:
     """Return the document of a drillthrough. The methods for it have these parameters."""
-    return _write_fields(coordinates=dict(coordinates or {}), columns=names(columns), where=where, limit=limit, **more)
+    return _write_fields(
+        coordinates=dict(coordinates or {}),
+        columns=names(columns),
+        where=where,
+        limit=limit,
+        order=read_order(order or ()) or None,
+        **more,
+    )
 
 
 def _write_fields(**fields: object) -> Document:
@@ -214,6 +223,7 @@ class AsyncCube:
             columns: columns of the base table, or of others by their path. By default all columns of the base table.
             where: the filters of the query that returned the cell.
             limit: the most rows.
+            order: a column to sort by before `limit` applies, or several. ``"-day"`` is descending.
             **more: ``branch``, ``version``, ``timeout``.
         """
         return await self._access.drillthrough(self.name, cell)

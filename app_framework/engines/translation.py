@@ -202,7 +202,15 @@ def common_rules(
             raise UntranslatableError(f"date_trunc('{unit.lower()}')")
         return call(*periods[unit], node.this)
 
+    def sort(node: exp.Expr) -> exp.Expr:
+        if node.parent is not node.root():  # only the order of a drillthrough is written for all engines
+            raise UntranslatableError("ordered")
+        return node
+
     return {
+        exp.Order: sort,
+        exp.Ordered: as_it_is,
+        exp.IsNan: lambda node: call("isNaN", node.this),
         exp.Upper: lambda node: call(upper, call(replace, node.this, "ß", "ẞ")),
         exp.Lower: lambda node: call(lower, call(replace, node.this, "Σİ", "σi")),  # noqa: RUF001 - Greek
         exp.DPipe: joined,

@@ -427,15 +427,18 @@ def build_query(
 ) -> CubeQuery:
     """Return a query whose arguments may have the short spellings of the client, such as ``order="-revenue"``."""
     fields = {name: value for name, value in more.items() if value is not None}
-    order = fields.get("order", ())
-    terms = [order] if isinstance(order, str | Mapping) else order
-    fields["order"] = [read_order(each)[0] if isinstance(each, str) else each for each in terms]
+    fields["order"] = _expand_order(fields.get("order", ()))
     fields["all_members"] = names(fields.get("all_members", ()))
     filters = {
         name: json_value(each) if isinstance(each, range | set | frozenset) or hasattr(each, "__array__") else each
         for name, each in (where or {}).items()
     }
     return CubeQuery(names(measures), names(levels), filters, **fields)
+
+
+def _expand_order(order: Any) -> list[Order | Mapping[str, object]]:
+    terms = [order] if isinstance(order, str | Mapping) else order
+    return [read_order(each)[0] if isinstance(each, str) else each for each in terms]
 
 
 @dataclass(frozen=True, slots=True)
@@ -526,9 +529,12 @@ class Asking(ABC):
         where: Mapping[str, object] | None = None,
         limit: int | None = None,
         branch: str = MASTER,
+        order: str | Mapping[str, object] | Sequence[str | Order | Mapping[str, object]] = (),
     ) -> RowsResult:
         """Return the rows that a cell counts."""
-        request = Drillthrough(coordinates or {}, names(columns), where or {}, limit, branch)
+        request = Drillthrough(
+            coordinates or {}, names(columns), where or {}, limit, branch, order=_expand_order(order)
+        )
         return self._drill_through(request)
 
     def members(

@@ -55,6 +55,8 @@ class _Drillthrough(Protocol):
     def coordinates(self) -> Iterable[str]: ...
     @property
     def columns(self) -> Iterable[str] | None: ...
+    @property
+    def _sorted_by(self) -> Iterable[str]: ...
 
 
 class AccessCheck:
@@ -165,7 +167,8 @@ class AccessCheck:
     def check_drillthrough(self, cube: str, drillthrough: _Drillthrough) -> AuditedRead:
         """Refuse a drillthrough of a protected branch, and return the read like `check_query`."""
         filters = dict.fromkeys([*drillthrough.coordinates, *_filters(drillthrough.query)])
-        return self._read(cube, drillthrough.query, columns=drillthrough.columns or ["*"], filters=filters)
+        columns = dict.fromkeys([*(drillthrough.columns or ["*"]), *drillthrough._sorted_by])
+        return self._read(cube, drillthrough.query, columns=columns, filters=filters)
 
     def check_members(self, cube: str, level: str, query: _Query | None = None) -> AuditedRead:
         """Refuse to list the members of a level on a protected branch, and return the read like `check_query`."""

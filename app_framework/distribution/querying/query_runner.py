@@ -228,7 +228,7 @@ class QueryRunner:
             ids = {share.data_cube.id for each in routed.plans for share in each.shares}
             await self._resolve_trees(view, routed.split.plan, plain.query, ids, deadline_s)
             reads = {
-                application: [replace(each, levels=tuple(cell.columns)) for each in cuboids]
+                application: [replace(each, levels=(*cell.columns, *cell._sorted_by)) for each in cuboids]
                 for application, cuboids in list_reads(routed.plans).items()
             }
             missing = self._accept(await self._check(view, cell.query, reads, ids, deadline_s))

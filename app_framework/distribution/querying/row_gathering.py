@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
+from itertools import product
 from typing import TYPE_CHECKING
 
 from app_framework.database.model.datatype import DataType
@@ -20,7 +22,7 @@ from app_framework.distribution.querying.scatter_gather import (
     missing_in,
     requested_versions,
 )
-from app_framework.distribution.serving.row_reading import RowsQuery
+from app_framework.distribution.serving.row_reading import RowsQuery, read_directions
 from app_framework.olap.errors import (
     INVALID_QUERY,
     QueryError,
@@ -29,11 +31,15 @@ from app_framework.olap.errors import (
 )
 from app_framework.olap.execution.arrow import ArrowRows
 from app_framework.olap.execution.drillthrough import Drillthrough, RowSet, RowSetColumn
+from app_framework.olap.long_queries import run_aside
 from app_framework.olap.planner.statement import Statement
 
 if TYPE_CHECKING:
     from app_framework.distribution.discovery.data_cube_registry import DataCubeRegistry
     from app_framework.distribution.discovery.view import View
+
+SORTED_IN_LOOP_MAX = 10_000
+"""More rows are sorted in a thread, so that the node serves other requests meanwhile."""
 
 NodeRows = tuple[str, int, ArrowRows]
 """The node, the version and the rows of a data cube."""
@@ -69,7 +75,20 @@ class RowGatherer:
             for share in plan.shares
         ]
         came = [each for several in await all_of(coming) for each in several]
-        return self._merged(name, came, drillthrough)
+        came = came or await self._fetch_columns(view, plans, drillthrough, deadline_s)
+        is_long = bool(drillthrough.order) and sum(len(rows) for _, _, rows in came) > SORTED_IN_LOOP_MAX
+        return await run_aside(lambda: self._merged(name, came, drillthrough), if_long=is_long)
+
+    async def _fetch_columns(
+        self, view: View, plans: Sequence[ApplicationPlan], drillthrough: Drillthrough, deadline_s: float
+    ) -> list[NodeRows]:
+        """Return the empty answer of any data cube for a cell that none holds. Only data cubes know the columns."""
+        usable = self._registry.usable & view.published.keys()
+        for plan in plans:
+            for cuboid, data_cube in product(filter(None, plan.cuboids), plan.table.route((), usable).queried):
+                with suppress(DataCubeFailedError):
+                    return [await self._request(view, Share(0, cuboid, data_cube), drillthrough, deadline_s)]
+        return []
 
     async def _rows_of(
         self,
@@ -104,8 +123,11 @@ class RowGatherer:
             view.branch_of(share.data_cube.id, query.branch),
             requested_versions(query).get(contribution.id.node, view.version_of(share.data_cube.id, query.branch)),
             left_s(deadline_s, query.timeout_s),
+            order=query.orders,
         )
         rows = await self._client.rows(contribution, rows_query)
+        if query.order and not read_directions(rows.columns):
+            raise DataCubeFailedError(contribution.id.node, "it runs an earlier release, which cannot sort rows")
         return contribution.id.node, rows.versions.get("", 0), rows
 
     def _merged(self, name: str, came: list[NodeRows], drillthrough: Drillthrough) -> RowSet:
@@ -120,13 +142,16 @@ class RowGatherer:
                 text = f"{other}. List columns in `columns` that all nodes have."
                 raise QueryError.of([QueryProblem(INVALID_QUERY, "columns", text)])
             columns = wider
-        rows = ArrowRows.together([each.cast(columns) for _, _, each in came], limit)
+        parts = [each.cast(columns) for _, _, each in came]
+        rows = ArrowRows.together(parts, limit)
         if len(rows) > self._limits.rows_max:
             raise TooLargeError(self._limits.rows_max)
+        if drillthrough.order and came:
+            rows = ArrowRows.together(parts, None).sort(read_directions(columns), limit)
         versions = {node: version for node, version, _ in came}
         return RowSet(
             name,
-            columns,
+            rows.columns,
             count=sum(each.count for _, _, each in came),
             versions=versions,
             stream=rows,

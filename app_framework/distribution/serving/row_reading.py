@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
@@ -12,15 +13,27 @@ from app_framework.distribution.protocol.json_documents import Text, Whole, read
 from app_framework.olap.access.hidden_fields import Concealed, drillable
 from app_framework.olap.access.restricted_model import drillable_part
 from app_framework.olap.errors import UNKNOWN_BRANCH, UNKNOWN_VERSION, QueryError, QueryProblem
-from app_framework.olap.execution.drillthrough import Drillthrough, RowPlan, RowSet, delivered, open_rows, plan_rows
+from app_framework.olap.execution.drillthrough import (
+    Drillthrough,
+    RowPlan,
+    RowSet,
+    RowSetColumn,
+    delivered,
+    open_rows,
+    plan_rows,
+)
 from app_framework.olap.long_queries import run_aside
 from app_framework.olap.model.cube_model import CubeModel
 from app_framework.olap.partial.executor import bind
 from app_framework.olap.partial.query import PartialCuboid, Restriction, are_long
+from app_framework.olap.query import Order
 from app_framework.security.closed_tables import NO_TABLES, ClosedTables
 
 if TYPE_CHECKING:
     from app_framework.database import Database
+
+_SORT_KEY = {False: "#sort ascending ", True: "#sort descending "}
+"""The beginnings of the columns that follow the requested ones, by which a query cube merges sorted rows."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,6 +48,7 @@ class RowsQuery:
     timeout_s: float = 30.0
     hide: tuple[str, ...] = ()  # the levels, hierarchies and measures whose columns the user must not see
     closed: ClosedTables = NO_TABLES  # the tables whose unused columns the user must not see
+    order: tuple[Order, ...] = ()  # release 0.5 ignores it, and sends no sort keys
 
     def to_bytes(self) -> bytes:
         """Return the query as it is sent."""
@@ -48,6 +62,7 @@ class RowsQuery:
                 "timeout_ms": max(1, round(self.timeout_s * 1000)),
                 **({"hide": self.hide} if self.hide else {}),
                 **({"closed": self.closed} if self.closed else {}),
+                **({"order": self.order} if self.order else {}),
             }
         )
 
@@ -62,7 +77,15 @@ class RowsQuery:
         where = PartialCuboid.parse(found.frame).where
         timeout_s = found.timeout_ms / 1000
         return RowsQuery(
-            where, found.columns, found.limit, found.branch, found.version, timeout_s, found.hide, found.closed
+            where,
+            found.columns,
+            found.limit,
+            found.branch,
+            found.version,
+            timeout_s,
+            found.hide,
+            found.closed,
+            found.order,
         )
 
 
@@ -78,6 +101,7 @@ class _RowsDocument:
     timeout_ms: Whole
     hide: tuple[str, ...] = ()
     closed: ClosedTables = NO_TABLES
+    order: tuple[Order, ...] = ()
 
 
 class DataCubeRowReader:
@@ -123,7 +147,9 @@ class DataCubeRowReader:
     def _plan(self, query: RowsQuery) -> RowPlan:
         bound = bind(drillable(self._whole, self._concealed), PartialCuboid(where=query.where))
         shown = drillable_part(self._whole, conceal_parts(self._concealed), query.hide, query.closed)
-        plan = plan_rows(shown, Drillthrough(columns=query.columns, limit=query.limit))
+        plan = plan_rows(shown, Drillthrough(columns=query.columns, limit=query.limit, order=query.order))
+        keys = (replace(key.column, name=f"{_SORT_KEY[key.descending]}{i}") for i, key in enumerate(plan.order))
+        plan = replace(plan, columns=(*plan.columns, *keys))
         # Only the conditions of the query apply. They already contain the defaults of slicing hierarchies.
         joins = self._tree.needed(bound.joins)
         cell = replace(plan.cell, tree=self._tree, conditions=bound.where, joins=joins, time_zone=bound.time_zone)
@@ -132,3 +158,8 @@ class DataCubeRowReader:
 
     def __repr__(self) -> str:
         return f"<DataCubeRowReader of cube {self._whole.name!r}>"
+
+
+def read_directions(columns: Sequence[RowSetColumn]) -> list[bool]:
+    """Return for each sort key in the rows of a data cube whether it is descending."""
+    return [descending for each in columns for descending, start in _SORT_KEY.items() if each.name.startswith(start)]

@@ -322,6 +322,18 @@ class ArrowRows:
         table = pa.concat_tables([part._table for part in parts]) if parts else pa.table({})
         return ArrowRows(columns, sum(part.count for part in parts), {}, table.slice(0, limit))
 
+    def sort(self, descending: Sequence[bool], limit: int | None) -> ArrowRows:
+        """Return the first rows in the order of their last columns, one for each direction, without these columns."""
+        import pyarrow.compute as pc
+
+        shown = len(self.columns) - len(descending)
+        numbered = self._table.rename_columns([f"c{i}" for i in range(len(self.columns))])
+        places = pc.sort_indices(
+            numbered, [(f"c{i}", "descending" if each else "ascending") for i, each in enumerate(descending, shown)]
+        )
+        table = self._table.select([*range(shown)]).take(places[:limit])
+        return ArrowRows(self.columns[:shown], self.count, self.versions, table)
+
     def rows(self, sql: str, parameters: Sequence[object] = ()) -> Iterator[list[Row]]:
         """Yield the rows in batches. No statement is run."""
         for batch in self._table.to_batches(max_chunksize=BATCH_ROWS_MAX):

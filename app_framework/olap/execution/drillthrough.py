@@ -17,8 +17,8 @@ from typing import TYPE_CHECKING, Protocol, TypeVar, runtime_checkable
 
 from app_framework.database.engine.query_pool import PendingResult
 from app_framework.database.expressions.parser import UnresolvedNameError
-from app_framework.database.model.datatype import VARCHAR, DataType
-from app_framework.database.model.quoting import quote
+from app_framework.database.model.datatype import BIGINT, VARCHAR, DataType
+from app_framework.database.model.quoting import literal, quote
 from app_framework.database.model.rows import ArrowBatch, Row
 from app_framework.database.versions.branches import MASTER
 from app_framework.errors import near_matches
@@ -35,18 +35,20 @@ from app_framework.olap.errors import (
 from app_framework.olap.freshness import write_marks
 from app_framework.olap.model.aggregation import summand
 from app_framework.olap.model.cube_model import AggregateMeasure, CubeModel
-from app_framework.olap.model.dimension import Join, JoinTree, Path
+from app_framework.olap.model.dimension import NATURAL, Join, JoinTree, LevelOrder, Path
 from app_framework.olap.planner.cells import ConditionWriter
 from app_framework.olap.planner.cuboids import Cuboid
 from app_framework.olap.planner.plan import QueryPlan, plan_cell
 from app_framework.olap.planner.statement import Statement, measured_tables, utc_sql
-from app_framework.olap.query import CubeQuery, read_cell, read_query
+from app_framework.olap.query import CubeQuery, Order, member_text, read_cell, read_query
 
 if TYPE_CHECKING:
     from app_framework.database.versions.history import DataView
 
 COLUMNS_MAX = 1_000
-_SHARED = ("where", "any", "limit", "branch", "version", "timeout", "time-zone", "define", "min-version", "fresh")
+_SHARED = (
+    "where", "any", "order", "limit", "branch", "version", "timeout", "time-zone", "define", "min-version", "fresh",
+)  # fmt: skip
 """The fields with the same meaning in a query."""
 
 _FIELDS = ("coordinates", "columns", *_SHARED)
@@ -70,6 +72,8 @@ class Drillthrough:
         define: the levels that that query defines, if `coordinates` or the filters name them.
         min_version: the `versions` of a write that the rows must include.
         fresh: whether tables read their sources first.
+        order: the columns to sort the rows by before `limit` applies: ``{"by": …, "descending": …}``. They are named
+            as in `columns`, and need not be among them.
     """
 
     coordinates: Mapping[str, object] = field(default_factory=dict)
@@ -84,6 +88,7 @@ class Drillthrough:
     define: Mapping[str, Mapping[str, object]] = field(default_factory=dict)
     min_version: Mapping[str, int] = field(default_factory=dict)
     fresh: bool = False
+    order: Sequence[Order | Mapping[str, object]] = ()
     query: CubeQuery = field(init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:
@@ -95,6 +100,10 @@ class Drillthrough:
     def timeout_s(self) -> float:
         """`timeout` in seconds."""
         return self.query.timeout_s
+
+    @property
+    def _sorted_by(self) -> tuple[str, ...]:
+        return tuple(each.by for each in self.query.orders)
 
     def to_dict(self) -> dict[str, object]:
         """Return the JSON document of this drillthrough, without fields that have their default."""
@@ -160,6 +169,7 @@ class RowColumn:
     joins: frozenset[Path]  # the paths of the tables that it reads
     sql: str  # the SQL of the column
     type: DataType
+    order: LevelOrder = NATURAL  # of a level
 
     def output(self, time_zone: str = "") -> str:
         """Return the SQL of the answered value, in a type that JSON, Arrow and Python can write."""
@@ -173,6 +183,14 @@ class RowColumn:
 
 
 @dataclass(frozen=True, slots=True)
+class SortKey:
+    """A value by which rows are sorted. Null comes last in both directions."""
+
+    column: RowColumn
+    descending: bool
+
+
+@dataclass(frozen=True, slots=True)
 class RowPlan:
     """The rows of one cell."""
 
@@ -180,6 +198,7 @@ class RowPlan:
     columns: tuple[RowColumn, ...]
     joins: tuple[Join, ...]  # all joins, including those of the columns
     limit: int | None
+    order: tuple[SortKey, ...] = ()
 
     def at(self, sources: Mapping[str, str]) -> RowPlan:
         """Return the plan over other rows of the same tables, such as those of an older version."""
@@ -194,9 +213,11 @@ def plan_rows(model: CubeModel, drillthrough: Drillthrough, known: Sequence[Quer
     """
     problems = ProblemList(known)
     columns = _row_columns(model, drillthrough.columns, problems)
+    order = tuple(_list_sort_keys(model, drillthrough.query.orders, problems))
     cell = plan_cell(model, drillthrough.coordinates, drillthrough.query, problems)
-    wanted = {join.path for join in cell.joins}.union(*(column.joins for column in columns))
-    return RowPlan(cell, columns, model.joins.needed(wanted), drillthrough.query.limit)
+    read = (*columns, *(key.column for key in order))
+    wanted = {join.path for join in cell.joins}.union(*(column.joins for column in read))
+    return RowPlan(cell, columns, model.joins.needed(wanted), drillthrough.query.limit, order)
 
 
 def write_count(plan: RowPlan) -> Statement:
@@ -208,8 +229,10 @@ def write_rows(plan: RowPlan) -> Statement:
     """Return the statement that reads the cell's rows."""
     columns = "".join(f"\n  {column.output(plan.cell.time_zone)}," for column in plan.columns).removesuffix(",")
     statement = _write(plan, columns, plan.joins)
+    terms = [f"{key.column.sql}{' DESC' * key.descending} NULLS LAST" for key in plan.order]
+    order = f"\nORDER BY {', '.join(terms)}" if terms else ""
     limit = "" if plan.limit is None else f"\nLIMIT {plan.limit}"
-    return Statement(statement.text + limit, statement.parameters, grouped=False)
+    return Statement(statement.text + order + limit, statement.parameters, grouped=False)
 
 
 def _write(plan: RowPlan, select: str, joins: Sequence[Join]) -> Statement:
@@ -227,26 +250,71 @@ def _write(plan: RowPlan, select: str, joins: Sequence[Join]) -> Statement:
 
 def _row_columns(model: CubeModel, names: Sequence[str], problems: list[QueryProblem]) -> tuple[RowColumn, ...]:
     tree = model.joins
-    refused = {problem.field for problem in problems}
     if not names:
         if not tree.base.columns:
             text = "you may read no column of the base table. List columns of joined tables, or levels by full name."
             problems.append(QueryProblem(INVALID_QUERY, "columns", text))
         return tuple(_column(tree, name, (name,)) for name in tree.base.columns)
-    found = []
-    for position, name in enumerate(names):
-        field = f"columns[{position}]"
-        try:
-            found.append(_column(tree, name, _steps(name)))
-        except UnresolvedNameError as error:
-            levels = [level for level in model.find_levels(name) if level.full_name == name and not level.derived]
-            if levels:
-                found.append(RowColumn(name, levels[0].joins, levels[0].sql, levels[0].type))
-            elif (share := _find_share(model, name)) is not None:
-                found.append(share)
-            elif field not in refused:
-                problems.append(QueryProblem(INVALID_QUERY, field, f"{error.reason}.", error.near))
-    return tuple(found)
+    found = (_find_column(model, name, f"columns[{position}]", problems) for position, name in enumerate(names))
+    return tuple(filter(None, found))
+
+
+def _find_column(model: CubeModel, name: str, field: str, problems: list[QueryProblem]) -> RowColumn | None:
+    """Return a column of a table, a level or a share. If there is none of that name, add a problem."""
+    try:
+        return _column(model.joins, name, _steps(name))
+    except UnresolvedNameError as error:
+        levels = [level for level in model.find_levels(name) if not level.derived]
+        for level in levels:
+            if level.full_name == name:
+                return RowColumn(name, level.joins, level.sql, level.type, level.order)
+        share = _find_share(model, name)
+        if share is None and all(problem.field != field for problem in problems):
+            near = tuple(level.full_name for level in levels) or error.near
+            problems.append(QueryProblem(INVALID_QUERY, field, f"{error.reason}.", near))
+        return share
+
+
+def _list_sort_keys(model: CubeModel, orders: Sequence[Order], problems: list[QueryProblem]) -> Iterator[SortKey]:
+    for position, order in enumerate(orders):
+        field = f"order[{position}].by"
+        if (column := _find_column(model, order.by, field, problems)) is None:
+            continue
+        for key in _expand_order(column, reverse=order.descending):
+            if key.column.type.family in ("array", "other"):
+                text = f"rows cannot be sorted by {order.by!r} of type {key.column.type.name}. Choose another column."
+                problems.append(QueryProblem(INVALID_QUERY, field, text))
+            yield replace(key, column=_make_comparable(key.column))
+
+
+def _expand_order(column: RowColumn, *, reverse: bool) -> Iterator[SortKey]:
+    """Yield the keys for the order of `LevelOrder.terms`, as values that engines compute and nodes can send."""
+    own, descending = column.order, column.order.descending != reverse
+    if own.key:
+        assert own.type is not None, "a key has a type"
+        yield SortKey(RowColumn(column.name, column.joins | own.joins, own.row_key(column.sql), own.type), descending)
+    elif own.members:
+        tests = [*(f"= {_write_member(member, column.type)}" for member in own.members), "IS NOT NULL"]
+        places = " ".join(f"WHEN ({column.sql}) {test} THEN {place}" for place, test in enumerate(tests))
+        yield SortKey(RowColumn(column.name, column.joins, f"CASE {places} END", BIGINT), descending)
+    yield SortKey(column, reverse if own.key else descending)
+
+
+def _write_member(member: object, kind: DataType) -> str:
+    if isinstance(member, int):  # engines cast no texts to numbers
+        return str(member)
+    text = literal(member_text(member))
+    return text if kind.family == "text" else f"CAST({text} AS {kind.sql})"
+
+
+def _make_comparable(column: RowColumn) -> RowColumn:
+    """Return a value that DuckDB, Arrow and engines sort alike. They disagree on NaN, UUIDs and enums."""
+    if column.type.family == "float":
+        return replace(column, sql=f"CASE WHEN NOT isnan({column.sql}) THEN {column.sql} END")
+    if column.type.family in ("text", "uuid"):
+        return replace(column, sql=f"CAST({column.sql} AS VARCHAR)", type=VARCHAR)
+    is_constant = '"' not in column.sql  # after ORDER BY, a bare number is the position of a column
+    return replace(column, sql=f"CAST({column.sql} AS {column.type.sql})") if is_constant else column
 
 
 def name_share(measure: str) -> str:

@@ -85,6 +85,7 @@ Drillthrough = _body_of(
     coordinates=dict[str, Scalar],
     where=Filters,
     any=list[Filters],
+    order=list[Sort],
 )
 ProvenQuery = create_model(
     "ProvenQuery",
