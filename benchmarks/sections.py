@@ -51,6 +51,7 @@ from benchmarks.sql_answers import idle_connections, sql_over_the_wire
 from benchmarks.star.pivots import compare_pivots
 from benchmarks.star.queries import compare_star_queries
 from benchmarks.start import help_page, lone_node, node_start, relational_start, small_start
+from benchmarks.streamed import streamed_answers
 from benchmarks.suite import each_question, engine_suite
 from benchmarks.tables import table_recovery, tables
 from benchmarks.totals import subtotals_and_distinct
@@ -149,6 +150,7 @@ that reads Parquet files, and needs Java 17.""",
             "suite": Comparison(engine_suite, 25),
             "dashboard": Comparison(dashboard),
             "totals": Comparison(subtotals_and_distinct),
+            "streamed": Comparison(streamed_answers),
             "clients": Comparison(many_clients, 25),
             "kept": Comparison(kept_answers),
             "covered": Comparison(covered_queries),
