@@ -166,6 +166,16 @@ def is_full(error: BaseException) -> bool:
     )
 
 
+def advise_on_disk(path: Path) -> str:
+    """Return the cure if a file or folder cannot be written because it is read-only or its disk is full, else empty."""
+    path = path.absolute()
+    present = next(each for each in (path, *path.parents) if os.path.exists(each))  # noqa: PTH110 (it never raises)
+    for each in (present,) if present.is_dir() else (present.parent, present):
+        if not os.access(each, os.W_OK):
+            return f"{each} is read-only for this user: mount its disk for writing, or correct its permissions"
+    return f"Free up disk space for {present}" if shutil.disk_usage(present).free < MEGABYTE else ""
+
+
 def with_free_space(reason: object, file: Path) -> str:
     """Return why a file cannot be written, with the space that its disk has left."""
     try:

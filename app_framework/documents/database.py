@@ -54,6 +54,7 @@ from app_framework.documents.storage.commit_queue import CommitQueue
 from app_framework.documents.storage.database_file import Change, DatabaseFile, Page, Pull, StoredDocument
 from app_framework.documents.storage.document import time_text
 from app_framework.storage.free_space import release_space
+from app_framework.storage.soundness import DamagedFileError
 
 T = TypeVar("T")
 Replicas = int | Literal["majority"]
@@ -512,6 +513,8 @@ class DocumentDatabase:
 
     async def tidy(self) -> None:
         """Remove what no replica needs any more: traces of deleted documents, and outdated rows of the log."""
+        if self.file.soundness.damage:
+            return
         if self._trouble:
             await self.in_transaction(self.file.check_disk)
         now_ms = int(self._retention_clock.now_s() * 1000)
@@ -538,9 +541,9 @@ class DocumentDatabase:
         """Wait for the last transaction, and close the file."""
         await self._queue.close()
         await self._updates.close()
-        if self.file.end != self._marked_end:
+        if self.file.end != self._marked_end and not self.file.soundness.damage:
             self.file.renew_mark()
-            with suppress(DatabaseWriteError):  # without it, a copy that is made now counts as the newest one
+            with suppress(DatabaseWriteError, DamagedFileError):  # then a copy that is made now counts as the newest
                 await self.in_transaction(lambda: None)
         await self._queue.close()
         self.file.close()

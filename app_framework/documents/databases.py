@@ -205,7 +205,7 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
         others = tuple(member.node for member in record.members if member.node != self.node)
         if record.member(self.node) is None:
             raise DatabaseUnavailableError(name, f"it is on {', '.join(others)}", others)
-        raise DatabaseUnavailableError(name, "its copy is not complete yet", others)
+        raise DatabaseUnavailableError(name, self.local.explain_absence(name), others)
 
     def __contains__(self, name: object) -> bool:
         return name in self.local.served

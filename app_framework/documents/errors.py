@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
+from pathlib import Path
 
 from app_framework._internal.deprecation import renamed_argument
+from app_framework._internal.disk import advise_on_disk
 from app_framework.client.documents.errors import (
     ConcurrencyError as ConcurrencyError,
     DocumentConflictError as DocumentConflictError,
@@ -154,7 +156,11 @@ class DatabaseFileError(FrameworkError):
     reason: str  # why
 
     def __str__(self) -> str:
-        return f"the database file {self.path} cannot be used: {self.reason}"
+        return ". ".join(
+            filter(
+                None, (f"the database file {self.path} cannot be used: {self.reason}", advise_on_disk(Path(self.path)))
+            )
+        )
 
 
 @dataclass(eq=False)
@@ -166,7 +172,8 @@ class DatabaseWriteError(ServiceUnavailableError):
     reason: str  # the error of the disk
 
     def __str__(self) -> str:
-        return f"the database file {self.path} cannot be written: {self.reason}. Free up disk space; nothing was stored"
+        advice = advise_on_disk(Path(self.path)) or "Free up disk space"
+        return f"the database file {self.path} cannot be written: {self.reason}. {advice}; nothing was stored"
 
 
 @dataclass(eq=False)
@@ -322,6 +329,12 @@ class DatabaseUnavailableError(ServiceUnavailableError):
 
     def __str__(self) -> str:
         return f"database {self.database!r} cannot be served by this node: {self.reason}"
+
+
+class LostDatabaseError(DatabaseUnavailableError):
+    """Raised when the only file of a database is missing or damaged."""
+
+    retryable = False
 
 
 @dataclass(eq=False)

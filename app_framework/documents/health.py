@@ -23,6 +23,9 @@ def health_of(databases: DocumentDatabases, others: Sequence[WaitingStorage] = (
         databases: the databases of the node.
         others: its other storage, such as keyed tables.
     """
+    losses = [f"database {name!r} is lost: {loss}" for name, loss in sorted(databases.local.lost.items())]
+    if losses := losses + [loss for each in others if (loss := each._describe_loss())]:
+        return Health.down("; ".join(losses), databases=len(databases))
     if broken := {name: database.trouble for name, database in databases.items() if database.trouble}:
         troubles = "; ".join(f"{name}: {trouble}" for name, trouble in sorted(broken.items()))
         return Health.down(f"the disk does not accept changes of databases: {troubles}", databases=len(databases))
@@ -39,6 +42,7 @@ def health_of(databases: DocumentDatabases, others: Sequence[WaitingStorage] = (
     waiting = [each.waiting_reason for each in others if each.waiting_reason]
     if incomplete or silent or kept or differences or waiting:
         reasons = [f"not complete yet: {', '.join(incomplete)}"] if incomplete else []
+        reasons += [f"{name}: {databases.local.explain_absence(name)}" for name in incomplete]
         reasons += [f"no changes arrive: {', '.join(silent)}"] if silent else []
         reasons += kept
         reasons += [f"conflicts stay open: {difference}" for difference in differences]

@@ -33,7 +33,7 @@ class FileMark:
     def accepts(self, text: str) -> bool:
         """Return whether a file with this text is the newest one."""
         try:
-            return bool(text) and text in self.path.read_text(encoding="utf-8").split()
+            return bool(text) and text.encode() in self.path.read_bytes()[:MARK_BYTES].split()
         except FileNotFoundError:
             return False
 

@@ -100,7 +100,10 @@ class FolderAge:
 
     def _compare(self, known: int) -> tuple[int, bool]:
         path = self._folder / FILE
-        age = int(path.read_text(encoding="utf-8") or 0) if path.exists() else 0
+        try:
+            age = int(path.read_bytes())
+        except (FileNotFoundError, ValueError):  # without proof of its age, the folder counts as an earlier copy
+            age = 0
         marks = list(self._folder.glob(self._marks)) if age < known else []
         for mark in marks:
             mark.unlink(missing_ok=True)

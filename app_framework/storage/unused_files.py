@@ -16,6 +16,7 @@ from collections.abc import Callable, Collection, Sequence
 from contextlib import closing
 from pathlib import Path
 
+from app_framework._internal.damage import describe_set_aside
 from app_framework._internal.data_files import Evidence, delete_data
 from app_framework.cluster.store.deletions import REVOKED, deletion_key
 from app_framework.cluster.store.interface import ConsensusStore
@@ -60,6 +61,9 @@ class UnusedFiles:
 
     def describe(self) -> str:
         """Return the kept files and what to do with them; empty without any."""
+        return "; ".join(filter(None, (self._describe_unused(), describe_set_aside(self._folder))))
+
+    def _describe_unused(self) -> str:
         kept = [
             str(path) for id_, paths in self._kept.items() if self._is_unused(id_) for path in paths if path.exists()
         ]
@@ -140,7 +144,7 @@ class UnusedFiles:
                 await asyncio.to_thread(delete_data, path, evidence)
         elif files and self._kept.get(id_) != files:
             self._kept[id_] = files
-            _logger.warning("%s", self.describe())
+            _logger.warning("%s", self._describe_unused())
 
     def _inspect(self, paths: Sequence[Path]) -> dict[Path, bool]:
         """Return for each SQLite file whether it may have data."""

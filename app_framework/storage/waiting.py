@@ -12,3 +12,7 @@ class WaitingStorage(ABC):
     @abstractmethod
     def waiting_reason(self) -> str:
         """The reason for waiting; empty if there is none."""
+
+    def _describe_loss(self) -> str:
+        """Return the data whose only copy is missing or damaged, with the cure; empty without any."""
+        return ""

@@ -15,6 +15,7 @@ from contextlib import ExitStack, closing, contextmanager
 from dataclasses import replace
 from pathlib import Path
 
+from app_framework._internal.damage import check_json_text, find_loss, refuse_zeros, set_aside
 from app_framework._internal.disk import with_free_space
 from app_framework._internal.json_text import parse
 from app_framework._internal.system.durability import SQLITE_FULL_SYNC, set_synchronous
@@ -22,6 +23,7 @@ from app_framework.cluster.membership.conflicts import conflicts_folder, keep_co
 from app_framework.documents.errors import DatabaseFileError, DatabaseWriteError
 from app_framework.storage.file_mark import FileMark, new_text
 from app_framework.storage.free_space import SHRINKABLE, prepare_release, release_space
+from app_framework.storage.soundness import Soundness
 from app_framework.tables.log import RECENT_MAX, SCHEMA, ChangeLog
 from app_framework.tables.operations import REQUEST_MARK, EntryRow
 from app_framework.tables.partition import PartitionRecord, PartitionState, Row
@@ -63,7 +65,8 @@ class TableFile:
         recent_max: see `ChangeLog`.
 
     Raises:
-        DatabaseFileError: the file is damaged, or was written by a newer version of this program.
+        DatabaseFileError: the file cannot be opened, or was written by a newer version of this program.
+        DamagedFileError: the file is damaged. Any method may find that out.
     """
 
     def __init__(self, path: Path, *, is_durable: bool = True, recent_max: int = RECENT_MAX) -> None:
@@ -72,7 +75,11 @@ class TableFile:
         """Whether `tidy` has more to do."""
         self._synchronous = "FULL" if is_durable else "OFF"
         self._saved: dict[int, tuple[int | None, PartitionState]] = {}
-        if not path.exists():
+        self.soundness = Soundness(path, lambda connection: check_json_text(connection, "rows", "value"))
+        if path.exists():
+            self.soundness.check_before_use()
+        else:
+            set_aside(path, path.parent)  # a new file must not get the log of a lost one
             _create(path)
         try:
             with ExitStack() as opened:
@@ -82,13 +89,15 @@ class TableFile:
                     reason = f"it has format {meta['format']}, and this program knows {FORMAT}"
                     raise DatabaseFileError(str(path), reason)
                 prepare_release(self._writer)
+                self._begin_expiring()
+                self._writer.executescript(f"BEGIN;{SCHEMA};COMMIT")
+                self.log = ChangeLog(self._writer, recent_max=recent_max)
+                self.states()  # damage in them is found before there are replicas
                 self._reader = self._connect()
                 opened.pop_all()
         except sqlite3.Error as error:
+            self.soundness.diagnose(error)
             raise DatabaseFileError(str(path), str(error)) from error
-        self._begin_expiring()
-        self._writer.executescript(f"BEGIN;{SCHEMA};COMMIT")
-        self.log = ChangeLog(self._writer, recent_max=recent_max)
         self.id = meta["id"]
         """The id of this file. A file that is made anew has another one."""
         self.numbers_after = time.time_ns() // 1_000 if "mark" in meta else 0
@@ -164,6 +173,7 @@ class TableFile:
         except BaseException as error:
             if self._writer.in_transaction:
                 self._writer.execute("ROLLBACK")
+            self.soundness.diagnose(error)
             self._saved.clear()
             self.log.read_again()
             if isinstance(error, sqlite3.OperationalError):
@@ -180,9 +190,10 @@ class TableFile:
         found = {}
         for number, text in self._writer.execute("SELECT number, state FROM partitions").fetchall():
             stored = json.loads(text)
-            if stored["end"] is None:
+            if (end := stored["end"]) is None:
                 stored["end"] = self.log.last(number)
-            found[number] = PartitionState.from_json(stored)
+            found[number] = state = PartitionState.from_json(stored)
+            self._saved[number] = end, replace(state, epochs=[*state.epochs])  # so reads need no space on the disk
         return found
 
     def save(self, number: int, state: PartitionState) -> None:
@@ -219,8 +230,12 @@ class TableFile:
 
     def read(self, number: int, key: str) -> Row | None:
         """Return a row as the last transaction left it. This takes a few microseconds."""
-        row = self._reader.execute(_GET, (number, key)).fetchone()
-        return Row(key, *row) if row else None
+        try:
+            row = self._reader.execute(_GET, (number, key)).fetchone()
+            return _read_row(key, *row) if row else None
+        except sqlite3.DatabaseError as error:
+            self.soundness.diagnose(error)
+            raise
 
     def scan(
         self, partitions: Sequence[int], *, prefix: str, tag: str, now_ms: int, limit: int
@@ -277,10 +292,14 @@ class TableFile:
     @contextmanager
     def snapshot(self) -> Iterator[sqlite3.Connection]:
         """Return a connection that reads the file as of one moment, for any thread."""
-        with closing(self._connect()) as connection:
-            connection.execute("PRAGMA query_only=ON")
-            connection.execute("BEGIN")
-            yield connection
+        try:
+            with closing(self._connect()) as connection:
+                connection.execute("PRAGMA query_only=ON")
+                connection.execute("BEGIN")
+                yield connection
+        except sqlite3.DatabaseError as error:
+            self.soundness.diagnose(error)
+            raise
 
     def close(self) -> None:
         """Close the file."""
@@ -288,6 +307,7 @@ class TableFile:
         self._writer.close()
 
     def _connect(self) -> sqlite3.Connection:
+        self.soundness.report(find_loss(self.path))
         connection = sqlite3.connect(self.path, isolation_level=None, check_same_thread=False, cached_statements=64)
         try:
             set_synchronous(connection, self._synchronous)
@@ -312,7 +332,7 @@ class PartitionRows:
     def get(self, key: str) -> Row | None:
         """Return a row, or the trace of a removed one."""
         row = self._connection.execute(_GET, (self._number, key)).fetchone()
-        return Row(key, *row) if row else None
+        return _read_row(key, *row) if row else None
 
     def put(self, rows: Iterable[Row]) -> None:
         """Write rows with their numbers."""
@@ -325,7 +345,7 @@ class PartitionRows:
 
     def after(self, sequence: int, limit: int) -> Iterator[Row]:
         """Return the rows with larger numbers, in their order."""
-        return self._log.after(self._number, sequence, limit)
+        return (_read_row(*row) for row in self._log.after(self._number, sequence, limit))
 
     def page(self, after_key: str, limit: int) -> Iterator[Row]:
         """Return the rows with larger keys, in their order."""
@@ -333,7 +353,7 @@ class PartitionRows:
             "SELECT key, sequence, value FROM rows WHERE partition=? AND key>? ORDER BY key LIMIT ?",
             (self._number, after_key, limit),
         )
-        return (Row(*row) for row in rows)
+        return (_read_row(*row) for row in rows)
 
     def keys(self, after_key: str, limit: int) -> list[str]:
         """Return the larger keys of rows that are not removed, in their order."""
@@ -376,6 +396,10 @@ class PartitionRows:
         """Remove everything."""
         self._connection.execute("DELETE FROM rows WHERE partition=?", (self._number,))
         self._log.clear(self._number)
+
+
+def _read_row(key: str, sequence: int, value: str | None) -> Row:
+    return Row(key, sequence, value and refuse_zeros(value))
 
 
 def _create(path: Path) -> None:

@@ -283,6 +283,10 @@ class KeyedTables(WaitingStorage):
     def waiting_reason(self) -> str:
         return "; ".join(filter(None, (self._nodes.waiting_reason, self._registry.unused.describe())))
 
+    @override
+    def _describe_loss(self) -> str:
+        return "; ".join(filter(None, map(self._owned.describe_loss, tuple(self.records))))
+
     # -- tables --------------------------------------------------------------------------------------------------------
 
     def record(self, name: str) -> TableRecord:
@@ -344,7 +348,7 @@ class KeyedTables(WaitingStorage):
         if self._is_open and NAME.match(name):
             await self._registry.fetch(name)  # another node may have created it a moment ago
         record = self.record(name)
-        if name in self._declared:
+        if name in self._declared and not self._owned.describe_loss(name):  # a lost one has to make way for its backup
             raise DeclaredTableError(name, self._declared[name])
         await self._engine_of(record).delete(record)
         await self._registry.delete(record)

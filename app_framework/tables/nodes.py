@@ -14,6 +14,7 @@ from app_framework.documents.subjects import ROOT
 from app_framework.messaging.beacon import Beacon
 from app_framework.messaging.bus import Message
 from app_framework.messaging.messenger import Messenger
+from app_framework.storage.soundness import DamagedFileError
 from app_framework.tables.clock import TableClock
 from app_framework.tables.partition import SILENCE_S, ReplicaId
 
@@ -144,7 +145,7 @@ class TableNodes:
         now_s = asyncio.get_running_loop().time()
         if now_s > self._measured_s + SIZES_EVERY_S:
             self._measured_s = now_s
-            with suppress(sqlite3.Error):  # the next time may be better
+            with suppress(sqlite3.Error, DamagedFileError):  # the next time may be better
                 self.sizes[self.name] = await asyncio.to_thread(measure)
 
     async def announce(self, files: Collection[str], *, is_idle: bool) -> None:

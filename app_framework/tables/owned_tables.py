@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Any
 
 from app_framework._internal.background import BackgroundTasks
+from app_framework._internal.damage import set_aside
 from app_framework.documents.subjects import subject_of
 from app_framework.errors import ServiceUnavailableError
 from app_framework.messaging.bus import Message
@@ -26,6 +27,7 @@ from app_framework.messaging.errors import MessengerError
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.service import Service
 from app_framework.storage.folder_age import FolderAge
+from app_framework.storage.soundness import WATCH_EVERY_S, DamagedFileError
 from app_framework.tables.changes import Changes, TableChanges
 from app_framework.tables.engine import Keys
 from app_framework.tables.errors import PartitionUnavailableError, UnknownTableError, UnstableTableError
@@ -69,6 +71,7 @@ class OwnedTables(ForwardingEngine):
         self._age = FolderAge(nodes.name, folder, "tables", "*.mark", lambda: registry.store)
         self._tasks = BackgroundTasks("keyed tables with owners")
         self._is_leaving = False
+        self._damage: dict[Path, str] = {}  # the findings about files that have yet to be set aside
         self._well_placed: dict[str, tuple[TableRecord, object]] = {}
         """The last record of each table that needed no change, with the situation of the nodes at that time."""
 
@@ -78,6 +81,29 @@ class OwnedTables(ForwardingEngine):
         """Compare the folder with the consensus store. Without a cluster, that is in the folder, too."""
         if self.nodes.is_in_cluster:
             self._tasks.start(self._age.run(self._last_changes, lambda: None), "age")
+        self._tasks.start(self._watch_files(), "checking files")
+
+    async def _watch_files(self) -> None:
+        while True:
+            await asyncio.sleep(WATCH_EVERY_S)
+            for name in tuple(self._replicas):
+                if (replicas := self._replicas.get(name)) is not None:
+                    await replicas.file.soundness.watch()
+
+    def describe_loss(self, name: str) -> str:
+        """Return that a lost file of this node had the only copy of partitions, with the cure; empty if it had not."""
+        replicas, record = self._replicas.get(name), self.registry.records.get(name)
+        if replicas is None or record is None:
+            return ""
+        owners = (each.owner for each in record.partitions if len(each.active) == 1)
+        if not (count := sum(each[0] == self.nodes.name and each != replicas.id for each in owners)):
+            return ""
+        return (
+            f"table {name!r} has lost the only copy of {count} of its {len(record.partitions)} partitions, because "
+            f"{replicas.file.path} was missing or damaged. Delete the table at this node with "
+            f"'DELETE /tables/{name}?confirm={name}'. Then restore it from a backup with "
+            f"'af restore --database {name}', or create it again to begin empty"
+        )
 
     async def serve(self, messenger: Messenger) -> Service:
         """Answer feeds on other nodes."""
@@ -154,7 +180,8 @@ class OwnedTables(ForwardingEngine):
         if record.name not in self._replicas:
             if self.nodes.is_in_cluster:
                 await self._age.compared.wait()
-            file = await asyncio.to_thread(TableFile, self._path(record), is_durable=record.settings.storage == "disk")
+            file = await asyncio.to_thread(self._open_file, record)
+            file.soundness.on_damage(lambda: self._tasks.start(self._open_again(record.name, file), "damaged file"))
             if file.is_restored:
                 try:
                     record = await self._replace_older_copy(record, file)
@@ -163,13 +190,27 @@ class OwnedTables(ForwardingEngine):
                     raise
                 self.registry.keep(record)
             self._replicas[record.name] = self._open_replicas(record, file)
+            if loss := self.describe_loss(record.name):
+                _logger.error("%s", loss)
         replicas, partitions = self._replicas[record.name], self.registry.records[record.name].partitions
         replicas.receive_records(partitions)
         # A consensus store with an earlier state may name a former file of this node, which nobody has any more.
         owners = (each.owner for each, here in zip(partitions, replicas.partitions, strict=True) if here.state.is_whole)
         if any(node == self.nodes.name and file != replicas.file.id for node, file in owners):
-            self._tasks.start(self._open_older_copy(record.name, replicas.file), "former file")
+            self._tasks.start(self._open_again(record.name, replicas.file), "former file")
         self.stop_asking_former_owners(record)
+
+    def _open_file(self, record: TableRecord) -> TableFile:
+        """Open the file of a table. A new one with another id replaces a damaged one, and copies from other nodes."""
+        path, is_durable = self._path(record), record.settings.storage == "disk"
+        if path not in self._damage:
+            try:
+                return TableFile(path, is_durable=is_durable)
+            except DamagedFileError as error:
+                self._damage[path] = error.damage
+        kept = set_aside(path, self._folder)
+        _logger.warning("the file %s %s%s", path, self._damage.pop(path), f"; it is kept as {kept}" if kept else "")
+        return TableFile(path, is_durable=is_durable)
 
     def _open_replicas(self, record: TableRecord, file: TableFile) -> TableReplicas:
         return TableReplicas(
@@ -180,7 +221,7 @@ class OwnedTables(ForwardingEngine):
             send=lambda node, messages: self._tasks.start(self._send(record.id, node, messages), "messages"),
             propose=lambda number, new: self.registry.propose(record, number, new),
             fetch=lambda: self.registry.fetch_soon(record.name),
-            replace=lambda: self._tasks.start(self._open_older_copy(record.name, file), "older copy"),
+            replace=lambda: self._tasks.start(self._open_again(record.name, file), "older copy"),
             starting_s=self.nodes.starting_s,
             is_ahead=bool(self._age.is_ahead),
             announced_s=self.nodes.announced_s,
@@ -204,15 +245,18 @@ class OwnedTables(ForwardingEngine):
     def _path(self, record: TableRecord) -> Path:
         return self._folder / f"{record.name}-{record.id}.db"
 
-    async def _open_older_copy(self, name: str, file: TableFile) -> None:
-        """Open a file again after another node has noticed that it is an older copy of itself."""
+    async def _open_again(self, name: str, file: TableFile) -> None:
+        """Open a table again whose file has turned out to be damaged, or an older copy of itself."""
         async with self.registry.changing:
             if name not in self._replicas or self._replicas[name].file is not file:
                 return  # another partition has noticed it, too
-            file.set_aside()
+            if file.soundness.damage:
+                self._damage[file.path] = file.soundness.damage
+            else:
+                file.set_aside()
             await self.close(self.registry.record(name))
         while name in self.registry.records and name not in self._replicas:
-            with suppress(ServiceUnavailableError):
+            with suppress(ServiceUnavailableError, OSError):
                 await self.registry.receive(self.registry.records[name])
             await asyncio.sleep(RETRY_S)
 

@@ -8,12 +8,13 @@ import math
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Sequence
 from concurrent.futures import Executor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any, NamedTuple
 
 from app_framework._internal.background import BackgroundTasks
 from app_framework._internal.disk import disk_trouble
 from app_framework.documents.errors import DatabaseWriteError, TooManyWritesError
+from app_framework.storage.soundness import DamagedFileError
 from app_framework.tables.copy_window import CopyWindow
 from app_framework.tables.file import TableFile
 from app_framework.tables.partition import (
@@ -78,6 +79,7 @@ class StoredPartitions:
 
     def __init__(self, node: str, file: TableFile, partitions: int, now_s: float, **options: Any) -> None:
         self.file = file
+        self.is_full = False
         self.id = (node, file.id)
         self.partitions = self._replicas(partitions, now_s, **options)
         self._lasting_options = {name: value for name, value in options.items() if name == "announced_s"}
@@ -123,7 +125,8 @@ class StoredPartitions:
         else:
             with self.file.transaction():
                 effects = self._effects(events, now_s)
-                self.file.tidy()
+                if not self.is_full:
+                    self.file.tidy()
                 for number in numbers:
                     self.file.save(number, self.partitions[number].state)
         for number in numbers:
@@ -160,10 +163,13 @@ class StoredPartitions:
     def recover(self, now_s: float) -> None:
         """Begin again from what the file has, because the replicas in memory are ahead of it."""
         former = self.partitions
-        self._serving.clear()
+        # No other node can take over a partition without further active replicas, so its reads go on.
+        self._serving = {number: each for number, each in self._serving.items() if each.until_s == math.inf}
         self.partitions = self._replicas(len(former), now_s, **self._lasting_options)
         for replica, before in zip(self.partitions, former, strict=True):
             replica.met, replica.is_ahead, replica.is_current = before.met, before.is_ahead, before.is_current
+        for number, serving in self._serving.items():
+            self.partitions[number].serves_after_s = serving.from_s
 
 
 class TableReplicas(StoredPartitions):
@@ -212,7 +218,7 @@ class TableReplicas(StoredPartitions):
         self._propose = propose
         self._fetch = fetch
         self._replace = replace
-        self.is_full = self.is_resting = False
+        self.is_resting = False
         self._records: Sequence[PartitionRecord] = ()
         self._peers: Collection[ReplicaId] = ()
         """The other active replicas of all partitions."""
@@ -386,7 +392,7 @@ class TableReplicas(StoredPartitions):
             self._loop.call_soon(self._begin)  # with all events that arrive until then
 
     def _begin(self) -> None:
-        if self._running is not None or not self._events:
+        if self._running is not None or not self._events or self.file.soundness.damage:
             return
         events, self._events = self._events[:EVENTS_MAX], self._events[EVENTS_MAX:]
         if self.only_confirm(events):  # the way to a thread and back would take longer than the work
@@ -433,6 +439,11 @@ class TableReplicas(StoredPartitions):
 
     def _fail(self, error: BaseException, events: Sequence[Event]) -> None:
         """Begin again from what the file has, because the replicas in memory are ahead of it."""
+        with suppress(DamagedFileError):
+            self.file.soundness.diagnose(error)
+        if self.file.soundness.damage:  # the file is about to be closed, which answers all requests
+            self._serving.clear()
+            return
         self.recover(self._loop.time())
         failed, queued = _requests_in(events), _requests_in(self._events)
         for request in self._waiting.keys() - queued:

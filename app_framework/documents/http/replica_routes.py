@@ -21,6 +21,7 @@ from starlette.responses import Response
 from app_framework._internal.features import Feature
 from app_framework.cluster.http.forwarder import FORWARDED_BY, DatabaseForwarder, NodeUnavailableError, may_forward
 from app_framework.documents.databases import DocumentDatabases
+from app_framework.documents.errors import LostDatabaseError
 from app_framework.documents.placement.record import DatabaseRecord, DatabaseReplica
 from app_framework.web.autowired import REQUEST_CONTEXT, Resolver
 from app_framework.web.errors import InvalidBodyError, NoReplicaAnswersError, WrongNodeError
@@ -116,6 +117,8 @@ async def _answer_elsewhere(
         WrongNodeError: the request may not be forwarded, or was forwarded already.
         NoReplicaAnswersError: none of them answers.
     """
+    if loss := databases.local.lost.get(record.name):
+        raise LostDatabaseError(record.name, loss)
     forwarder: DatabaseForwarder = await find_forwarder(request)
     nodes = forwarder.nodes()
     if FORWARDED_BY in request.headers or not may_forward(request):
@@ -134,7 +137,7 @@ async def _answer_elsewhere(
         if member.node == databases.node:
             if record.name in databases:
                 return await handle(outgoing.replay())
-            reason = "its copy is not complete yet"
+            reason = databases.local.explain_absence(record.name)
         elif url is None:
             reason = "it is no longer a node of the cluster"
         elif forwarder.lacks(member.node, Feature.DOCUMENTS):

@@ -13,13 +13,16 @@ from collections.abc import Awaitable, Callable
 from contextlib import aclosing, suppress
 from pathlib import Path
 
+from app_framework._internal.damage import check_pages, find_damage, set_aside
 from app_framework._internal.data_files import Evidence, delete_data
-from app_framework.documents.errors import DatabaseUnavailableError
+from app_framework.documents.errors import DatabaseUnavailableError, LostDatabaseError
 from app_framework.documents.placement.record import DatabaseRecord, DatabaseReplica
-from app_framework.documents.storage.database_file import DatabaseFile
+from app_framework.documents.storage.database_file import DatabaseFile, check_content
 from app_framework.documents.subjects import subject_of
+from app_framework.errors import ServiceUnavailableError
 from app_framework.messaging.errors import MessengerError, RemoteError
 from app_framework.messaging.messenger import Messenger
+from app_framework.storage.soundness import DamagedFileError, Soundness
 
 _logger = logging.getLogger("app_framework.documents.replica_files")
 
@@ -57,6 +60,7 @@ class ReplicaFiles:
         self._new_log = new_log
         self._change = change
         self._is_durable = is_durable
+        self._damage: dict[Path, str] = {}  # the findings, so that no damaged file is served or checked again
 
     async def open(self, record: DatabaseRecord, member: DatabaseReplica) -> DatabaseFile:
         """Return the file of a replica. If it does not exist, create it, or copy it from another node.
@@ -67,22 +71,46 @@ class ReplicaFiles:
         path = self._folder / record.folder / f"{member.log}.db"
         await asyncio.to_thread(_take_renamed, path)
         if path.exists():
-            file = await self._open(path)
+            try:
+                file = await self._open_sound(path)
+            except DamagedFileError as error:
+                raise await self._report_lost(record, path, error.damage) from None
             return await self._rename(record, member, file) if file.is_restored else file
         if member.exists:
-            raise await self._report_lost(record, path)
+            raise await self._report_lost(record, path, "is missing")
         if not record.is_founded and member == record.members[0]:
             return await asyncio.to_thread(DatabaseFile.create, path, log=member.log, is_durable=self._is_durable)
         return await self._copy(record, member, path)
 
-    async def open_former(self, path: Path) -> DatabaseFile:
-        """Return a file that its database does not have any more, to hand its changes over."""
-        file = await self._open(path)
+    async def open_former(self, path: Path) -> DatabaseFile | None:
+        """Return a file that its database does not have any more, to hand its changes over; None if it is unusable."""
+        try:
+            file = await self._open_sound(path)
+        except DamagedFileError as error:
+            with suppress(DamagedFileError):  # its newest changes may still be readable
+                file = await self._open(path)
+                file.soundness.damage = error.damage
+                if not file.is_restored:
+                    return file
+                file.close()
+            await self.keep_damaged(path)
+            return None
         if not file.is_restored:
             return file
         # The other replicas would ignore changes whose numbers they know.
         renamed = await asyncio.to_thread(_renamed_copy, file, self._new_log(), is_durable=self._is_durable)
         return await self._replace(path, renamed)
+
+    def note_damage(self, file: DatabaseFile) -> None:
+        """Remember that a file turned out to be damaged while it was open."""
+        self._damage[file.path] = file.soundness.damage
+
+    async def keep_damaged(self, path: Path) -> None:
+        """Set a closed file aside, and delete its mark and its indexes."""
+        kept = await asyncio.to_thread(set_aside, path, self._folder)
+        await asyncio.to_thread(delete_replica, path, Evidence("copied", path.stem))
+        self._damage.pop(path, None)
+        _logger.warning("the damaged file %s is kept as %s", path.name, kept)
 
     async def begin_again(self, name: str, former: str, why: str) -> bool:
         """Give this node a new file in the record, which is a copy. Return whether that was possible.
@@ -95,6 +123,16 @@ class ReplicaFiles:
         log, reason = self._new_log(), f"{why}; it copies the documents again"
         record = await self._change(name, lambda newest: newest.copy_again(self._node, former, log, reason))
         return record.logs.get(self._node) == log
+
+    async def _open_sound(self, path: Path) -> DatabaseFile:
+        soundness = Soundness(path, check_content)
+        try:
+            soundness.report(self._damage.get(path, ""))
+            await asyncio.to_thread(soundness.check_before_use)
+            return await self._open(path)
+        except DamagedFileError as error:
+            self._damage[path] = error.damage
+            raise
 
     async def _open(self, path: Path) -> DatabaseFile:
         return await asyncio.to_thread(DatabaseFile, path, is_durable=self._is_durable)
@@ -121,15 +159,22 @@ class ReplicaFiles:
         _logger.warning("the file %s was an older copy; database %r goes on as %s", former.path, record.name, path.name)
         return await self._replace(former.path, path)
 
-    async def _report_lost(self, record: DatabaseRecord, path: Path) -> DatabaseUnavailableError:
+    async def _report_lost(self, record: DatabaseRecord, path: Path, damage: str) -> DatabaseUnavailableError:
         """Begin a new copy instead of a lost file, if another node has the documents."""
         if not any(each.exists and each.node != self._node for each in record.members):
-            return DatabaseUnavailableError(
-                record.name, f"its only file {path} is missing; restore it from a backup, or delete the database"
+            return LostDatabaseError(
+                record.name,
+                f"its only file {path} {damage}. Save what is left of it, and delete the database with "
+                f"'DELETE /databases/{record.name}?confirm={record.name}'. Then restore it from a backup with "
+                f"'af restore --database {record.name}', or create it again to begin empty",
             )
-        _logger.warning("the file %s is missing; database %r is copied from another node", path, record.name)
-        await self.begin_again(record.name, path.stem, "its file was lost")
-        return DatabaseUnavailableError(record.name, "its file was lost, and it is copied again")
+        why = "its file was damaged" if path in self._damage else "its file was lost"
+        try:
+            await self.begin_again(record.name, path.stem, why)
+        except ServiceUnavailableError:
+            return DatabaseUnavailableError(record.name, f"its file {path} {damage}; a new copy needs a majority")
+        _logger.warning("the file %s %s; database %r is copied from another node", path, damage, record.name)
+        return DatabaseUnavailableError(record.name, f"its file {path} {damage}, and it is copied again")
 
     async def _copy(self, record: DatabaseRecord, member: DatabaseReplica, path: Path) -> DatabaseFile:
         """Copy the file of another replica."""
@@ -139,7 +184,7 @@ class ReplicaFiles:
         path.parent.mkdir(parents=True, exist_ok=True)
         arriving = path.with_suffix(".copy")
         request = json.dumps({"id": record.id, "node": self._node, "log": member.log}).encode()
-        trouble: Exception | None = None
+        trouble: object = None
         for other in others:
             try:
                 stream = self._messenger.stream(
@@ -152,6 +197,10 @@ class ReplicaFiles:
             except (MessengerError, RemoteError) as error:
                 trouble = error
             else:
+                if damage := await asyncio.to_thread(find_damage, arriving, check_pages, check_content):
+                    trouble = f"the copy from {other} {damage}"
+                    _logger.warning("database %r is not copied from %s, whose file %s", record.name, other, damage)
+                    continue
                 copy = await asyncio.to_thread(
                     DatabaseFile.adopt, arriving, path, log=member.log, is_durable=self._is_durable
                 )

@@ -20,7 +20,7 @@ from app_framework._internal.clock import Clock
 from app_framework._internal.data_files import Evidence
 from app_framework.cluster.errors import ConflictError
 from app_framework.documents.database import DocumentDatabase
-from app_framework.documents.errors import DatabaseUnavailableError, DifferentResolversError
+from app_framework.documents.errors import DatabaseUnavailableError, DifferentResolversError, LostDatabaseError
 from app_framework.documents.limits import DocumentLimits
 from app_framework.documents.model.change_vector import ChangeVector
 from app_framework.documents.placement.nodes import DatabaseNodes
@@ -36,6 +36,7 @@ from app_framework.errors import FrameworkError, ServiceUnavailableError, UserEr
 from app_framework.messaging.bus import Message
 from app_framework.messaging.errors import MessengerError, RemoteError
 from app_framework.messaging.messenger import Messenger
+from app_framework.storage.soundness import WATCH_EVERY_S
 
 _logger = logging.getLogger("app_framework.documents.local_replicas")
 
@@ -82,6 +83,8 @@ class LocalReplicas:
         """The replicas that serve clients."""
         self.links: dict[str, dict[str, Link]] = {}
         """The links of each replica, by the node that they follow."""
+        self.lost: dict[str, str] = {}
+        """The databases whose only file is missing or damaged, each with the finding and the cure."""
         self._node = nodes.name
         self._is_in_cluster = nodes.is_in_cluster
         self._folder = folder
@@ -116,6 +119,7 @@ class LocalReplicas:
             self._close_service = [subscription.unsubscribe, self._service.close]
             self._tasks.start(self._announce_positions(), "positions")
         self._tasks.start(self._tidy(), "tidying")
+        self._tasks.start(self._watch_files(), "checking files")
 
     async def close(self) -> None:
         """Close all replicas."""
@@ -131,6 +135,11 @@ class LocalReplicas:
             return False
         first, *others = self._registry.records[name].members
         return first.node == self._node and not any(each.exists for each in others)
+
+    def explain_absence(self, name: str) -> str:
+        """Return why this node does not serve its replica of a database."""
+        reason = self._failures.get(name)
+        return self.lost.get(name) or f"its copy is not complete yet{f' ({reason})' if reason else ''}"
 
     async def _until_open(self) -> None:
         await self._registry.until(lambda: not any(map(self.is_opening, self._registry.records)))
@@ -152,7 +161,8 @@ class LocalReplicas:
     def _choose_served(self, name: str) -> None:
         """Offer a database from now on if the record names the replica of this node, else withdraw it."""
         replica, record = self.all.get(name), self._registry.records.get(name)
-        if replica is not None and record is not None and record.logs.get(self._node) == replica.file.log:
+        log = record.logs.get(self._node) if record is not None else None
+        if replica is not None and log == replica.file.log and not replica.file.soundness.damage:
             self.served[name] = replica
         else:
             self.served.pop(name, None)
@@ -171,19 +181,25 @@ class LocalReplicas:
             changed.clear()
             if name not in self._registry.records and name not in self.all:
                 del self._changed[name]
+                self.lost.pop(name, None)
                 self._failures.pop(name, None)
                 return
             try:
                 await self._follow_name(name)
+                self.lost.pop(name, None)
                 self._failures.pop(name, None)
                 continue
+            except LostDatabaseError as error:
+                if name not in self.lost:
+                    _logger.error("%s", error)
+                self.lost[name] = self._failures[name] = error.reason
             except Exception as error:
+                reason = error.reason if isinstance(error, DatabaseUnavailableError) else str(error)
                 if not isinstance(error, FrameworkError | UserError | OSError):
                     _logger.exception("the copy of database %r on this node cannot be maintained", name)
-                elif str(error) != self._failures.get(name):
-                    reason = error.reason if isinstance(error, DatabaseUnavailableError) else error
+                elif reason != self._failures.get(name):
                     _logger.info("database %r is not ready on this node yet: %s", name, reason)
-                self._failures[name] = str(error)
+                self._failures[name] = reason
             self._registry.progress.set()
             await wait_briefly(changed, RETRY_S)
             changed.set()
@@ -217,6 +233,10 @@ class LocalReplicas:
         member = record.member(self._node)
         database = self.all.get(record.name)
         is_current = database is not None and member is not None and database.file.log == member.log
+        if database is not None and is_current and database.file.soundness.damage:
+            self._files.note_damage(database.file)
+            await self._close(record.name)
+            database = None
         if database is not None and (database.file.is_restored or (is_current and database.is_leaving)):
             await self._close(record.name)
             database = None
@@ -270,6 +290,7 @@ class LocalReplicas:
             record, self._node, file, threads=self._threads, limits=self._limits, clock=self._clock
         )
         database.restored = self._changed[record.name].set
+        file.soundness.on_damage(lambda: self._apply_record(record.name))
         return database
 
     async def _copy_again(self, database: DocumentDatabase) -> None:
@@ -288,37 +309,55 @@ class LocalReplicas:
         self.served.pop(record.name, None)
         evidence = await self._hand_over(database, record)
         await self._close(record.name)
-        await asyncio.to_thread(delete_replica, database.file.path, evidence)
+        if evidence is None or database.file.soundness.damage:
+            await self._files.keep_damaged(database.file.path)
+        else:
+            await asyncio.to_thread(delete_replica, database.file.path, evidence)
 
     async def _retire_former_files(self, record: DatabaseRecord) -> None:
         """Delete files that were left when the node stopped, after their changes have reached the other replicas."""
         folder, member = self._folder / record.folder, record.member(self._node)
         for path in await asyncio.to_thread(lambda: sorted(folder.glob("*.db"))):
             if (member is None or path.stem != member.log) and record.name not in self.all:
-                file = await self._files.open_former(path)
+                if (file := await self._files.open_former(path)) is None:
+                    continue
                 former = self.all[record.name] = self._database(record, file)
                 await self._retire(former, record)
 
-    async def _hand_over(self, database: DocumentDatabase, record: DatabaseRecord) -> Evidence:
-        """Wait until another replica has all changes of this one, and return that as evidence."""
+    async def _hand_over(self, database: DocumentDatabase, record: DatabaseRecord) -> Evidence | None:
+        """Wait until another replica has all changes of this one, and return that as evidence.
+
+        Return None if the file is damaged, and another replica has tried in vain.
+        """
         for link in self.links.pop(record.name, {}).values():
             await link.close()
         everything = await database.leave()
         others = [each.node for each in record.members if each.node != self._node and each.exists]
         request = json.dumps({"id": record.id, "node": self._node, "log": database.file.log}).encode()
         trouble: object = "none of them has confirmed them"
+        is_refused = False
         for other in others if self._messenger is not None else ():
             assert self._messenger is not None
             try:
                 reply = await self._messenger.request(subject_of(other, "collect"), request, timeout_s=COPY_IDLE_S)
             except (MessengerError, RemoteError) as error:
                 trouble = error
+                is_refused |= isinstance(error, RemoteError)
             else:
                 if ChangeVector.parse(reply.data.decode()).covers(everything):
                     return Evidence("copied", database.file.path.stem)
+        if is_refused and database.file.soundness.damage:
+            return None
         raise DatabaseUnavailableError(
             record.name, f"the last changes of its copy here have not reached the other nodes: {trouble}", tuple(others)
         )
+
+    async def _watch_files(self) -> None:
+        while True:
+            await asyncio.sleep(WATCH_EVERY_S)
+            for name in tuple(self.served):
+                if (database := self.served.get(name)) is not None:
+                    await database.file.soundness.watch()
 
     async def _tidy(self) -> None:
         while True:

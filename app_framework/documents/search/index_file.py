@@ -31,12 +31,14 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
+from app_framework._internal.damage import CHECKED_AT_START_BYTES, check_pages, is_corruption
 from app_framework._internal.disk import size_of
 from app_framework._internal.system.durability import set_synchronous
 from app_framework.documents.model.query import parse_path
 from app_framework.documents.search.sql import Elements, Parameters, add_functions, sort_terms, value_of
 from app_framework.documents.storage.database_file import PARTITION, DatabaseFile
 from app_framework.storage.free_space import SHRINKABLE, prepare_release, release_space
+from app_framework.storage.soundness import DamagedFileError
 
 FORMAT = 1
 """The format of the tables. Files of another one are made again."""
@@ -126,7 +128,7 @@ class DocumentIndexes:
         self._idle: list[sqlite3.Connection] = []
         self._lock = threading.Lock()
         self._updated = threading.Condition()
-        self._is_closed = False
+        self._is_closed = self._is_damaged = False
 
     # -- what is needed ------------------------------------------------------------------------------------------------
 
@@ -185,6 +187,8 @@ class DocumentIndexes:
         """
         if self._writer is None and not self._is_needed():
             return False
+        if self._is_damaged:
+            self._begin_again()
         try:
             connection = self._writer = self._writer or self._open()
             with connection:  # it only begins to write the indexes, so writes of documents do not wait for it
@@ -201,6 +205,8 @@ class DocumentIndexes:
         except sqlite3.DatabaseError as error:
             if isinstance(error, sqlite3.OperationalError):  # the disk is full, for instance
                 raise
+            if is_corruption(error):
+                self._file.soundness.scrub()  # the error does not tell which of the two files is damaged
             self._begin_again()
             return True
         return is_more
@@ -217,6 +223,8 @@ class DocumentIndexes:
             set_synchronous(connection, "NORMAL")
             prepare_release(connection)
             add_functions(connection)
+            if size_of(self.path) <= CHECKED_AT_START_BYTES and (damage := check_pages(connection)):
+                raise sqlite3.DatabaseError(f"the file of the indexes {damage}")
             connection.execute("ATTACH ? AS documents", (str(self._file.path),))
             if not connection.execute("SELECT 1 FROM main.sqlite_master").fetchone():
                 connection.executescript(f"BEGIN; {_SCHEMA}")
@@ -236,7 +244,7 @@ class DocumentIndexes:
         """Remove the file, because it is damaged or belongs to other documents."""
         with self._lock:
             connections, self._idle = [*self._idle, *([self._writer] if self._writer else [])], []
-            self._writer, self._indexes, self._position = None, (), 0
+            self._writer, self._indexes, self._position, self._is_damaged = None, (), 0, False
             for connection in connections:
                 with suppress(sqlite3.Error):
                     connection.close()
@@ -360,8 +368,13 @@ class DocumentIndexes:
                 IndexView(position, _by_name(each for each in indexes if each.is_complete or each.field == TEXT)),
             )
             connection.execute("COMMIT")
-        except BaseException:
+        except BaseException as error:
             connection.close()
+            if is_corruption(error):
+                self._file.soundness.scrub()
+                self._indexes, self._is_damaged = (), True
+                self._wanted()
+                raise DamagedFileError(str(self.path), "is damaged, and is being rebuilt") from None
             raise
         with self._lock:
             if not self._is_closed and len(self._idle) < IDLE_MAX:

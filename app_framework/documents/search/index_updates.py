@@ -12,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from app_framework._internal.background import wait_briefly
 from app_framework.documents.search.index_file import LARGE, DocumentIndexes
 from app_framework.documents.storage.database_file import DatabaseFile
+from app_framework.storage.soundness import DamagedFileError
 
 _logger = logging.getLogger("app_framework.documents.index_updates")
 
@@ -58,6 +59,8 @@ class IndexUpdates:
             try:
                 while not self._is_closed and await self._loop.run_in_executor(THREADS, update):
                     pass
+            except DamagedFileError:  # the replica is about to be closed
+                break
             except sqlite3.OperationalError as error:  # the disk is full, for instance
                 if self._closing.is_set():
                     break

@@ -17,6 +17,7 @@ latest version of each.
 
 from __future__ import annotations
 
+import hashlib
 import json
 import secrets
 import shutil
@@ -27,9 +28,12 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass, replace
-from itertools import islice
+from functools import wraps
+from itertools import groupby, islice
 from pathlib import Path
+from typing import TypeVar, cast
 
+from app_framework._internal.damage import check_json_text, describe_corruption, find_loss, refuse_zeros
 from app_framework._internal.disk import with_free_space
 from app_framework._internal.json_text import parse, write
 from app_framework._internal.system.durability import set_synchronous
@@ -55,6 +59,7 @@ from app_framework.documents.storage.number_gaps import NumberGaps
 from app_framework.errors import UserError
 from app_framework.storage.file_mark import FileMark, new_text
 from app_framework.storage.free_space import SHRINKABLE, prepare_release
+from app_framework.storage.soundness import Soundness
 
 FORMAT = 1
 """The format of the tables. A newer one is refused, an older one is migrated."""
@@ -203,6 +208,7 @@ class ChangedDocument:
 
 Item = ChangedDocument | Revision
 _Row = tuple[object, ...]
+_Method = TypeVar("_Method", bound=Callable[..., object])
 _Present = tuple[str, str, int, int, str]
 _ABSENT: _Present = ("", "", SINGLE, 0, "")
 
@@ -250,6 +256,20 @@ def _resolve_by_hand(collection: str) -> None:
     return None
 
 
+def _diagnosed(method: _Method) -> _Method:
+    """Let a method of `DatabaseFile` report the damage that it runs into."""
+
+    @wraps(method)
+    def run(file: DatabaseFile, *arguments: object, **options: object) -> object:
+        try:
+            return method(file, *arguments, **options)
+        except sqlite3.DatabaseError as error:
+            file.soundness.diagnose(error)
+            raise
+
+    return cast("_Method", run)
+
+
 class DatabaseFile:
     """The documents of one replica. It opens an existing file, and `create` makes a new one.
 
@@ -261,11 +281,13 @@ class DatabaseFile:
         is_durable: whether a transaction waits for the disk. False for databases that may lose everything in a crash.
 
     Raises:
-        DatabaseFileError: the file is missing, damaged, or was written by a newer version of this program.
+        DatabaseFileError: the file cannot be opened, or was written by a newer version of this program.
+        DamagedFileError: the file is missing or damaged. Any method may find that out.
     """
 
     def __init__(self, path: Path, *, is_durable: bool = True) -> None:
         self.path = path
+        self.soundness = Soundness(path, check_content)
         self.strategies: Strategies = _resolve_by_hand
         """Returns the strategy for the conflicts of a collection. Call `resolve_again` after a change."""
         self.revisions_kept: Callable[[str], int] = _keep_no_revisions
@@ -281,6 +303,7 @@ class DatabaseFile:
                 self._reader = self.connect()
                 opened.pop_all()
         except sqlite3.Error as error:
+            self.soundness.diagnose(error)
             raise DatabaseFileError(str(path), str(error)) from error
         self.log: str = self._meta["log"]
         self.end = int(self._meta["end"])
@@ -411,6 +434,7 @@ class DatabaseFile:
             self._counts.clear()
             if self._writer.in_transaction:
                 self._writer.execute("ROLLBACK")
+            self.soundness.diagnose(error)
             if isinstance(error, sqlite3.OperationalError | OSError):
                 raise DatabaseWriteError(str(self.path), with_free_space(error, self.path)) from None
             raise
@@ -486,6 +510,7 @@ class DatabaseFile:
             if self._writer.in_transaction:  # a full disk has already ended the transaction
                 self._writer.execute("ROLLBACK TO job")
                 self._writer.execute("RELEASE job")
+            self.soundness.diagnose(error)
             if isinstance(error, sqlite3.OperationalError):
                 raise DatabaseWriteError(str(self.path), with_free_space(error, self.path)) from None
             raise
@@ -770,6 +795,7 @@ class DatabaseFile:
         return "copied" in self._meta
 
     @property
+    @_diagnosed
     def has_deletions(self) -> bool:
         """Whether the file has traces of deleted documents."""
         return self._reader.execute("SELECT 1 FROM documents WHERE body IS NULL AND state=0").fetchone() is not None
@@ -858,6 +884,7 @@ class DatabaseFile:
 
     # -- reading -------------------------------------------------------------------------------------------------------
 
+    @_diagnosed
     def read(self, key: str, connection: sqlite3.Connection | None = None) -> StoredDocument | None:
         """Return a document; None if it does not exist or was deleted. This takes a few microseconds.
 
@@ -877,6 +904,7 @@ class DatabaseFile:
         version = _version(row[1:6])
         return StoredDocument(key, row[0], (version,), Resolution(version, version.vector)) if row[4] else None
 
+    @_diagnosed
     def vector_of(self, key: str) -> ChangeVector:
         """Return what a new version of a document has to cover. A deleted one still has a vector."""
         row = self._reader.execute("SELECT vector FROM documents WHERE partition=? AND key=?", (PARTITION, key))
@@ -886,10 +914,12 @@ class DatabaseFile:
         """Return how many changes the log of this file has after a number."""
         return max(0, self.gaps.count(number, self.end))
 
+    @_diagnosed
     def cursors(self) -> Mapping[str, int]:
         """Return the position in each other log up to which its changes are here."""
         return dict(self._reader.execute("SELECT log, sequence FROM cursors"))
 
+    @_diagnosed
     def counts(self) -> Mapping[str, int]:
         """Return the number of documents in each collection."""
         return dict(self._reader.execute("SELECT name, documents FROM collections WHERE documents > 0 ORDER BY name"))
@@ -954,6 +984,7 @@ class DatabaseFile:
             if not seen.covers(ChangeVector.parse(origin)):
                 yield Revision(key, _version((vector, *columns)), ChangeVector.parse(origin), reason)
 
+    @_diagnosed
     def revisions(
         self,
         key: str,
@@ -982,6 +1013,7 @@ class DatabaseFile:
                 break
         return found
 
+    @_diagnosed
     def conflicted(self, *, after: str = "", limit: int, is_open: bool = False) -> list[str]:
         """Return the ids of documents with several versions, in their order.
 
@@ -1017,8 +1049,9 @@ class DatabaseFile:
             connection.execute("BEGIN")
             yield connection
             connection.execute("COMMIT")
-        except BaseException:
+        except BaseException as error:
             connection.close()
+            self.soundness.diagnose(error)
             raise
         if self.is_closed or len(self._idle) >= IDLE_MAX:
             connection.close()
@@ -1063,10 +1096,10 @@ class DatabaseFile:
                 else:
                     yield key, self.versions_of(connection, key)
 
+    @_diagnosed
     def connect(self) -> sqlite3.Connection:
         """Open a connection of its own, for any thread."""
-        if not self.path.is_file():
-            raise DatabaseFileError(str(self.path), "it does not exist")
+        self.soundness.report(find_loss(self.path))
         connection = sqlite3.connect(self.path, isolation_level=None, check_same_thread=False, cached_statements=64)
         try:
             set_synchronous(connection, self._synchronous)
@@ -1160,6 +1193,24 @@ def _parts(items: Iterable[Item]) -> Iterator[list[Item]]:
         yield part
 
 
+def check_content(connection: sqlite3.Connection) -> str:
+    """Return the damage in the documents and attachments of a file; empty without any."""
+    for table in ("documents", "versions", "revisions"):
+        if damage := check_json_text(connection, table, "coalesce(body, '') || metadata"):
+            return damage
+    parts = connection.execute(
+        "SELECT a.hash, p.content FROM attachments a CROSS JOIN attachment_parts p ON p.attachment = a.id "
+        "WHERE a.hash IS NOT NULL ORDER BY a.id, p.number"
+    )
+    for expected, rows in groupby(parts, key=lambda row: row[0]):
+        found = hashlib.sha256()
+        for _, part in rows:
+            found.update(part)
+        if found.hexdigest() != expected:
+            return describe_corruption("an attachment has other bytes than it had")
+    return ""
+
+
 def new_key(prefix: str, log: str, number: int) -> str:
     """Return the key of a document that was written with a key ending in ``/``, given the number of that change.
 
@@ -1202,7 +1253,7 @@ def _version(columns: Sequence[object]) -> Version:
     vector, modified, collection, body, metadata = columns
     return Version(
         ChangeVector.parse(str(vector)),
-        None if body is None else str(body),
+        None if body is None else refuse_zeros(str(body)),
         int(str(modified)),
         str(collection),
         str(metadata),

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from app_framework.documents.errors import DatabaseFileError, DatabaseWriteError, InvalidDocumentError
+from app_framework.documents.errors import DatabaseWriteError, InvalidDocumentError
 from app_framework.documents.model.change_vector import EMPTY, ChangeVector
 from app_framework.documents.model.versions import Version
 from app_framework.documents.replication.link import LinkState
@@ -18,6 +18,7 @@ from app_framework.documents.storage.commit_queue import CommitQueue
 from app_framework.documents.storage.database_file import Change, ChangedDocument, DatabaseFile, Page, new_log_id
 from app_framework.documents.storage.document import change_of
 from app_framework.storage.file_mark import FileMark
+from app_framework.storage.soundness import DamagedFileError
 from app_framework.tables.file import TableFile
 from tests.database.commits.test_full_disk import full_disk
 
@@ -118,7 +119,7 @@ def test_a_confirmation_that_was_not_written_does_not_count(file: DatabaseFile) 
 def test_a_damaged_file_is_named(tmp_path: Path, open_file: Callable[[Path], object]) -> None:
     path = tmp_path / "A-1.db"
     path.write_bytes(b"something else" * 100)
-    with pytest.raises(DatabaseFileError, match=r"A-1\.db cannot be used: file is not a database"):
+    with pytest.raises(DamagedFileError, match=r"A-1\.db is truncated or damaged .file is not a database"):
         open_file(path)
 
 
