@@ -22,6 +22,8 @@ PALETTE = (
     *("#3b7dd8", "#e07b1a", "#2a9d6f", "#c653a8", "#8a6fdf", "#1a9fb5"),
     *("#b08f12", "#d9556b", "#6b8e23", "#a9714b", "#5c7f99", "#5f6fe8"),
 )
+_INHERITED = re.compile(r"constructor|hasOwnProperty|isPrototypeOf|propertyIsEnumerable|to\w*String|valueOf|__\w+__")
+"""The names that every object of JavaScript has. plotly.js loses members with such a label."""
 GAIN, LOSS, NEUTRAL = PALETTE[0], "#d64545", "#8b96a5"
 MEMBERS_MAX = 1_000
 """The members of a level whose positions decide their colours."""
@@ -345,7 +347,7 @@ def _make_labels(names: Sequence[str]) -> list[str]:
     seen: dict[str, int] = {}
     labels = []
     for name in names:
-        seen[name] = seen.get(name, -1) + 1
+        seen[name] = seen.get(name, 0 if _INHERITED.fullmatch(name) else -1) + 1
         labels.append(_escape(name) + "\u200b" * seen[name])
     return labels
 

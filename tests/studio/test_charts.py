@@ -88,6 +88,19 @@ def test_only_what_adds_up_is_stacked(page: Page, url: str, measure: str, stacks
     assert ("does not add up" in page.get_by_test_id("chart").inner_text()) == (stacks > 1)
 
 
+def test_members_may_be_called_like_the_properties_of_objects(page: Page, url: str) -> None:
+    draw(page, url, rows=["item"], columns=["channel"], values=["profit"], chart="heat")
+    drawn = page.evaluate("""async () => {
+      const { buildFigure } = await import("/assets/charts/figure.js");
+      const names = Object.getOwnPropertyNames(Object.prototype), values = names.map((_, at) => at + 1);
+      const field = { name: "points", caption: "Points", type: "int64" };
+      const series = names.map((name) => ({ name, field, values, exact: values, incomplete: [] }));
+      const { data, layout } = buildFigure("heat", { names, series, levels: [], notes: [] }, 2400, 600);
+      return (await Plotly.newPlot(document.createElement("div"), data, layout)).calcdata[0][0].z;
+    }""")
+    assert drawn == [[number] * 12 for number in range(1, 13)]
+
+
 def test_a_heat_map_has_a_scale_with_zero_in_its_middle_if_there_are_losses(page: Page, url: str) -> None:
     (trace,) = draw(page, url, rows=["item"], columns=["channel"], values=["profit"], chart="heat")["data"]
     assert trace["zmin"] == -trace["zmax"] == -max(abs(value) for row in trace["z"] for value in row)

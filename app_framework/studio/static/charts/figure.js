@@ -38,12 +38,13 @@ const valueAxis = (field, values = []) => {
   return { ...unit, type: "linear", gridcolor: GRID, zerolinecolor: EDGE, automargin: true, fixedrange: true, separatethousands: true };
 };
 
-// Returns labels of at most some letters. plotly.js would merge equal ones, so invisible spaces tell them apart.
+// Returns labels of at most some letters. plotly.js would merge equal ones, so invisible spaces tell them apart. It
+// would also lose a label such as `constructor`, which it finds in every object.
 const labelsOf = (names, letters) => {
   const seen = new Map();
   return names.map((name) => {
     const text = shorten(name, letters);
-    seen.set(text, (seen.get(text) ?? -1) + 1);
+    seen.set(text, (seen.get(text) ?? (text in {} ? 0 : -1)) + 1);
     return escapeText(text) + "\u200b".repeat(seen.get(text));
   });
 };

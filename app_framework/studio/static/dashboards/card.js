@@ -8,6 +8,7 @@ import { KeyFigure } from "../overview/key_figure.js";
 import { LiveLoader } from "../overview/live.js";
 import { el } from "../pivot/dom.js";
 import { baseOf } from "../pivot/model/derived.js";
+import { entryOf } from "../pivot/model/entries.js";
 import { cubeFor } from "../pivot/model/fields.js";
 import { isNumeric, writeDays } from "../pivot/model/format.js";
 import { CHARTS, EMPTY, fromHash, withRanking } from "../pivot/model/layout.js";
@@ -55,7 +56,7 @@ export class Card {
     Object.assign(this.element.dataset, { as: as ?? "table", wide: Boolean(wide) });
     await this.started;
     if (!this.loader) return;
-    this.display = as ?? (this.own.chart in CHARTS ? "both" : "table");
+    this.display = as ?? (Object.hasOwn(CHARTS, this.own.chart) ? "both" : "table");
     this.element.dataset.as = this.display;
     const key = JSON.stringify([this.display, shared.where, shared.period]);
     if (key === this.key) return;
@@ -73,7 +74,7 @@ export class Card {
     const hasRange = Boolean(period.range) && cube.dates.length > 0;
     const layout = { ...own, where: { ...own.where, ...Object.fromEntries(applying) }, period: hasRange ? { ...own.period, ...(date ? { date } : {}), range: period.range } : own.period };
     const ignored = [...Object.keys(where).filter((level) => cube.fields.get(level)?.role !== "level"), ...(period.range && !hasRange ? ["the period"] : [])];
-    const rest = { ...own, where: Object.fromEntries(Object.entries(own.where).filter(([level]) => !(level in where))) };
+    const rest = { ...own, where: Object.fromEntries(Object.entries(own.where).filter(([level]) => !Object.hasOwn(where, level))) };
     return { layout, rest, hasOwnPeriod: !hasRange, lacking: ignored.length ? `Not filtered by ${ignored.join(" or ")}, which this cube does not have.` : "" };
   }
 
@@ -81,7 +82,7 @@ export class Card {
   #describeReplaced(layout) {
     const { own } = this;
     const { fields } = cubeFor(this.cube, layout);
-    const levels = Object.keys(own.where).filter((level) => !isSame(own.where[level], layout.where[level]));
+    const levels = Object.keys(own.where).filter((level) => !isSame(own.where[level], entryOf(layout.where, level)));
     const pairs = levels.map((level) => [layout, own].map(({ where }) => describeFilters({ ...EMPTY, where: { [level]: where[level] } }, fields)[0]));
     if (own.period?.range && !isSame(own.period.range, layout.period.range)) pairs.push([layout, own].map(({ period }) => writeRange(period.range)));
     return pairs.map(([shared, replaced]) => `The dashboard\u2019s \u201c${shared}\u201d replaces this card\u2019s \u201c${replaced}\u201d.`);
@@ -136,7 +137,7 @@ export class Card {
     if (!this.shown || this.chart.hidden || !this.chart.clientWidth) return;
     const { layout, fields } = this.table;
     const isOverTime = layout.rows.some((name) => fields.get(name).span || fields.get(name).part === "year");
-    drawChart(this.chart, layout.chart in CHARTS ? layout.chart : isOverTime ? "line" : "bar", this.table, { cube: this.cube, shown: this.shown, hasTitle: false });
+    drawChart(this.chart, Object.hasOwn(CHARTS, layout.chart) ? layout.chart : isOverTime ? "line" : "bar", this.table, { cube: this.cube, shown: this.shown, hasTitle: false });
   }
 
   #fail(error) {

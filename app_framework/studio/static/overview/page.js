@@ -1,5 +1,6 @@
 // The overview of a cube: key figures with their trends, and the top members of its main levels. One request has all its numbers.
 import { copyText, el, one, openForm, openMenu } from "../pivot/dom.js";
+import { entryOf } from "../pivot/model/entries.js";
 import { isNumeric, writeDays } from "../pivot/model/format.js";
 import { EMPTY, toHash } from "../pivot/model/layout.js";
 import { PeriodControl } from "../pivot/period/control.js";
@@ -47,7 +48,7 @@ const overTime = (values) => {
 const byLevel = (level) => layoutOf([rankedBy()], { rows: [level], sort: { by: rankedBy(), at: [], descending: true } });
 
 const describeDates = ({ days, earlierDays, notes }) => {
-  const fixed = [...cube.fields.values()].filter(({ slicing, id }, _, all) => slicing && !all.some((each) => each.id === id && each.name in state.where));
+  const fixed = [...cube.fields.values()].filter(({ slicing, id }, _, all) => slicing && !all.some((each) => each.id === id && Object.hasOwn(state.where, each.name)));
   return [[days ?? plan?.data, earlierDays].filter(Boolean).map(writeDays).join(" vs. "), ...notes, ...new Set(fixed.map(({ hierarchy }) => `${hierarchy}: default member`))].filter(Boolean).join(" \u00b7 ");
 };
 
@@ -117,7 +118,7 @@ const createFigure = (name) => {
   const [figure, link] = [new KeyFigure(), el("a", { title: description ?? caption }, caption)];
   return { figure, link, element: el("section", { class: "tile", "aria-label": caption }, el("header", {}, el("h3", {}, link)), figure.element) };
 };
-const createRanking = (level) => new Ranking(cube, level, (member) => filters.set(level, toggleMember(state.where[level], member)));
+const createRanking = (level) => new Ranking(cube, level, (member) => filters.set(level, toggleMember(entryOf(state.where, level), member)));
 
 const change = (next, { keepAddress = false } = {}) => {
   state = next;

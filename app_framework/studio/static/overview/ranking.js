@@ -1,5 +1,6 @@
 // The top members of a level as bars. A click on one filters the rest of the page, so the list itself ignores its level's filter.
 import { el } from "../pivot/dom.js";
+import { entryOf } from "../pivot/model/entries.js";
 import { membersOf } from "../pivot/model/filter.js";
 import { writerOf } from "../pivot/model/format.js";
 import { sharedBy } from "../pivot/query/scope.js";
@@ -41,7 +42,7 @@ export class Ranking {
     const [least, most] = [Math.min(0, ...values), Math.max(0, ...values)];
     // With losses among the members, shares would not add up to the whole.
     const hasShares = measure.additive && whole > 0 && least === 0 && values.reduce((sum, value) => sum + value, 0) <= whole * (1 + 1e-9);
-    const chosen = chosenIn(layout.where[this.field.name]);
+    const chosen = chosenIn(entryOf(layout.where, this.field.name));
     const [name, write] = [this.field, measure].map(writerOf);
     this.list.replaceChildren(...rows.slice(0, TOP).map(([member, value], at) => {
       const bar = el("span", { class: values[at] < 0 ? "bar loss" : "bar" });

@@ -3,6 +3,7 @@ import { listBranchLevels } from "./model/branches.js";
 import { request } from "../request.js";
 import { copyText, one, openMenu, rove, select } from "./dom.js";
 import { Questions } from "./drill/questions.js";
+import { entryOf } from "./model/entries.js";
 import { CHARTS, EMPTY, fromHash, nameOfTop, toHash, withFilter } from "./model/layout.js";
 import { FieldPanel } from "./panel/fields.js";
 import { PeriodControl } from "./period/control.js";
@@ -73,7 +74,7 @@ export class Controls {
     const { cube, layout, change } = this.page;
     const kind = cube.fields.get(name)?.role === "measure" ? "having" : "where";
     const set = (filter) => change(withFilter(this.page.layout, name, filter, kind));
-    return kind === "having" ? editRange(cube, layout.having[name], name, set) : editFilter(cube, layout, name, set);
+    return kind === "having" ? editRange(cube, entryOf(layout.having, name), name, set) : editFilter(cube, layout, name, set);
   }
 
   // Asks again after a commit, and says when the node is away.

@@ -125,7 +125,7 @@ const showZone = () => {
 
 const showChart = async () => {
   const place = one("chart");
-  const isWanted = () => shown !== null && layout.chart in CHARTS;
+  const isWanted = () => shown !== null && Object.hasOwn(CHARTS, layout.chart);
   if (isWanted()) {
     const { drawChart } = await import("../charts/chart.js"); // only for those who look at charts
     const isNew = place.hidden;

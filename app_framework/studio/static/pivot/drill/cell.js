@@ -1,6 +1,7 @@
 // The description of a cell, from which every follow-up starts. A cell is some members within the scope of its table.
 import { moveIntoBranch } from "../model/branches.js";
 import { baseOf, versusOf } from "../model/derived.js";
+import { entryOf } from "../model/entries.js";
 import { both, intersect, listsMembers } from "../model/filter.js";
 import { nameOfMembers, writerOf } from "../model/format.js";
 import { withFilter } from "../model/layout.js";
@@ -52,14 +53,14 @@ const simplified = (filter) => (Array.isArray(filter) && filter.length === 1 ? f
 export const narrow = (layout, alternatives, cube) => {
   const hasCohorts = cohortsIn(layout, cube).length > 0;
   const isFilter = (level) => {
-    const [filter, before] = [alternatives[0][level], layout.where[level]];
-    if (alternatives.some((each) => each[level] !== filter)) return false;
+    const [filter, before] = [alternatives[0][level], entryOf(layout.where, level)];
+    if (alternatives.some((each) => entryOf(each, level) !== filter)) return false;
     const isReplaceable = before === undefined || listsMembers(before) || (before.relative === undefined && filter?.not === undefined && !Array.isArray(filter));
     return isReplaceable && (!hasCohorts || cube.fields.get(level).slicing);
   };
   const filters = Object.keys(alternatives[0]).filter(isFilter);
   const filtered = filters.reduce((next, level) => {
-    const before = next.where[level];
+    const before = entryOf(next.where, level);
     return withFilter(next, level, simplified(both(before !== undefined && listsMembers(before) ? before : undefined, alternatives[0][level])));
   }, layout);
   const rest = alternatives.map((each) => Object.fromEntries(Object.entries(each).filter(([level]) => !filters.includes(level))));

@@ -1,6 +1,7 @@
 // The questions that follow a number or a member: its rows, only this one, all others, split by something else.
 import { openMenu } from "../dom.js";
 import { baseOf, comparisonOf, isTime, versusOf } from "../model/derived.js";
+import { entryOf } from "../model/entries.js";
 import { isNumeric, nameOf, nameOfMembers, writerOf } from "../model/format.js";
 import { withoutComparison } from "../period/comparison.js";
 import { COMPARISONS, dateOf, filterOf } from "../period/period.js";
@@ -64,7 +65,7 @@ export class Questions {
   // A filter by a value looks at the total of a row, which other columns no longer add to.
   #keep(members) {
     const { columns, having } = this.#layout;
-    this.act.change({ ...this.#narrow([members]), toggled: [], having: columns.some((level) => level in members) ? {} : having });
+    this.act.change({ ...this.#narrow([members]), toggled: [], having: columns.some((level) => Object.hasOwn(members, level)) ? {} : having });
   }
 
   #split(place, members, value = this.#layout.values[0]) {
@@ -72,9 +73,9 @@ export class Questions {
     const measure = baseOf(value);
     const values = [...(layout.values.includes(measure) ? [] : [measure]), ...layout.values.filter((name) => !/~(previous:|row$)/.test(name))];
     const date = dateOf(this.cube, layout.period)?.name;
-    const levels = [...this.cube.fields.values()].filter((field) => field.role === "level" && (field.visible || (field.grain && field.date === date)) && !(field.name in members));
+    const levels = [...this.cube.fields.values()].filter((field) => field.role === "level" && (field.visible || (field.grain && field.date === date)) && !Object.hasOwn(members, field.name));
     const split = ({ name, grain, ranges }) => () => {
-      const columns = layout.columns.filter((each) => !(each in members) && each !== name);
+      const columns = layout.columns.filter((each) => !Object.hasOwn(members, each) && each !== name);
       this.act.change({ ...layout, ...UNSORTED, values, rows: [name], columns, having: {}, all: layout.all.filter((each) => columns.includes(each)), sort: grain || ranges ? null : { by: measure, at: [], descending: true } });
     };
     const captionOf = ({ caption, grain }) => (grain && this.cube.dates.length === 1 ? `Time by ${grain}` : caption);
@@ -96,7 +97,7 @@ export class Questions {
     const plain = [...new Set(layout.values.map(baseOf))].filter((name) => isNumeric(this.cube.fields.get(name).type));
     if (!plain.length) return this.act.say("Only numbers can be compared. Add a measure with numbers.");
     // Another time may be outside of the filters on its levels, which are then replaced. Cohorts and periods depend on them.
-    const isOpen = !layout.period?.range && !cohortsIn(layout, this.cube).length && levelsIn({ where: layout.where, only: layout.only }).every((level) => !isTime(this.cube.fields.get(level)) || (levels.includes(level) && layout.where[level]?.relative === undefined));
+    const isOpen = !layout.period?.range && !cohortsIn(layout, this.cube).length && levelsIn({ where: layout.where, only: layout.only }).every((level) => !isTime(this.cube.fields.get(level)) || (levels.includes(level) && entryOf(layout.where, level)?.relative === undefined));
     const compare = ({ members }) => () => {
       const base = JSON.stringify({ ...own, ...members });
       const values = plain.flatMap((name) => [name, `${name}~from:${base}`, `${name}~change:${base}`]);
@@ -118,7 +119,7 @@ export class Questions {
   // Returns the function that lists the times since which the number of a cell has changed; null if there are none.
   #earlierTimes(cell) {
     const { grid, layout, members, row, column, value, cube } = cell;
-    const isTimed = (level) => level in members && isTime(cube.fields.get(level));
+    const isTimed = (level) => Object.hasOwn(members, level) && isTime(cube.fields.get(level));
     const place = ["rows", "columns"].find((each) => layout[each].some(isTimed));
     if ((value !== cell.measure.name && !versusOf(value)) || !isNumeric(cell.measure.type)) return null;
     const scope = (next, levels) => scopeOf({ ...narrow(next, [without(members, levels)], cube), values: [cell.measure.name], having: {} }, cube);

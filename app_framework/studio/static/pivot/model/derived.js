@@ -2,6 +2,7 @@
 // a query defines them in the measure language of models.
 import { BRANCH } from "./branches.js";
 import { COMPARISONS } from "../period/period.js";
+import { entryOf } from "./entries.js";
 import { nameOfLast } from "./format.js";
 import { quoted } from "./formula.js";
 
@@ -41,7 +42,7 @@ const read = (name, fields) => {
   const [, base, plain, kind = plain, about] = SPLIT.exec(name) ?? [];
   if (!base || !fields.hasPlain(base)) return null;
   if (VERSUS_PERIOD.includes(kind)) return versusOf(name);
-  const members = kind in VERSUS ? comparedWith(about) : undefined;
+  const members = Object.hasOwn(VERSUS, kind) ? comparedWith(about) : undefined;
   const levels = members ? Object.keys(members) : about ? [about] : [];
   return members === null || !levels.every((level) => fields.hasPlain(level)) ? null : { base, kind, level: levels.at(-1), members };
 };
@@ -113,7 +114,7 @@ export const othersOf = (layout, { fields }, depth) => {
 export const isPossible = (name, { rows, columns }) => {
   const [, , plain, kind, level] = SPLIT.exec(name) ?? [];
   if (plain === "row" || plain === "column") return (plain === "row" ? columns : rows).length > 0;
-  const needed = kind === "previous" ? [level] : kind in VERSUS ? Object.keys(comparedWith(level) ?? {}) : [];
+  const needed = kind === "previous" ? [level] : Object.hasOwn(VERSUS, kind) ? Object.keys(comparedWith(level) ?? {}) : [];
   return needed.every((each) => rows.includes(each) || columns.includes(each));
 };
 
@@ -137,14 +138,14 @@ export const measuresOf = ({ rows, columns, values, where = {}, only = [] }, { f
   };
   const defined = (wanted, body) => {
     const name = wanted.replace(/[.,"]/g, "");
-    if (name in define && JSON.stringify(define[name]) !== JSON.stringify(body)) return defined(`${name} again`, body);
+    if (Object.hasOwn(define, name) && JSON.stringify(define[name]) !== JSON.stringify(body)) return defined(`${name} again`, body);
     define[name] = body;
     return name;
   };
   // A filter that leaves out the member to compare with does not apply to it.
   const there = (name, { base, members }) => {
     const levels = Object.keys(members);
-    const keeps = (filters) => levels.every((level) => filters[level] === undefined || [filters[level]].flat().includes(members[level]));
+    const keeps = (filters) => levels.every((level) => entryOf(filters, level) === undefined || [filters[level]].flat().includes(members[level]));
     if (keeps(where) && (!only.length || only.some(keeps))) return { at: base, members };
     return { total: defined(`${name} only`, { filter: base, where: members }), hierarchy: [...new Set(levels.map(hierarchyOf))], ignore: levels };
   };
@@ -174,7 +175,7 @@ export const measuresOf = ({ rows, columns, values, where = {}, only = [] }, { f
     }
     if (kind === "previous") {
       // If only some members are here, the one before is the one before in the table.
-      const shown = where[level] === undefined ? base : defined(`${name} here`, { filter: base, where: { [level]: where[level] } });
+      const shown = entryOf(where, level) === undefined ? base : defined(`${name} here`, { filter: base, where: { [level]: where[level] } });
       const before = defined(`${name} before`, { shift: shown, level });
       return everywhere(defined(name, { formula: `${quoted(base)} - ${quoted(before)}` }));
     }

@@ -1,4 +1,5 @@
 // Filters: their members, their combination, and their description in a few words.
+import { entryOf } from "./entries.js";
 import { nameOfMembers, writerOf } from "./format.js";
 
 const MEMBERS_NAMED = 3;
@@ -22,7 +23,7 @@ export const both = (first, second) => {
 };
 
 // The same for the filters of several levels.
-export const intersect = (first, second) => ({ ...first, ...Object.fromEntries(Object.entries(second).map(([level, filter]) => [level, both(first[level], filter)])) });
+export const intersect = (first, second) => ({ ...first, ...Object.fromEntries(Object.entries(second).map(([level, filter]) => [level, both(entryOf(first, level), filter)])) });
 
 // Returns the cells that a layout keeps, in a few words.
 export const describeOnly = (only, fields) => only.map((filters) => {

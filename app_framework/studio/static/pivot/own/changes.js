@@ -27,7 +27,7 @@ export const renameMeasure = (layout, before, after) => {
 // Removes the filters by a level and the values that name its members, which mean nothing with other ranges.
 export const forgetMembers = (layout, name) => ({
   ...withFilter(layout, name),
-  only: layout.only.some((each) => name in each) ? [] : layout.only,
+  only: layout.only.some((each) => Object.hasOwn(each, name)) ? [] : layout.only,
   values: layout.values.filter((value) => !value.includes(`${JSON.stringify(name)}:`)),
   toggled: [],
   opened: [],

@@ -1,5 +1,6 @@
 // The dialog for a measure of the reader's own: a formula over measures or rows, which the node checks while it is typed.
 import { el, openForm } from "../dom.js";
+import { entryOf } from "../model/entries.js";
 import { cubeFor } from "../model/fields.js";
 import { isNumeric, writerOf } from "../model/format.js";
 import { put } from "../model/layout.js";
@@ -31,7 +32,7 @@ const askForTotal = async (model, layout, name, signal) => {
 // `before` is the name of the measure to edit, undefined for a new one. `done` gets the layout with the measure.
 export const editMeasure = async (cube, layout, before, done) => {
   const columns = await readColumns(cube);
-  const known = layout.define[before] ?? {};
+  const known = entryOf(layout.define, before) ?? {};
   const measures = [...cube.fields.values()].filter(({ role, visible, name }) => role === "measure" && visible && name !== before);
   const example = measures.slice(0, 2).map(({ name }) => inFormula(name)).reverse().join(" / ");
   const name = el("input", { type: "text", id: "measure-name", value: before, maxlength: 80, autocomplete: "off", placeholder: "Margin" });

@@ -1,4 +1,5 @@
 // The fields of a cube as a tree, and the places where a reader puts them: by click, by dragging and by keyboard.
+import { entryOf } from "../model/entries.js";
 import { derivationsOf } from "./derivations.js";
 import { el, openMenu, rove } from "../dom.js";
 import { isNumeric } from "../model/format.js";
@@ -152,7 +153,7 @@ export class FieldPanel {
   }
 
   #chooseFilter(button) {
-    const fields = [...this.cube.fields.values()].filter(({ visible, name }) => visible && !(name in this.layout.where) && !(name in this.layout.having));
+    const fields = [...this.cube.fields.values()].filter(({ visible, name }) => visible && !Object.hasOwn(this.layout.where, name) && !Object.hasOwn(this.layout.having, name));
     const choices = (role) => fields.filter((field) => field.role === role).map(({ caption, name }) => [caption, () => this.act.filter(name)]);
     openMenu(button, "Filter by", [...choices("tree"), ...choices("level"), null, ...choices("measure")]);
   }
@@ -165,7 +166,7 @@ export class FieldPanel {
     const field = this.cube.fields.get(name) ?? { caption: name, role: "level", type: "" };
     const isFilter = place === "filters";
     const takeAway = () => this.act.change(isFilter ? withFilter(this.layout, name, undefined, field.role === "measure" ? "having" : "where") : remove(this.layout, name));
-    const text = isFilter ? `${field.caption}: ${describeFilter(this.layout.where[name] ?? this.layout.having[name], field)}` : field.caption;
+    const text = isFilter ? `${field.caption}: ${describeFilter(entryOf(this.layout.where, name) ?? this.layout.having[name], field)}` : field.caption;
     const button = el("button", { type: "button", class: "name", "aria-haspopup": isFilter ? "dialog" : "menu", title: isFilter ? text : null, onclick: ({ currentTarget }) => (isFilter ? this.act.filter(name) : this.#change(currentTarget, place, name, at, count)) }, text);
     const close = el("button", { type: "button", class: "close", "aria-label": `Remove ${field.caption} from ${place}`, onclick: takeAway }, "\u00d7");
     const chip = el("li", { class: `chip in-${place}`, "data-chip": `${place}/${name}`, draggable: isFilter ? null : "true" }, button, close);

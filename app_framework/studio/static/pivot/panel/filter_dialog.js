@@ -1,5 +1,6 @@
 // The dialogs that filter by a level or a measure: some members, all but some, or a range. The members come from the cube.
 import { el, openForm, radio } from "../dom.js";
+import { entryOf } from "../model/entries.js";
 import { membersOf } from "../model/filter.js";
 import { compare, editable, isNumeric, readNumber, writerOf } from "../model/format.js";
 import { relativeFieldOf } from "../period/relative_field.js";
@@ -32,7 +33,7 @@ export const editFilter = async (cube, layout, name, done) => {
   const field = cube.fields.get(name);
   if (field.role === "tree") return (await import("../tree/filter_dialog.js")).editTreeFilter(cube, layout, name, done);
   const write = writerOf(field);
-  const before = layout.where[name];
+  const before = entryOf(layout.where, name);
   const { members, isExcluded } = before === undefined ? { members: [], isExcluded: false } : membersOf(before);
   const chosen = new Map(members.map((member) => [JSON.stringify(member), member]));
   const canRange = (isNumeric(field.type) && !field.ranges) || /^(date|time)/.test(field.type);

@@ -1,6 +1,7 @@
 // A table that is compared with an earlier period. The earlier numbers are the answer to a layout of their own, whose levels
 // of time have the members of the later period. So they are right for every measure, and have their own rows.
 import { VERSUS_PERIOD, versusOf } from "../model/derived.js";
+import { entryOf } from "../model/entries.js";
 import { listsMembers } from "../model/filter.js";
 import { isNumeric } from "../model/format.js";
 import { PeriodError, dateOf } from "./period.js";
@@ -30,7 +31,7 @@ export const earlierLayoutOf = (layout, cube, earlier) => {
     if (field?.date !== date.name) return name;
     // A range of days also keeps those that the later month lacks.
     const isDays = filter?.relative !== undefined || (filter !== undefined && !listsMembers(filter) && field.type === "date" && earlier.dayLevels.includes(name));
-    const expression = isDays ? earlier.movedDay : earlier.moved[name];
+    const expression = isDays ? earlier.movedDay : entryOf(earlier.moved, name);
     if (expression === null) throw new PeriodError(`Remove the filter by ${field.caption} to compare fiscal periods.`);
     if (expression === undefined) return name;
     const later = `${isDays ? "days of " : ""}${name.replaceAll(".", " ")} later`;

@@ -37,7 +37,7 @@ export const filterOf = (cube, period, others = {}) => {
   if (!period?.range) return {};
   const date = dateOf(cube, period);
   if (!date) throw new PeriodError(period.date ? `This cube has no date \u201c${period.date}\u201d.` : "This cube has no dates.");
-  return { [date.names.find((name) => !(name in others))]: { relative: wordsOf(period.range) } };
+  return { [date.names.find((name) => !Object.hasOwn(others, name))]: { relative: wordsOf(period.range) } };
 };
 
 // ---- the grain ----

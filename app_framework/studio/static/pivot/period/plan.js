@@ -45,7 +45,7 @@ const membersOf = (levels, { path }) => Object.fromEntries(path.map((member, at)
 // Returns the test of whether a list has an entry with the same members of some levels. A plan names times by their dates.
 const matcherOf = (list, fields) => {
   const known = new Map();
-  const keyOf = (levels, members) => JSON.stringify(levels.map((level) => (level in members ? [fields.get(level).span ? members[level]?.slice(0, 10) : members[level]] : [])));
+  const keyOf = (levels, members) => JSON.stringify(levels.map((level) => (Object.hasOwn(members, level) ? [fields.get(level).span ? members[level]?.slice(0, 10) : members[level]] : [])));
   return (levels, members) => {
     const id = JSON.stringify(levels);
     if (!known.has(id)) known.set(id, new Set(list.map((each) => keyOf(levels, each))));
@@ -71,7 +71,7 @@ export class PeriodMarks {
   isIncomplete(row, column) {
     const members = this.#membersOf(row, column);
     return this.plans.some(({ levels, isCut }) => {
-      const own = levels.filter((level) => level in members);
+      const own = levels.filter((level) => Object.hasOwn(members, level));
       return own.length > 0 && isCut(own, members);
     });
   }
@@ -87,8 +87,8 @@ export class PeriodMarks {
   isComparable(row, column) {
     const [{ levels, earlier }] = this.plans;
     const members = this.#membersOf(row.parent?.others === row ? row.parent : row, column);
-    const own = levels.filter((level) => level in members);
-    const isDay = earlier.dayLevels.some((level) => level in members);
+    const own = levels.filter((level) => Object.hasOwn(members, level));
+    const isDay = earlier.dayLevels.some((level) => Object.hasOwn(members, level));
     return earlier.hasData && !this.isUncovered(own, members) && !(isDay && this.isUnpaired(own, members));
   }
 

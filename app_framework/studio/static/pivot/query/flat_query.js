@@ -49,7 +49,7 @@ export const rowsQuery = (shownLayout, cube, shown) => {
       if (length <= rows.length) order.unshift({ by: value, descending: sort.descending }, { by: rows[length - 1], descending: false });
       if (length > 1) place(`${measure} of ${levels[length - 2]}`, { parent_value: value });
     }
-    const needed = order.filter(({ by }) => by in define && !query.measures.includes(by)).map(({ by }) => by);
+    const needed = order.filter(({ by }) => Object.hasOwn(define, by) && !query.measures.includes(by)).map(({ by }) => by);
     Object.assign(query, { order, measures: [...query.measures, ...needed] }, Object.keys(define).length ? { define } : {});
   }
   const cut = shown.filter(({ isMore }) => isMore).map(({ row }) => row.depth);

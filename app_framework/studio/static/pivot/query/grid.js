@@ -112,7 +112,7 @@ export class Grid {
     const { columns } = this.layout;
     const compares = comparisons.map((members) => {
       const level = members ? columns.indexOf(Object.keys(members).at(-1)) : -1;
-      return level < 0 ? () => true : (path) => path.length > level && columns.some((name, at) => name in members && path[at] !== members[name]);
+      return level < 0 ? () => true : (path) => path.length > level && columns.some((name, at) => Object.hasOwn(members, name) && path[at] !== members[name]);
     });
     const found = [];
     markOutline(this.columns, columns, this.fields);

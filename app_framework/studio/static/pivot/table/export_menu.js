@@ -33,7 +33,7 @@ export const openExports = (button, page) => {
       await copyText(addressOf(cube, table, "csv"));
       tell(`Data link copied. A spreadsheet can use it to load the latest numbers at any time.${lacking}`);
     }],
-    ...(layout.chart in CHARTS ? [null, ["Chart as PNG", () => saveChart("chartAsPng", "png")], ["Chart as SVG", () => saveChart("chartAsSvg", "svg")]] : []),
+    ...(Object.hasOwn(CHARTS, layout.chart) ? [null, ["Chart as PNG", () => saveChart("chartAsPng", "png")], ["Chart as SVG", () => saveChart("chartAsSvg", "svg")]] : []),
     null,
     ["Cells for Excel", () => saveCells(XLSX, "xlsx")],
     ["Cells as Arrow", () => saveCells("application/vnd.apache.arrow.stream", "arrow")],

@@ -1,8 +1,9 @@
 // Color scales and data bars. They compare the innermost cells of a value with each other, because totals would outshine them.
+import { entryOf } from "../model/entries.js";
 
 // Returns for each value of a table the function that styles one of its cells, or null.
 export const stylersOf = ({ layout, grid, rows, columns, numeric }) => layout.values.map((name, measure) => {
-  const style = layout.styles[name];
+  const style = entryOf(layout.styles, name);
   if (!style || !numeric[measure]) return null;
   const depth = rows.reduce((most, { row, isMore }) => (isMore ? most : Math.max(most, row.depth)), 0);
   const own = columns.filter((column) => column.measure === measure && column.member.depth === layout.columns.length);

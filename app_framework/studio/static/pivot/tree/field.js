@@ -13,4 +13,4 @@ export const putField = (layout, name, fields, place, before = null) => namesOf(
 export const removeField = (layout, name, fields) => namesOf(name, fields).reduce((next, each) => remove(next, each), layout);
 
 // Returns the field whose filter a reader edits. For a level of a tree, that is the tree, unless the level has a filter.
-export const filteredBy = (name, { where }, fields) => (name in where ? name : fields.get(name)?.tree ?? name);
+export const filteredBy = (name, { where }, fields) => (Object.hasOwn(where, name) ? name : fields.get(name)?.tree ?? name);

@@ -29,7 +29,7 @@ const above = ({ parent }) => (parent ? [...above(parent), parent] : []);
 export const editTreeFilter = async (cube, layout, name, done) => {
   const field = cube.fields.get(name);
   const write = writerOf({ ...field, role: "level" });
-  const { members, isExcluded } = name in layout.where ? membersOf(layout.where[name]) : { members: [], isExcluded: false };
+  const { members, isExcluded } = Object.hasOwn(layout.where, name) ? membersOf(layout.where[name]) : { members: [], isExcluded: false };
   const [chosen, nodes, opened] = [new Set(members), new Map(), new Set()];
   const list = el("ul", { class: "members", "aria-label": "Members" });
   const note = el("p", { class: "small", role: "status" });

@@ -65,7 +65,7 @@ export const saveView = async (node, { name, cube, layout }, known) => {
   const noun = nounOf(cube);
   const inBrowser = (about) => {
     const key = keyOf(node.application, cube);
-    const isTaken = name in read(key) || name in read(oldKeyOf(node.application, cube));
+    const isTaken = Object.hasOwn(read(key), name) || Object.hasOwn(read(oldKeyOf(node.application, cube)), name);
     if (known === null && isTaken) throw new TakenError(`This browser has a ${noun} \u201c${name}\u201d already.`);
     if (known?.isShared === false && read(key)[name] !== known.layout) throw changedMeanwhile(known); // in another tab
     write(key, { ...read(key), [name]: layout });
