@@ -223,13 +223,17 @@ class SqlAutoConfiguration:
         return SqlHealth(databases[name])
 
     @bean(on_condition(copies_queries))
-    def table_queries(self, databases: dict[str, SqlDatabase], environment: Environment) -> SqlTableQueries:
+    def table_queries(
+        self, databases: dict[str, SqlDatabase], environment: Environment, models: list[MetaData]
+    ) -> SqlTableQueries:
         """The queries that tables of the analytic database copy."""
         from app_framework.sql.tables import SqlTableQueries
 
         settings = environment.bind(SqlProperties).by_name
         migrated = [name for name, each in settings.items() if each.migrate == "on-start"]
-        return SqlTableQueries(_copied(environment), databases, migrated)
+        return SqlTableQueries(
+            _copied(environment), databases, migrated, {name: _models_of(name, models) for name in databases}
+        )
 
     @bean(on_condition(copies_queries), on_component("app_framework.database.database:Database"))
     def sql_tables(self, queries: SqlTableQueries, database: Database, properties: SqlProperties) -> SqlTables:

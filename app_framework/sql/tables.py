@@ -6,6 +6,7 @@ import asyncio
 import logging
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
+from sqlalchemy import MetaData
 from sqlalchemy.exc import OperationalError
 from typing_extensions import override
 
@@ -26,10 +27,10 @@ from app_framework.sql.following.feed import FollowingFeed, FollowSettings
 from app_framework.sql.following.triggers import upgrade_triggers
 from app_framework.sql.mysql_query import MysqlQuery
 from app_framework.sql.properties import MAIN
+from app_framework.sql.sqlite_query import SqliteQuery
 from app_framework.sql.table_feed import SqlTableFeed
 from app_framework.sql.table_query import (
     NO_TYPE,
-    DescribedQuery,
     PlainQuery,
     PostgresQuery,
     QueryColumn,
@@ -41,7 +42,6 @@ _logger = logging.getLogger(__name__)
 
 _QUERIES: dict[str, type[TableQuery]] = {
     "postgresql": PostgresQuery,
-    "sqlite": DescribedQuery,
     **dict.fromkeys(mysql.SYSTEMS, MysqlQuery),
 }
 
@@ -59,6 +59,7 @@ class SqlTableQueries(TableQueries):
         sources: the source of each table that copies a query.
         databases: the relational databases by name.
         migrated: the names of those that a start may change.
+        models: the models of each database.
     """
 
     def __init__(
@@ -66,7 +67,9 @@ class SqlTableQueries(TableQueries):
         sources: Mapping[str, SourceProperties],
         databases: Mapping[str, SqlDatabase],
         migrated: Collection[str] = (),
+        models: Mapping[str, Sequence[MetaData]] | None = None,
     ) -> None:
+        self._models = models or {}
         self._migrated = migrated
         self.tables = sources.keys()
         self._sources = sources
@@ -94,7 +97,8 @@ class SqlTableQueries(TableQueries):
 
     def _query(self, table: str) -> TableQuery:
         source = self._sources[table]
-        return create_query(self._databases[source.database or MAIN], source.sql)
+        name = source.database or MAIN
+        return create_query(self._databases[name], source.sql, self._models.get(name, ()))
 
     def _read_columns(self, tables: Sequence[Table]) -> dict[str, Mapping[str, str]]:
         found: dict[str, Mapping[str, str]] = {}
@@ -147,9 +151,10 @@ class SqlTableQueries(TableQueries):
             yield _problem(table, "follows", text)
 
 
-def create_query(database: SqlDatabase, sql: str) -> TableQuery:
+def create_query(database: SqlDatabase, sql: str, models: Sequence[MetaData] = ()) -> TableQuery:
     """Return a query of a database."""
-    return _QUERIES.get(database.settings.url.get_backend_name(), PlainQuery)(database, sql)
+    system = database.settings.url.get_backend_name()
+    return SqliteQuery(database, sql, models) if system == "sqlite" else _QUERIES.get(system, PlainQuery)(database, sql)
 
 
 def _follow_problems(
