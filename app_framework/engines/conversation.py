@@ -88,8 +88,8 @@ class Conversation:
     def _received(self, rows: pa.Table, types: Mapping[str, str]) -> Iterator[str]:
         """Yield the query that reads an answer of the engine with some names and types."""
         columns = [f"CAST(c{i} AS {kind}) AS {quote(name)}" for i, (name, kind) in enumerate(types.items())]
-        with self._cursor.registered("#received", rows):
-            yield f'SELECT {", ".join(columns)} FROM "#received"'
+        with self._cursor.registered("##received", rows):
+            yield f'SELECT {", ".join(columns)} FROM "##received"'
 
     # Trees
 

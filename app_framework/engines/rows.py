@@ -16,6 +16,7 @@ from sqlglot import exp
 from app_framework._internal.recent import RecentValues
 from app_framework.database.errors import EngineError
 from app_framework.database.model.quoting import literal, names, quote
+from app_framework.database.versions.history import ID
 from app_framework.engines.conversation import Conversation
 from app_framework.engines.engine import CellEngine
 from app_framework.engines.errors import EngineUnavailableError
@@ -94,8 +95,8 @@ class EngineRows(OutsideRows):
                 found = conversation.answer(sql, values)
                 if not found.num_rows:  # DuckDB has a total of no rows, other engines may not
                     found = _numbered(cursor.arrow(sql, values))
-                registered.enter_context(cursor.registered(f"#engine {number}", found))
-                return _converted(cursor, sql, values, f"#engine {number}")
+                registered.enter_context(cursor.registered(f"##engine {number}", found))
+                return _converted(cursor, sql, values, f"##engine {number}")
 
             yield aggregate
 
@@ -118,14 +119,18 @@ class EngineRows(OutsideRows):
             version = self.version
             if version == self._checked or not self._keys:
                 return
+            count = quote(ID)  # no column has this name
             groups = {
-                table: f"SELECT {names(columns)}, count(*) AS n FROM {quote(table)} GROUP BY {names(columns)}"
+                table: f"SELECT {names(columns)}, count(*) AS {count} FROM {quote(table)} GROUP BY {names(columns)}"
                 for table, columns in self._keys.items()
             }
-            counts = [f"SELECT {literal(table)} AS t, max(n) AS n FROM ({sql}) AS g" for table, sql in groups.items()]
+            counts = [
+                f"SELECT {literal(table)} AS t, max({count}) AS n FROM ({sql}) AS g" for table, sql in groups.items()
+            ]
             for table, largest in self._rows(" UNION ALL ".join(counts), timeout_s):
                 if largest is not None and largest > 1:
-                    *key, _ = self._rows(f"SELECT * FROM ({groups[table]}) AS g WHERE n > 1 LIMIT 1", timeout_s)[0]
+                    repeated = f"SELECT * FROM ({groups[table]}) AS g WHERE {count} > 1 LIMIT 1"
+                    *key, _ = self._rows(repeated, timeout_s)[0]
                     row = ", ".join(f"{name} {value!r}" for name, value in zip(self._keys[table], key, strict=True))
                     text = f"table {table!r} in engine {self.engine!r} has {row} twice, so rows would be counted twice"
                     raise EngineUnavailableError(text)
@@ -217,7 +222,9 @@ class _CellRows:
 
     def _answered(self, sql: str, parameters: Sequence[object]) -> AbstractContextManager[str]:
         found = self._prefetched.pop(sql) if sql in self._prefetched else self._fetch(sql, parameters)
-        return self._stream.registered("#engine", found, lambda cursor: _converted(cursor, sql, parameters, "#engine"))
+        return self._stream.registered(
+            "##engine", found, lambda cursor: _converted(cursor, sql, parameters, "##engine")
+        )
 
 
 def _numbered(rows: pa.Table) -> pa.Table:

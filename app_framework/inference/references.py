@@ -125,9 +125,9 @@ def _share(
         return None
     if column.is_unique and source.profile.rows < target.profile.rows:
         return None  # the smaller table is not the one that refers
-    values = f"SELECT DISTINCT {quote(column.name)} AS v FROM {quote(source.profile.name)} WHERE v IS NOT NULL"
+    values = f"SELECT DISTINCT {quote(column.name)} AS v FROM {quote(source.profile.name)}"
     known = f"SELECT {quote(key.name)} FROM {quote(target.profile.name)}"
-    share = reader.rows(f"SELECT avg(CAST(v IN ({known}) AS INTEGER)) FROM ({values})")[0][0]
+    share = reader.rows(f"SELECT avg(CAST(v IN ({known}) AS INTEGER)) FROM ({values}) WHERE v IS NOT NULL")[0][0]
     return share if isinstance(share, float) and share >= (FOUND_MIN if agree else TEXTS_FOUND_MIN) else None
 
 

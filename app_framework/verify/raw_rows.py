@@ -112,8 +112,8 @@ class RawRows:
 
     def receive(self, name: str, rows: ArrowStream) -> None:
         """Make a table from rows of Arrow."""
-        with self._cursor.registered("arrived", rows):
-            self._cursor.execute(f"CREATE OR REPLACE TEMP TABLE {quote(name)} AS FROM arrived")
+        with self._cursor.registered("##arrived", rows):
+            self._cursor.execute(f'CREATE OR REPLACE TEMP TABLE {quote(name)} AS FROM "##arrived"')
 
     def create(self, name: str, sql: str) -> None:
         """Make a table from a naive statement."""

@@ -59,8 +59,8 @@ ENTRY_BYTES = 2_000
 """A generous size of an entry of a cache without its rows."""
 _CORRECTED_FACTS = """
     SELECT member, sum(sign * c.n)::BIGINT AS n, sum(sign * digest::HUGEINT)::VARCHAR AS digest
-    FROM (SELECT *, 1 AS sign FROM "#known" UNION ALL SELECT *, 1 FROM "#added"
-        UNION ALL SELECT *, -1 FROM "#removed") c
+    FROM (SELECT *, 1 AS sign FROM "##known" UNION ALL SELECT *, 1 FROM "##added"
+        UNION ALL SELECT *, -1 FROM "##removed") c
     GROUP BY member HAVING sum(sign * c.n) > 0
 """
 
@@ -217,9 +217,9 @@ class NodeDigests:
                 for rows in (changed.write_added(base), changed.write_removed(base))
             )
             with (
-                cursor.registered("#known", known),
-                cursor.registered("#added", added),
-                cursor.registered("#removed", removed),
+                cursor.registered("##known", known),
+                cursor.registered("##added", added),
+                cursor.registered("##removed", removed),
             ):
                 return view.version, cursor.arrow(_CORRECTED_FACTS, (), query.rows_max)
 
@@ -273,8 +273,8 @@ class NodeDigests:
         )
         if table.first_keys is None:
             return cursor.arrow(f"SELECT *, false AS initial FROM ({rows})")
-        with cursor.registered("#first", table.first_keys):
-            first = 'LEFT JOIN "#first" AS f ON f.key = r.key AND f.time = r.time'
+        with cursor.registered("##first", table.first_keys):
+            first = 'LEFT JOIN "##first" AS f ON f.key = r.key AND f.time = r.time'
             return cursor.arrow(f"SELECT r.*, f.key IS NOT NULL AS initial FROM ({rows}) AS r {first}")
 
     def _read_used(
@@ -302,8 +302,10 @@ class NodeDigests:
             if not changed.may_differ(base):
                 return view.version, known
             sql, parameters = self._write_used({**view.sources, base: changed.write_added(base)}, table, cuboid, kind)
-            both = f'SELECT key, since, max(until) AS until FROM (FROM "#known" UNION ALL ({sql})) GROUP BY ALL {limit}'
-            with cursor.registered("#known", known):
+            both = (
+                f'SELECT key, since, max(until) AS until FROM (FROM "##known" UNION ALL ({sql})) GROUP BY ALL {limit}'
+            )
+            with cursor.registered("##known", known):
                 return view.version, cursor.arrow(both, parameters, query.rows_max)
 
         kept = self._used.get(query.cuboids[0]) if query.branch == MASTER else None

@@ -43,10 +43,10 @@ FROM ({pairs}) WHERE lacks OR changed OR initial ORDER BY is_initial DESC, node,
 
 _JOINED = """
 SELECT u.node, s.*, s.time > u.since AS lacks
-FROM parts AS u ASOF JOIN "#suspects" AS s ON u.key = s.key AND u.until >= s.time WHERE s.time >= u.since
+FROM parts AS u ASOF JOIN "##suspects" AS s ON u.key = s.key AND u.until >= s.time WHERE s.time >= u.since
 """
-_LISTED = 'SELECT low AS node, *, false AS lacks FROM "#suspects" WHERE changed'
-_LOOKED_UP = 'SELECT 0 AS node, *, first > 0 AS lacks FROM "#suspects"'
+_LISTED = 'SELECT low AS node, *, false AS lacks FROM "##suspects" WHERE changed'
+_LOOKED_UP = 'SELECT 0 AS node, *, first > 0 AS lacks FROM "##suspects"'
 
 
 @dataclass(frozen=True, slots=True)
@@ -150,10 +150,10 @@ class TableComparison:
 
     async def _run(self, sql: str, parts: dict[int, Table], suspects: Table | None = None) -> Table:
         """Run a statement in which `parts` has the digests of several nodes, each row with the place of its node."""
-        tables = {f"#part {i}": each for i, each in parts.items()} | (
-            {} if suspects is None else {"#suspects": suspects}
+        tables = {f"##part {i}": each for i, each in parts.items()} | (
+            {} if suspects is None else {"##suspects": suspects}
         )
-        union = " UNION ALL ".join(f'SELECT *, {i} AS node FROM "#part {i}"' for i in parts)
+        union = " UNION ALL ".join(f'SELECT *, {i} AS node FROM "##part {i}"' for i in parts)
 
         def run(cursor: Cursor) -> Table:
             with ExitStack() as stack:

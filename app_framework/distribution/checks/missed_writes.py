@@ -80,9 +80,9 @@ class MissedWriteCheck:
 
     async def _count_moved(self, own: Table, other: Table) -> int:
         def count(cursor: Cursor) -> int:
-            with cursor.registered("#own", own), cursor.registered("#other", other):
+            with cursor.registered("##own", own), cursor.registered("##other", other):
                 return cursor.count(
-                    'SELECT count(*) FROM "#own" a JOIN "#other" b USING (key) WHERE a.member <> b.member'
+                    'SELECT count(*) FROM "##own" a JOIN "##other" b USING (key) WHERE a.member <> b.member'
                 )
 
         return await self.view.federated.database.submit_job(count).wait()

@@ -123,8 +123,8 @@ class TableService:
         if {*keys.column_names} != {*table.key}:
             return 0
         same = " AND ".join(f"t.{quote(n)} = TRY_CAST(k.{quote(n)} AS {table.columns[n].type.sql})" for n in table.key)
-        with cursor.registered("#keys", keys.append_column("#number", [range(1, len(keys) + 1)])):
-            return cursor.count(f'SELECT min(k."#number") FROM {source} AS t JOIN "#keys" AS k ON {same}')
+        with cursor.registered("##keys", keys.append_column("#number", [range(1, len(keys) + 1)])):
+            return cursor.count(f'SELECT min(k."#number") FROM {source} AS t JOIN "##keys" AS k ON {same}')
 
     def _can_miss_moved_keys(self, delete: TableWrite) -> bool:
         """Return whether the filters of a delete can find a fact, but not its earlier row with another member."""

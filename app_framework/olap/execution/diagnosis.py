@@ -52,7 +52,7 @@ def _failure(cursor: Cursor, plan: QueryPlan, aggregating: Aggregating) -> Engin
         with running_functions(cursor, plan, ROWS_MAX) as run, aggregating(cursor) as aggregate:
             statement = write_sql(plan, run_functions=run, aggregate=aggregate)
             # The hash makes the engine compute every column, but only one number is returned.
-            cursor.rows(f"SELECT bit_xor(hash(answer)) FROM ({statement}) AS answer", statement.parameters)  # noqa: S608
+            cursor.rows(f'SELECT bit_xor(hash("#row")) FROM ({statement}) AS "#row"', statement.parameters)  # noqa: S608
     except EngineError as error:
         if error.kind == "interrupted":  # the time is over, which is no mistake of the query
             raise

@@ -159,8 +159,8 @@ class KeyReader:
     def _as_base(self, tree: JoinTree, rows: KeptTable, columns: Sequence[Column]) -> Iterator[JoinTree]:
         """Yield the tree with keys in the place of its base table."""
         typed = [f"CAST(k{i} AS {each.type.sql}) AS {quote(each.name)}" for i, each in enumerate(columns)]
-        with self.cursor.registered("#keys", rows):
-            yield _over(tree, f"(SELECT {', '.join(typed)} FROM {quote('#keys')})")
+        with self.cursor.registered("##keys", rows):
+            yield _over(tree, f"(SELECT {', '.join(typed)} FROM {quote('##keys')})")
 
 
 class _KeyRows(BaseRows):

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 TABLE_ROWS_MAX = 1_000_000
 """The most groups of one scan, in case the estimates are wrong."""
 
-_TABLE = quote("#shared scan")
+_TABLE = quote("##shared scan")
 
 
 @dataclass(frozen=True, slots=True)

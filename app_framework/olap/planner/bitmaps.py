@@ -155,7 +155,7 @@ def _numbered(measure: AggregateMeasure, plan: QueryPlan) -> AggregateMeasure:
     value, source = measure.arguments[0].sql, plan.tree.from_clause(plan.tree.needed(measure.joins))
     values = f"SELECT DISTINCT {value} AS value FROM {source}"
     numbers = f"SELECT value, row_number() OVER (ORDER BY value) AS number FROM ({values})"
-    number = f"(SELECT number FROM ({numbers}) AS numbers WHERE numbers.value = {value})"
+    number = f'(SELECT number FROM ({numbers}) AS "#numbers" WHERE "#numbers".value = {value})'
     return replace(measure, arguments=(Argument(number, BIGINT),))
 
 

@@ -680,7 +680,7 @@ class StageWriter:
         row = f"row_number() OVER (ORDER BY {', '.join(terms)}) AS {quote(ROW)}"
         text, parameters = self._so_far(f"SELECT *, {row} FROM {self._read(name)}")
         self._applications += 1
-        applied = quote(f"#applied {self._applications}")
+        applied = quote(f"##applied {self._applications}")
         if self._run_functions is not None:
             applied = self._run_functions(text, parameters, measures)
         return self._table("applied", f"SELECT * FROM {applied}")

@@ -22,7 +22,7 @@ WITH cells AS MATERIALIZED (
     coalesce(CAST(sum(partial.p1_0) AS BIGINT), 0) AS "departed",
     CAST(sum(partial.p2_0) AS DOUBLE) / nullif(sum(partial.p2_1), 0) AS "avg_dep_delay",
     GROUPING(partial.k1, partial.k0) AS "#grouping"
-  FROM "#partial 0" AS partial
+  FROM "##partial 0" AS partial
   GROUP BY ROLLUP (partial.k0, partial.k1)
 )
 SELECT

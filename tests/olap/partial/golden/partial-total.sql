@@ -9,7 +9,7 @@ LIMIT 1001
 -- merge
 WITH cells AS (
   SELECT CAST(sum(partial.p0_0) AS BIGINT) AS "seat_miles"
-  FROM "#partial 0" AS partial
+  FROM "##partial 0" AS partial
 )
 SELECT "seat_miles"
 FROM cells

@@ -16,7 +16,7 @@ WITH cells AS (
     coalesce(bit_count(bit_or(CAST(partial.p0_0 AS BIT))), 0) AS "planes",
     finalize(combine_aggr(to_aggregate_state(partial.p1_0, 'median', ['DOUBLE']))) AS "median_arr_delay",
     GROUPING(partial.k0) AS "#grouping"
-  FROM "#partial 0" AS partial
+  FROM "##partial 0" AS partial
   GROUP BY GROUPING SETS ((partial.k0), ())
 )
 SELECT
