@@ -22,7 +22,13 @@ from app_framework.distribution.discovery.liveness import ContributionVersion
 from app_framework.distribution.discovery.required_data_cubes import CubeRecord, change_cube, masked_by
 from app_framework.distribution.errors import TooManyMembersError
 from app_framework.distribution.limits import DistributionLimits
-from app_framework.distribution.model.model_publisher import Concealment, list_merged_measures, outline_of
+from app_framework.distribution.model.model_publisher import (
+    Concealment,
+    add_calendars,
+    list_merged_measures,
+    outline_of,
+)
+from app_framework.distribution.model.published_model import PublishedModel
 from app_framework.distribution.protocol.contribution import (
     Announcement,
     Contribution,
@@ -119,6 +125,7 @@ class DataCube:
         self.trouble = ""
         self._failure: UserError | FrameworkError | None = None
         self.outline = outline_of(cube.model, concealed)
+        self._outlined = cube.model
         self._concealed = concealed.of(cube.model)
         for name, reason in self._concealed.revealing.items():
             _logger.warning("data cube '%s' also conceals measure %r, because it %s", self.id, name, reason)
@@ -330,6 +337,7 @@ class DataCube:
             self._database,
             hidden=self._concealed.branches,
             uncompared=self._followed,
+            read_outline=self._read_outline,
             limits=self.limits,
         )
         self._publisher.digests.add_lookups(sorted(self._looked_up.difference(self._followed)))
@@ -444,6 +452,15 @@ class DataCube:
                 elif not self.trouble:
                     _logger.info("data cube '%s' is not published yet: %s", self.id, error)
                 self.trouble, self._failure = str(error), error
+
+    async def _read_outline(self) -> PublishedModel:
+        """Return the published model with the calendars of the newest rows."""
+        if survey := self.cube._models.update(MASTER, None):
+            await survey.wait()
+        if (model := self.cube._models.get()) is not self._outlined:
+            levels = [level for level in model.levels if level.full_name in self.outline.levels]
+            self.outline, self._outlined = add_calendars(self.outline, levels), model
+        return self.outline
 
     def _check_caught_up(self) -> None:
         """Refuse to offer parts before the sources were read, because the disk of this node may be of any age."""

@@ -113,7 +113,8 @@ _CUBE = {
         {"const": "auto"},
         _object(descriptions.CUBE, {
             "auto": {"type": "boolean"}, "dimensions": DIMENSIONS, "measures": measure_schema(),
-            "aggregates": _AGGREGATES, "facts": {"enum": ["rows", "flat"]}, **_ABOUT,
+            "aggregates": _AGGREGATES, "calendars": {"type": "array", "items": _TEXT},
+            "facts": {"enum": ["rows", "flat"]}, **_ABOUT,
         }),
     ]
 }  # fmt: skip

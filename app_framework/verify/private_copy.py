@@ -82,7 +82,8 @@ class PrivateCopy:
             limits=DatabaseLimits(threads=2),
         )
         self._database.commit([Insert(name, found) for name, found in rows.items()])
-        self.cube = Cube(cube.model, self._database)
+        # A sample of the rows must not decide anew which tables are calendars.
+        self.cube = Cube(replace(cube._models.get(), _roles=None), self._database)
         # The definition of a part also has what its user must not see, so no other model is built from it.
         self._definition = None if as_base(cube)._is_part else cube.model.definition
         self._variants: dict[Variant, Cube | None] = {"same": self.cube}

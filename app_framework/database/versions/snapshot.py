@@ -46,6 +46,7 @@ class Snapshots:
         clock: the time of commits.
 
     Attributes:
+        opened: the newest version when the database was opened.
         changes: the changes of master's tables since the database was opened. The changes of a commit are added before
             its rows can be read.
         holds: the readers that need removed rows for longer than their versions are kept.
@@ -60,6 +61,7 @@ class Snapshots:
         clock: Clock,
     ) -> None:
         self.kept = kept
+        self.opened = kept[-1]
         self.branches = branches
         self.changes: Mapping[str, LastChanges] = MappingProxyType({})
         self.holds = Holds(kept[-1], lambda table: self.changes.get(table, UNCHANGED), clock)

@@ -83,6 +83,12 @@ def outline_of(model: CubeModel, concealment: Concealment | None = None) -> Publ
     return replace(outline, merged_measures={each.name: _digest(each) for each in merged})
 
 
+def add_calendars(outline: PublishedModel, levels: list[Level]) -> PublishedModel:
+    """Return a published model with the places of its levels in calendars."""
+    listed = tuple(level.full_name for level in levels if level.role == "listed")
+    return replace(outline, calendars=list_calendars(levels), listed=listed, periods=list_traits(levels))
+
+
 def conceal_parts(concealed: Concealed) -> Concealed:
     """Also conceal the parts of a placed table. Requests filter by them, but models and rows do not show them."""
     return replace(concealed, hierarchies=concealed.hierarchies | {PART_HIERARCHY})
@@ -128,7 +134,7 @@ class _ModelPublisher:
             for dimension in self._definition.dimensions
             for hierarchy in dimension.hierarchies
         }
-        return PublishedModel(
+        outline = PublishedModel(
             tuple(_dimension(each) for each in visible.dimensions),
             tuple(_hierarchy(each, hierarchies[each.full_name]) for each in visible.hierarchies),
             tuple(self._measure(self._measures[name], visible.measures[name]) for name in visible.measure_names),
@@ -140,10 +146,8 @@ class _ModelPublisher:
             self._concealed.measures,
             {name: _type(column.type) for name, column in self._columns.items() if column.type.family != "other"},
             alike(visible),
-            list_calendars([*visible.levels]),
-            listed=tuple(level.full_name for level in visible.levels if level.role == "listed"),
-            periods=list_traits([*visible.levels]),
         )
+        return add_calendars(outline, [*visible.levels])
 
     @property
     def _columns(self) -> Mapping[str, Column]:

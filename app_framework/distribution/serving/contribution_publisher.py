@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 import struct
 from collections import deque
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from hashlib import blake2b
 from typing import TYPE_CHECKING
@@ -18,6 +18,7 @@ from app_framework.database.versions.version import Branch
 from app_framework.distribution.checks.digests import NodeDigests
 from app_framework.distribution.discovery.liveness import ContributionVersion
 from app_framework.distribution.errors import InvalidContributionError, StaleDeltaError, TooManyMembersError
+from app_framework.distribution.model.published_model import PublishedModel
 from app_framework.distribution.protocol.contribution import Contribution, ContributionDocument, path_levels
 from app_framework.distribution.protocol.json_documents import Text, Whole, read_json, write_json
 from app_framework.olap.errors import TooLargeError
@@ -96,7 +97,9 @@ class Publisher:
         hidden: frozenset[str] = frozenset(),
         uncompared: Collection[str] = (),
         limits: DistributionLimits,
+        read_outline: Callable[[], Awaitable[PublishedModel]] | None = None,
     ) -> None:
+        self._read_outline = read_outline  # commits to a calendar table may change the published model
         self.contribution = contribution
         self.current: Published | None = None
         self._database = database
@@ -126,6 +129,8 @@ class Publisher:
         earlier = self._database.branches
         version, members = await self._members()
         joined = await self.digests.describe(version)
+        if self._read_outline and (outline := await self._read_outline()) is not self.contribution.outline:
+            self.contribution = replace(self.contribution, outline=outline)
         if before is None:
             self._changes_since = self._members_version = version
         elif members != before.members:

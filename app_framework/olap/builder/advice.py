@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from app_framework.olap.model.calculation import Ancestor, Cumulative, Filtered
+from app_framework.olap.model.calculation import Ancestor, Closing, Cumulative, DateShift, Filtered
 from app_framework.olap.model.cube_model import CalculatedMeasure, CubeModel, FormulaMeasure, uses_of
 from app_framework.olap.model.definition import MeasureDefinition
 from app_framework.olap.model.dimension import Level, why_cut
@@ -15,6 +15,7 @@ def list_warnings(model: CubeModel) -> Iterator[str]:
     for hierarchy in model.hierarchies:
         if why := why_cut(hierarchy.levels):
             yield f"hierarchy {hierarchy.full_name}: {why}"
+    yield from _list_doubtful_calendars(model)
     written = {each.name: each for each in model.definition.measures} if model.definition else {}
     for name, running in written.items():
         measure = model.measures.get(name)
@@ -29,6 +30,22 @@ def list_warnings(model: CubeModel) -> Iterator[str]:
                 f"100 %. For the share of the running total, write `{inner}: "
                 f"{_spell('cumulative', share.argument, running)}` and `{name}: {_spell(kind, inner, share)}`. "
                 "If the sum is meant, add `aggregate: sum`."
+            )
+
+
+def list_ways(model: CubeModel) -> dict[str, Level]:
+    """Return the levels along which measures move in time, by the names of these measures."""
+    steps = {name: each.calculation for name, each in model.measures.items() if isinstance(each, CalculatedMeasure)}
+    return {name: step.level for name, step in steps.items() if isinstance(step, Cumulative | Closing | DateShift)}
+
+
+def _list_doubtful_calendars(model: CubeModel) -> Iterator[str]:
+    for path, doubt in model._roles.doubts.items() if model._roles else ():
+        table = model.joins.joins[path].table.name
+        if measure := next((name for name, way in list_ways(model).items() if path in way.joins), None):
+            yield (
+                f"measure {measure!r}: table {table!r} {doubt}. Write `calendars: [{table}]` in the cube if it is a"
+                " calendar, or `calendars: []` if it is not."
             )
 
 

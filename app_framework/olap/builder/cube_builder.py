@@ -20,7 +20,7 @@ from app_framework.database.model.model_constraint import FunctionalDependency, 
 from app_framework.database.model.parts import PART
 from app_framework.database.model.schema import Column, Reference, TableSchema
 from app_framework.errors import near_matches
-from app_framework.olap.calendars.membership import CalendarFinder
+from app_framework.olap.calendars.membership import CalendarFinder, CalendarRoles
 from app_framework.olap.model.aggregation import AGGREGATIONS, Aggregations, Argument
 from app_framework.olap.model.calendar import PARTS, STANDARD
 from app_framework.olap.model.cube_model import AggregateMeasure, CubeModel, MaterializationPolicy, Measure, NameReader
@@ -116,6 +116,16 @@ class ModelBuilder:
                 self._reader.add(cube.base_path, "UNKNOWN_TABLE", text, near, word=cube.base)
         return built
 
+    def rebuild(self, model: CubeModel, roles: CalendarRoles) -> CubeModel:
+        """Return a model with other calendars, without reading rows. Measures that do not fit them are unavailable."""
+        cube = model.definition
+        assert cube is not None, "a model that was built has a definition"
+        self._reader.checks_rows = False
+        rows, trees = self._with_trees(cube, self._rows_of(self._database.tables[cube.base]))
+        built = _CubeBuilder(cube, self._database, self._aggregations, self._reader, rows, trees, roles).build()
+        reason = " ".join(["the rows of the calendar table do not allow it:", *(e.message for e in self.problems)])
+        return replace(built, unavailable=dict.fromkeys(model.measures.keys() - built.measures.keys(), reason))
+
     def extended(self, model: CubeModel, measures: Sequence[MeasureDefinition]) -> CubeModel:
         """Return a model with more measures, which may use those that it has."""
         assert model.definition is not None, "a model that was built has a definition"
@@ -153,6 +163,7 @@ class _CubeBuilder:
     reader: ExpressionReader
     rows: RowReader
     trees: Trees
+    roles: CalendarRoles | None = None  # None to find them in the newest rows
 
     def __post_init__(self) -> None:
         self._joins = self.rows.tree
@@ -167,22 +178,34 @@ class _CubeBuilder:
             from app_framework.olap.builder.level_origins import OriginFinder
 
             self._dimensions.measured = OriginFinder(cube, self._draft, self.reader).found()
+        self._check_calendars()
         model = self._model()
         return replace(model, keeping=self._materialization_policy(model), definition=cube)
+
+    def _check_calendars(self) -> None:
+        joins = self._joins.joins.values()
+        known = {join.table.name for join in joins if join.reference and not (join.reference.latest or join.flat)}
+        for position, name in enumerate(self.cube.calendars or ()):
+            if name not in known:
+                text = f"no reference without `latest` leads from table {self.cube.base!r} to a table {name!r}."
+                path = (*self.cube.path, "calendars", position)
+                self.reader.add(path, "UNKNOWN_TABLE", text, near_matches(name, known), word=name)
 
     def _model(self) -> CubeModel:
         """Return the dimensions and measures."""
         cube = self.cube
         dimensions = tuple(self._dimensions.build(dimension) for dimension in cube.dimensions)
-        dimensions = CalendarFinder(self.database, self._joins, self._dimensions.definitions).assign_roles(dimensions)
+        finder = CalendarFinder(self.database, self._joins, self._dimensions.definitions, cube.calendars)
+        roles = self.roles or finder.find_roles(dimensions)
+        dimensions = roles.assign(dimensions)
         outline = CubeModel(
             cube.name, self._joins, dimensions, MappingProxyType({}), cube.schema, cube.caption, cube.description
         )
-        return replace(outline, measures=MappingProxyType(self._measures(outline, {})))
+        return replace(outline, measures=MappingProxyType(self._measures(outline, {})), _roles=roles)
 
     def _draft(self, measured: Origins) -> tuple[CubeModel, bool]:
         """Return the model with only these levels from measures, and whether it has no mistakes otherwise."""
-        reader = ExpressionReader(self.database)
+        reader = ExpressionReader(self.database, checks_rows=self.reader.checks_rows)
         draft = replace(self, reader=reader, rows=RowReader(reader, self._joins))
         draft._dimensions.measured = measured
         return draft._model(), not reader.problems

@@ -1,4 +1,4 @@
-"""Checks of a calendar, as cases of SQL. Rows may have changed since the model was built, so queries make them."""
+"""Checks of a calendar, as cases of SQL. A survey overlooks a few wrong rows, and the queries that read them refuse."""
 
 from __future__ import annotations
 
@@ -45,8 +45,8 @@ def write_period_checks(path: Sequence[Level], levels: Iterable[Level], column: 
         elif is_placed(path) and not is_above(way, level):
             member, rows = column(level), f"FILTER ({is_real} AND {column(level)} IS NOT NULL) OVER ()"
             is_one = f"count(DISTINCT ROW({period}, {member})) {rows} = count(DISTINCT ROW({period})) {rows}"
-            start = literal(f"the calendar table was empty at the start, so {level.name!r} is not known as a period: ")
-            end = literal(f" alone. Restart, put the level above {way.name!r}, or name it in `keep`.")
+            start = literal(f"the calendar table of master is empty, so {level.name!r} is not known as a period: ")
+            end = literal(f" alone. Fill it, put the level above {way.name!r}, or name it in `keep`.")
             varies = f"count(DISTINCT {member}) {rows} > 1 AND {first} IS NOT NULL"
             yield f"WHEN {is_one} AND {varies} THEN error(concat({start}, {found}, {end}))"
 

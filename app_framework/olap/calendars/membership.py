@@ -12,8 +12,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Hashable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import TYPE_CHECKING
 
 from app_framework.database.errors import EngineError, ExpressionError
@@ -22,7 +23,7 @@ from app_framework.database.model.datatype import DataType
 from app_framework.database.model.quoting import quote
 from app_framework.olap.calendars.levels import is_date
 from app_framework.olap.calendars.periods import add_traits, list_periods, mark_following, reads_only
-from app_framework.olap.calendars.survey import MOST, Survey, names_time
+from app_framework.olap.calendars.survey import MOST, Run, Survey, names_time
 from app_framework.olap.calendars.times_of_day import probe_grain
 from app_framework.olap.model.calendar import ABOVE, CALENDAR, DAY, TIMES, is_truncation, read_date, read_part
 from app_framework.olap.model.definition import PeriodTraits
@@ -41,6 +42,27 @@ _SAMPLE = (
 _TIMESTAMP = DataType.parse("timestamp")
 
 
+@dataclass(frozen=True, repr=False)
+class CalendarRoles:
+    """The places of a cube's levels in its calendars, for one state of the rows. Equal roles give equal answers."""
+
+    summary: Hashable
+    levels: Mapping[str, Level] = field(compare=False)
+    tables: frozenset[str] = field(compare=False)  # the tables whose rows decide them
+    version: int = field(compare=False)  # the newest version before these rows were read
+    doubts: Mapping[Path, str] = field(compare=False)  # the reasons why some tables may have been misjudged
+    # Returns the roles for other rows, given the sources of their tables.
+    repeat: Callable[[Run, Mapping[str, str]], CalendarRoles] = field(compare=False)
+
+    def assign(self, dimensions: Sequence[Dimension]) -> tuple[Dimension, ...]:
+        """Return dimensions whose levels know their calendar."""
+
+        def assign(hierarchy: Hierarchy) -> Hierarchy:
+            return replace(hierarchy, levels=tuple(self.levels.get(each.full_name, each) for each in hierarchy.levels))
+
+        return tuple(replace(each, hierarchies=tuple(map(assign, each.hierarchies))) for each in dimensions)
+
+
 @dataclass(eq=False, repr=False)
 class CalendarFinder:
     """Finds the calendars of one cube."""
@@ -48,10 +70,13 @@ class CalendarFinder:
     database: Database
     tree: JoinTree
     definitions: Mapping[str, LevelDefinition]  # the definitions of the levels, by their full names
+    declared: Sequence[str] | None = None  # the calendar tables that the model names; None to guess them
     _tables: dict[str, Survey] = field(default_factory=dict, init=False)  # the calendar tables, by their dates
+    _doubts: dict[Path, str] = field(default_factory=dict, init=False)
+    _days: Survey = field(init=False)
 
-    def assign_roles(self, dimensions: Sequence[Dimension]) -> tuple[Dimension, ...]:
-        """Return dimensions whose levels know their calendar."""
+    def find_roles(self, dimensions: Sequence[Dimension]) -> CalendarRoles:
+        """Return the roles of the levels in the newest version."""
         hierarchies = [each for dimension in dimensions for each in dimension.hierarchies if not each.tree]
         levels = {level.full_name: level for each in hierarchies for level in each.levels if not level.measured}
         columns = {name: self._read_only_column(level) for name, level in levels.items()}
@@ -61,6 +86,15 @@ class CalendarFinder:
                 levels[name] = self._compute_from_date(level, columns[name], types[columns[name]])
         for hierarchy in hierarchies:
             levels |= _store_above_date([levels[each.full_name] for each in hierarchy.levels if not each.measured])
+        return self._repeat(levels, self.database.query, {})
+
+    def _repeat(self, levels: Mapping[str, Level], run: Run, sources: Mapping[str, str]) -> CalendarRoles:
+        return replace(self, tree=self.tree.at(sources))._survey_tables(levels, run)
+
+    def _survey_tables(self, computed: Mapping[str, Level], run: Run) -> CalendarRoles:
+        """Return the roles of levels that know everything but what the rows show."""
+        levels, version = dict(computed), self.database.version
+        self._days = Survey(run, self.tree, declared=self.declared or ())
         for name in [*levels]:
             if is_date(levels[name]):
                 levels |= self._list_in_table(levels[name], [*levels.values()])
@@ -68,11 +102,12 @@ class CalendarFinder:
         dates = [level for level in levels.values() if is_date(level)]
         levels = {name: replace(level, day=_find_day(level, dates)) for name, level in levels.items()}
         self._survey_periods(levels)
-
-        def assign(hierarchy: Hierarchy) -> Hierarchy:
-            return replace(hierarchy, levels=tuple(levels.get(each.full_name, each) for each in hierarchy.levels))
-
-        return tuple(replace(each, hierarchies=tuple(map(assign, each.hierarchies))) for each in dimensions)
+        # With other rows, the survey may also read the tables behind those that it has read now.
+        roots = [path for path, join in self.tree.joins.items() if path and join.table.name in self._days.read]
+        behind = (join for path, join in self.tree.joins.items() if any(path[: len(root)] == root for root in roots))
+        summary = tuple((each.date, each.role, each.period) for each in levels.values())
+        tables = frozenset(join.table.name for join in behind)
+        return CalendarRoles(summary, levels, tables, version, self._doubts, partial(self._repeat, computed))
 
     def _adopt_traits(self, levels: Mapping[str, Level]) -> dict[str, Level]:
         """Return the levels of a query cube with what its data cubes have found in their tables."""
@@ -88,7 +123,7 @@ class CalendarFinder:
 
     def _survey_periods(self, levels: dict[str, Level]) -> None:
         """Add what only days and rows can show to the levels."""
-        days = Survey(self.database, self.tree)
+        days = self._days
         for date in dict.fromkeys(level.date for level in levels.values() if level.date):
             own = [level for level in levels.values() if level.date == date]
             if not any(level.period.follows for level in own):
@@ -97,11 +132,30 @@ class CalendarFinder:
         for join in self._list_joins():
             if not any(is_date(level) and level.joins == {join.path} for level in levels.values()):
                 levels |= {each.full_name: each for each in list_periods(days, join, [*levels.values()])}
+                if join.table.name in days.read and not _is_joined_by_date(join):
+                    self._note_doubt(replace(days, join=join))
 
     def _list_joins(self) -> list[Join]:
+        """Return the joins whose tables may be calendars."""
         return [
-            join for join in self.tree.joins.values() if join.reference and not (join.reference.latest or join.flat)
+            join
+            for join in self.tree.joins.values()
+            if join.reference and not (join.reference.latest or join.flat)
+            if self.declared is None or join.table.name in self.declared or _is_joined_by_date(join)
         ]
+
+    def _note_doubt(self, survey: Survey, *, is_calendar: bool = False) -> None:
+        """Record a guess that other rows could easily turn around."""
+        assert survey.join is not None
+        dates = survey.dates
+        if self.declared is not None:
+            return
+        if survey.is_empty:
+            self._doubts[survey.join.path] = "is empty, so its later rows decide whether it is a calendar"
+        elif is_calendar and not (dates.is_numbered or dates.is_regular):
+            self._doubts[survey.join.path] = "counts as a calendar only while no two of its rows have the same date"
+        elif not is_calendar and dates.days > MOST * dates.rows and (dates.is_regular or survey.is_named):
+            self._doubts[survey.join.path] = "has one row a day, but does not count as a calendar"
 
     def _read_only_column(self, level: Level) -> str:
         """Return the name of the column that a level reads, "" if it reads several."""
@@ -185,7 +239,7 @@ class CalendarFinder:
         is_joined, is_named = len(same) > 1, survey.is_named or all(names_time(level.name) for level in own)
         is_regular = is_named and (survey.dates.is_regular or (survey.is_named and survey.is_empty))
         traits = {
-            "is_public": is_joined or is_regular or survey.dates.is_numbered,
+            "is_public": is_joined or is_regular or survey.is_declared or survey.dates.is_numbered,
             "is_doubtful": survey.is_empty or survey.dates.days < survey.dates.rows,
         }
         return found | {level.full_name: add_traits(level, **traits) for level in own}
@@ -204,14 +258,12 @@ class CalendarFinder:
     def _survey(self, date: Level, join: Join) -> Survey:
         assert join.reference is not None
         key = f"{quote(join.alias)}.{quote(join.reference.target_columns[0])}"
-        return Survey(self.database, self.tree, join, date.sql if date.joins == {join.path} else key)
+        return replace(self._days, join=join, day=date.sql if date.joins == {join.path} else key)
 
     def _name_joined_date(self, date: Level, table: Path) -> str:
         """Return the name of the date on the other side of the reference to a calendar table, "" if it has none."""
         reference = self.tree.joins[table].reference
-        if reference is None or len(reference.source_columns) != 1:
-            return ""
-        if self.tree.joins[table].table.columns[reference.target_columns[0]].type.family != "date":
+        if reference is None or not _is_joined_by_date(self.tree.joins[table]):
             return ""
         sides = {".".join((*table[:-1], *reference.source_columns)), ".".join((*table, *reference.target_columns))}
         return min(sides - {date.date}) if date.date in sides else ""
@@ -227,18 +279,27 @@ class CalendarFinder:
             return None
         # A table of orders has a key and a date, too. Only its rows and the hierarchy tell it from a calendar.
         above = any(each.role == "stored" and each.date == date.date and each.joins == date.joins for each in levels)
-        return own.path if self._has_one_row_a_day(own, date, is_expected=above) else None
+        survey = self._survey(date, own)
+        is_calendar = _has_one_row_a_day(survey, is_expected=above)
+        self._note_doubt(survey, is_calendar=is_calendar)
+        return own.path if is_calendar else None
 
-    def _has_one_row_a_day(self, join: Join, date: Level, *, is_expected: bool) -> bool:
-        """Return whether the dates of a table are unique, but for placeholders and a few mistakes.
 
-        Unless that is expected, its keys must be like 20240131, or its name and its dates those of a calendar.
-        """
-        survey = self._survey(date, join)
-        dates = survey.dates
-        if survey.is_empty or (is_expected and dates.days == dates.rows):
-            return is_expected or survey.is_named
-        return dates.days > MOST * dates.rows and (dates.is_numbered or (dates.is_regular and survey.is_named))
+def _is_joined_by_date(join: Join) -> bool:
+    columns = join.reference.target_columns if join.reference else ()
+    return len(columns) == 1 and join.table.columns[columns[0]].type.family == "date"
+
+
+def _has_one_row_a_day(survey: Survey, *, is_expected: bool) -> bool:
+    """Return whether the dates of a table are unique, but for placeholders and a few mistakes.
+
+    Unless that is expected or declared, its keys must be like 20240131, or its name and its dates those of a calendar.
+    """
+    dates = survey.dates
+    if survey.is_empty or (is_expected and dates.days == dates.rows):
+        return is_expected or survey.is_named
+    is_shown = survey.is_declared or dates.is_numbered or (dates.is_regular and survey.is_named)
+    return dates.days > MOST * dates.rows and is_shown
 
 
 def probe_level(database: Database, level: Level, kind: DataType, spellings: Sequence[str]) -> Level:

@@ -59,7 +59,7 @@ def list_periods(days: Survey, join: Join, levels: Sequence[Level]) -> list[Leve
         if any(map(is_date, computed)):
             return []
         times = [*computed, *own]
-        paths = [_list_path(each, times) for each in times if each.date or names_time(_spell(each))]
+        paths = [_list_path(e, times) for e in times if e.date or survey.is_declared or names_time(_spell(e))]
         paths = [path for path in paths if not path[0].ordinal]
         if paths and (is_joined or _is_calendar(survey, paths)):
             return _enlist(survey, paths, times, computed[0].date if computed else min(names))

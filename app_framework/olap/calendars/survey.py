@@ -1,15 +1,15 @@
-"""Surveys of referenced tables when a model is built: whether one is a calendar, and how its levels fit together."""
+"""Surveys of referenced tables: whether one is a calendar, and how its levels fit together."""
 
 # ruff: noqa: S608 - names are quoted, expressions are checked
 
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import pairwise
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from app_framework.database.errors import EngineError
 from app_framework.database.model.quoting import quote
@@ -20,9 +20,8 @@ from app_framework.olap.calendars.table import write_first_day
 from app_framework.olap.model.calendar import CALENDAR, DAY
 from app_framework.olap.model.dimension import Join, JoinTree, Level
 
-if TYPE_CHECKING:
-    from app_framework.database import Database
-
+Run = Callable[[str], Sequence[Sequence[Any]]]
+SAMPLE_ROWS = 20_000
 MOST = 0.9
 """The part of the rows or periods that must fit. The others are mistakes, for which queries are refused."""
 _REGULAR_MIN = 0.6
@@ -65,16 +64,29 @@ class DateCounts:
 class Survey:
     """Asks about the rows of a referenced table; without one, about the days of some decades."""
 
-    database: Database
+    run: Run
     tree: JoinTree
     join: Join | None = None
     day: str = ""  # the SQL of the date of a row, if it has one
+    declared: Collection[str] = ()  # the tables that the model names as calendars
+    read: set[str] = field(default_factory=set)  # receives the names of the tables that were asked about
 
     @cached_property
     def dates(self) -> DateCounts:
-        """The counts of its dates."""
-        if not self.day or self.join is None or self.join.reference is None:
+        """The counts of its dates. The first rows suffice to tell a large table of orders from a calendar."""
+        if not self.day or self.join is None:
             return DateCounts()
+        if not self.is_named:
+            name = self.join.table.name
+            first = self.tree.at({name: f"(FROM {self.tree.source(name)} LIMIT {SAMPLE_ROWS})"})
+            sample = replace(self, tree=first)._count_dates()
+            if sample.rows - sample.days > SAMPLE_ROWS / 2 and not sample.numbered:
+                return sample
+        return self._count_dates()
+
+    def _count_dates(self) -> DateCounts:
+        assert self.join is not None
+        assert self.join.reference is not None
         key = f"CAST({quote(self.join.alias)}.{quote(self.join.reference.target_columns[0])} AS VARCHAR)"
         numbered = f"count(*) FILTER ({key} IN (strftime({DAY}, '%Y%m%d'), strftime({DAY}, '%Y%m')))"
         step = f"{DAY} - lag({DAY}) OVER (ORDER BY {DAY})"
@@ -86,12 +98,20 @@ class Survey:
     @cached_property
     def is_empty(self) -> bool:
         """Whether the table has no rows yet."""
-        return self.join is not None and not self._ask(f"SELECT 1 FROM {quote(self.join.table.name)} LIMIT 1")
+        if self.join is None:
+            return False
+        self.read.add(self.join.table.name)
+        return not self._ask(f"SELECT 1 FROM {self.tree.source(self.join.table.name)} LIMIT 1")
+
+    @property
+    def is_declared(self) -> bool:
+        """Whether the model says that the table is a calendar."""
+        return self.join is not None and self.join.table.name in self.declared
 
     @property
     def is_named(self) -> bool:
-        """Whether the table is called like a calendar."""
-        return self.join is not None and names_time(self.join.table.name)
+        """Whether the table is declared as a calendar, or called like one."""
+        return self.is_declared or (self.join is not None and names_time(self.join.table.name))
 
     def has_row_per_period(self, path: Sequence[Level]) -> bool:
         """Return whether the members of a path tell the rows apart, and each member of its first level has several."""
@@ -156,7 +176,7 @@ class Survey:
         return months if is_even and all(earlier[1] < later[0] for earlier, later in pairwise(found)) else 0
 
     def _read(self, level: Level) -> str:
-        return level.of_day or level.sql
+        return f"TRY({level.of_day or level.sql})"  # an error would end the transaction of the query
 
     def _write_periods(self, path: Sequence[Level], others: Sequence[Level] = ()) -> str:
         return f"{self._write_rows([*path, *others])} AND {write_is_period(path, self._read)}"
@@ -167,13 +187,15 @@ class Survey:
             return f"{_SOME_YEARS} WHERE true"
         root = self.join.path
         paths = {path for level in levels for path in level.joins | level.order.joins if path[: len(root)] == root}
-        rows = self.tree.from_referenced(root, self.tree.needed(paths))
+        joins = self.tree.needed({root, *paths})
+        self.read.update(join.table.name for join in joins if len(join.path) >= len(root))
+        rows = self.tree.from_referenced(root, joins)
         return f"{rows} WHERE NOT {write_is_placeholder(DAY)}" if self.day else f"{rows} WHERE true"
 
     def _ask(self, sql: str) -> Sequence[Any]:
         """Return the first row of an answer; nothing if it has none, or if an expression fails on some row."""
         try:
-            rows = self.database.query(sql.replace(DAY, f"CAST({self.day} AS DATE)") if self.day else sql)
+            rows = self.run(sql.replace(DAY, f"CAST({self.day} AS DATE)") if self.day else sql)
         except EngineError as error:
             if error.kind == "interrupted":
                 raise

@@ -66,6 +66,8 @@ class CubeReader(ABC):
         A `bounded` statement stops one row after the largest answer. `counted` is explained at `write_sql`.
         """
         rows_max = self._cube.rows_max
+        if plan._roles is not None:
+            self._cube._models.check(cursor, view, query.branch, plan._roles)
         with ExitStack() as inputs:
             plan = self.find_nodes(cursor, view, plan, query)
             plan, caches = self._optimize(inputs, cursor, view, plan, query.branch, attempt)

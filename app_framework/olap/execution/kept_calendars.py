@@ -1,4 +1,4 @@
-"""The calendars of a cube, computed once for each version of its data, and the spans of recent queries.
+"""The calendars of a cube, which follow the commits to its data, and the spans of recent queries.
 
 A calendar depends on all rows, but on no filter except those on slicing hierarchies. Computing it would take longer
 than the rest of most queries.
@@ -9,50 +9,63 @@ than the rest of most queries.
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import TYPE_CHECKING, cast
 
 from app_framework._internal.recent import RecentValues
 from app_framework.database.model.quoting import quote
+from app_framework.database.versions.branches import MASTER
+from app_framework.database.versions.changed_rows import ChangedRows
 from app_framework.olap.calendars.day_sets import READ, write_pairs, write_reach
-from app_framework.olap.calendars.days import DAYS_MAX, TRUE, DayTable, can_keep, list_columns, valued_column
+from app_framework.olap.calendars.days import DAYS_MAX, TRUE, Bind, DayTable, can_keep, list_columns, valued_column
 from app_framework.olap.calendars.spans import DaySpans, Pairs, find_spans
 from app_framework.olap.calendars.table import COUNTS, HAS_FACTS, NUMBER, UNDATED, write_calendar
+from app_framework.olap.execution.dated_members import Choose, DatedMembers, MemberReader
 from app_framework.olap.model.calculation import DateShift
 from app_framework.olap.model.cube_model import AggregateMeasure
 from app_framework.olap.model.dimension import Condition, Slice, levels_of
 from app_framework.olap.planner.along_time import CalendarSource
 from app_framework.olap.planner.cells import (
+    BaseRows,
     ConditionWriter,
-    key_expressions,
     select_cells,
-    sort_key_columns,
     with_rowless_members,
 )
 from app_framework.olap.planner.cuboids import Cuboid
 from app_framework.olap.planner.plan import QueryPlan
 from app_framework.olap.planner.span_cells import SpanCells, SpanPlan, plan_spans
 from app_framework.olap.planner.time_stages import CalendarRows, read_columns
-from app_framework.olap.planner.windows import has_value
 
 if TYPE_CHECKING:
+    from app_framework.database import Database
     from app_framework.database.engine.duckdb import Cursor
+    from app_framework.database.versions.history import DataView
+    from app_framework.database.versions.holds import Hold
 
 CALENDARS_MAX = 16
 SPANS_MAX = 64
 _FACTS, _LISTED, _DAYS = quote("#facts"), quote("#listed"), quote("#days")
 
-Choose = Callable[[QueryPlan], AbstractContextManager[QueryPlan]]
-"""Returns a plan over the rows of the version that is read, or over aggregates that cover it."""
+
+@dataclass(frozen=True, slots=True)
+class _KnownMembers:
+    """The members that the facts of master had in the version of a hold, and their calendar."""
+
+    hold: Hold
+    members: DatedMembers
+    days: DayTable
 
 
 class KeptCalendars:
     """The calendars and spans of one cube that were used last. None in a tuple stands for one that is too large."""
 
-    def __init__(self) -> None:
+    def __init__(self, database: Database) -> None:
+        self.database = database
         self.days = RecentValues[Hashable, tuple[DayTable | None]](CALENDARS_MAX)
         self.spans = RecentValues[Hashable, tuple[DaySpans | None]](SPANS_MAX)
+        self.members = RecentValues[Hashable, _KnownMembers](CALENDARS_MAX)
 
 
 @dataclass(eq=False, repr=False)
@@ -61,15 +74,19 @@ class CalendarReader:
 
     kept: KeptCalendars
     cursor: Cursor
-    version: Hashable  # the branch and its version
+    view: DataView
+    branch: str
     choose: Choose
     _days: dict[Hashable, tuple[DayTable | None]] = field(default_factory=dict, init=False)
+    _members: dict[Hashable, _KnownMembers] = field(default_factory=dict, init=False)
     _spans: dict[Hashable, tuple[DaySpans | None]] = field(default_factory=dict, init=False)
 
     def keep(self) -> None:
         """Keep what was computed. Call this only when it is certain that no commit came between the statements."""
         for key, days in self._days.items():
             self.kept.days.keep(key, days)
+        for key, members in self._members.items():
+            self.kept.members.keep(key, members)
         for key, spans in self._spans.items():
             self.kept.spans.keep(key, spans)
 
@@ -155,8 +172,7 @@ class CalendarReader:
 
     def _name_days(self, plan: QueryPlan, source: CalendarSource, valued: Sequence[AggregateMeasure]) -> Hashable:
         """Return everything on which the rows of a calendar depend."""
-        measures = tuple((measure.name, measure.kind, measure.sql) for measure in valued)
-        return self.version, plan.time_zone, source.calendar, source.facts.held(plan.conditions), measures
+        return self.branch, self.view.version, _name_calendar(plan, source, valued)
 
     def _find_days(
         self, plan: QueryPlan, source: CalendarSource, valued: Sequence[AggregateMeasure]
@@ -175,15 +191,38 @@ class CalendarReader:
     def _read_days(
         self, plan: QueryPlan, source: CalendarSource, valued: Sequence[AggregateMeasure]
     ) -> DayTable | None:
-        cuboid, names = Cuboid(()).plus(source.calendar.levels), tuple(measure.name for measure in valued)
-        with self.choose(_plan_groups(plan, cuboid, source.facts.held(plan.conditions), valued)) as rows:
-            where = ConditionWriter(rows.facts_of(cuboid))
-            found = self.cursor.rows(_write_days(rows, source, where), where.parameters)
+        rows = _plan_groups(plan, Cuboid(()).plus(source.calendar.levels), source.facts.held(plan.conditions), valued)
+        reader, database = MemberReader(self.cursor, rows, self.choose), self.kept.database
+        name, members, days = _name_calendar(plan, source, valued), None, None
+        is_newest = self.branch == MASTER and not self.view.sources
+        if is_newest and (known := self.kept.members.get(name)) and known.hold.version <= self.view.version:
+            members = reader.correct(known.members, ChangedRows(database, known.hold.version, self.view))
+            days = known.days if members == known.members else None
+        members = reader.read() if members is None else members
+        if days is None and len(members) <= DAYS_MAX:
+            days = self._compute_days(rows, source, partial(reader.write_table, members))
+        # Under a rule, the facts also decide which rows a calendar table has.
+        if days is not None and is_newest and not (source.listed and plan.tree.rule and rows.conditions):
+            hold = database._snapshots.holds.add([plan.tree.base.name], self.view.version)
+            self._members[name] = _KnownMembers(hold, members, days)
+        return days
+
+    def _compute_days(
+        self, rows: QueryPlan, source: CalendarSource, write_facts: Callable[[Bind], str]
+    ) -> DayTable | None:
+        where, names = ConditionWriter(BaseRows(rows.tree)), tuple(measure.name for measure in rows.aggregates)
+        found = self.cursor.rows(_write_days(rows, source, write_facts(where.bind), where), where.parameters)
         if len(found) > DAYS_MAX:
             return None
         columns = enumerate(list_columns(source.calendar, names))
         texts = {name: [None if row[i] is None else str(row[i]) for row in found] for i, name in columns}
         return DayTable(source.calendar, names, texts)
+
+
+def _name_calendar(plan: QueryPlan, source: CalendarSource, valued: Sequence[AggregateMeasure]) -> Hashable:
+    """Return everything but the data on which the rows of a calendar depend."""
+    measures = tuple((measure.name, measure.kind, measure.sql) for measure in valued)
+    return plan._roles, plan.time_zone, source.calendar, source.facts.held(plan.conditions), measures
 
 
 def _plan_groups(
@@ -200,10 +239,10 @@ def _plan_groups(
     )
 
 
-def _write_days(rows: QueryPlan, source: CalendarSource, where: ConditionWriter) -> str:
-    """Write the query for the columns of a calendar as texts, given the plan of the members that its facts have."""
-    calendar, values = source.calendar, [replace(each, name=f"#value {i}") for i, each in enumerate(rows.aggregates)]
-    tables, listed = [f"{_FACTS} AS MATERIALIZED ({_write_facts(rows, values, where)})"], None
+def _write_days(rows: QueryPlan, source: CalendarSource, facts: str, where: ConditionWriter) -> str:
+    """Write the query for the columns of a calendar as texts, given the plan and the query of its facts' members."""
+    calendar, values = source.calendar, [*map(valued_column, range(len(rows.aggregates)))]
+    tables, listed = [f"{_FACTS} AS MATERIALIZED ({facts})"], None
     if source.listed and (members := with_rowless_members("", source.listed.keys, rows.tree, (), where, alone=True)):
         tables.append(f"{_LISTED} AS ({members})")
         listed = _LISTED, read_columns(source.listed)
@@ -211,21 +250,10 @@ def _write_days(rows: QueryPlan, source: CalendarSource, where: ConditionWriter)
         calendar, (_FACTS, read_columns(Cuboid(rows.keys))), listed, where.over(CalendarRows(calendar, {})).write
     )
     same = [f"f.{quote(key.name)} IS NOT DISTINCT FROM d.{calendar.column(key.level)}" for key in rows.keys]
-    flags = {valued_column(i): f"d.{HAS_FACTS} AND {has_value(value)}" for i, value in enumerate(values)}
+    flags = {column: f"d.{HAS_FACTS} AND f.{column} IS TRUE" for column in values}
     texts = [f"CAST({flags.get(name, f'd.{name}')} AS VARCHAR)" for name in list_columns(calendar, flags)]
     join = f" LEFT JOIN {_FACTS} AS f ON {' AND '.join(same)}" if values else ""
     return (
         f"WITH {', '.join(tables)}\nSELECT {', '.join(texts)}\nFROM ({days}) AS d{join}"
         f"\nORDER BY d.{NUMBER} LIMIT {DAYS_MAX + 1}"
     )
-
-
-def _write_facts(rows: QueryPlan, values: Sequence[AggregateMeasure], where: ConditionWriter) -> str:
-    """Write the members that facts have, with the aggregates of a plan under the names of `values`."""
-    facts = rows.facts_of(Cuboid(rows.keys))
-    keys = key_expressions(rows.keys, facts)
-    columns = [f"{sql} AS {quote(key.name)}" for key, sql in zip(rows.keys, keys, strict=True)]
-    columns += sort_key_columns([(key.name, key.level) for key in rows.keys], keys, facts, grouped=False)
-    columns += [f"{facts.measure(value)} AS {quote(value.name)}" for value in values]
-    source = facts.source(join.path for join in rows.joins)
-    return select_cells(columns, source, [*map(where.write, rows.conditions)], ", ".join(keys))

@@ -46,7 +46,7 @@ class LocalReader(CubeReader):
         self.optimizer = Optimizer(cube.database, cube.model.joins, cube.rewrites)
         self.keys = KeptKeys(cube.database)
         self._trees = KeptTrees(cube.database)
-        self._calendars = KeptCalendars()
+        self._calendars = KeptCalendars(cube.database)
         rows_min = BITMAPS_FROM if cube._bitmaps_from is None else cube._bitmaps_from
         self._bitmaps = DistinctBitmaps(rows_min, cube.database.limits)
 
@@ -145,7 +145,7 @@ class LocalReader(CubeReader):
         if plan.calculations is not None and plan.calculations.calendars and not plan.measured:
             among = [*(self._cube._answering or ())] if attempt.among is None else attempt.among
             route = partial(self.route, view=view, branch=branch, run=cursor.rows, among=among)
-            plain = use(CalendarReader(self._calendars, cursor, (branch, view.version), route), plan.at(view.sources))
+            plain = use(CalendarReader(self._calendars, cursor, view, branch, route), plan.at(view.sources))
         else:
             plain = inputs.enter_context(self.route(plan, view, branch, cursor.rows, attempt.among))
         if not attempt.may_rewrite:

@@ -52,6 +52,7 @@ from app_framework.olap.query import (
 if TYPE_CHECKING:
     from app_framework.database.expressions.parser import Expression
     from app_framework.database.model.datatype import DataType
+    from app_framework.olap.calendars.membership import CalendarRoles
     from app_framework.olap.model.calculation import AnyCalculation
 
 
@@ -82,6 +83,7 @@ class CubeModel:
     definition: CubeDefinition | None = field(default=None, repr=False, compare=False)
     # names that queries cannot use now, each with the reason, as a sentence
     unavailable: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
+    _roles: CalendarRoles | None = field(default=None, repr=False, compare=False)
     _levels: Mapping[str, tuple[Level, ...]] = field(init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:
@@ -458,6 +460,8 @@ def fingerprint(model: CubeModel) -> str:
     from app_framework import __version__
 
     text = f"{__version__}{_write_parts(model, {})}"
+    if model.definition is not None and model.definition.calendars is not None:
+        text += repr(sorted(model.definition.calendars))
     return blake2b(text.encode("utf-8", "surrogatepass"), digest_size=16).hexdigest()
 
 

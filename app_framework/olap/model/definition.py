@@ -24,7 +24,7 @@ class OrderDefinition:
 
 @dataclass(frozen=True, slots=True)
 class PeriodTraits:
-    """The properties of a level of time that are found in the days of its calendar when a model is built."""
+    """The properties of a level of time that are found in the days of its calendar."""
 
     follows: tuple[str, ...] = ()  # the full names of the levels in each of whose periods it has one member
     anchor: str = ""  # the full name of a level of its calendar, if only the rows of a table show that it is in it
@@ -138,6 +138,7 @@ class CubeDefinition:
         refused: the measures that could not be read. A formula that uses them does not report another problem.
         auto: whether levels and measures are derived from the base table, in addition to the declared ones.
         flat: has no effect.
+        calendars: the referenced tables that are calendars; None to recognise them by their rows and names.
 
     >>> CubeDefinition.of("flights", base="flights", dimensions={"Carrier": ["carrier"]},
     ...                   measures={"flights": {"count": "*"}})
@@ -157,6 +158,7 @@ class CubeDefinition:
     auto: bool = False
     aggregates: AggregatesDefinition = AggregatesDefinition()
     flat: bool = False
+    calendars: tuple[str, ...] | None = None
 
     @property
     def levels(self) -> tuple[LevelDefinition, ...]:
@@ -175,13 +177,14 @@ class CubeDefinition:
         description: str | None = None,
         aggregates: object = "auto",
         facts: str = "rows",
+        calendars: Sequence[str] | None = None,
     ) -> CubeDefinition:
         """Return a cube written in Python with the keys of the YAML.
 
         Raises:
             ModelError: a value has the wrong shape.
         """
-        return _read(name, base, dimensions, measures, caption, description, aggregates, facts, auto=False)
+        return _read(name, base, dimensions, measures, caption, description, aggregates, facts, calendars, auto=False)
 
     @staticmethod
     def derive(
@@ -194,6 +197,7 @@ class CubeDefinition:
         description: str | None = None,
         aggregates: object = "auto",
         facts: str = "rows",
+        calendars: Sequence[str] | None = None,
     ) -> CubeDefinition:
         """Return a cube with levels and measures derived from the columns of a table, as a starting point.
 
@@ -208,7 +212,9 @@ class CubeDefinition:
         <CubeDefinition 'sales' on sales: derived, 0 dimensions, 0 measures>
         """
         base = table if isinstance(table, str) else table.name
-        return _read(name, base, dimensions or {}, measures or {}, caption, description, aggregates, facts, auto=True)
+        return _read(
+            name, base, dimensions or {}, measures or {}, caption, description, aggregates, facts, calendars, auto=True
+        )
 
     def __repr__(self) -> str:
         derived = "derived, " if self.auto else ""
@@ -227,6 +233,7 @@ def _read(
     description: str | None,
     aggregates: object,
     facts: str,
+    calendars: Sequence[str] | None,
     *,
     auto: bool,
 ) -> CubeDefinition:
@@ -235,6 +242,7 @@ def _read(
 
     reader = ModelReader()
     document: dict[str, object] = {"dimensions": dimensions, "measures": measures, "caption": caption}
+    document |= {} if calendars is None else {"calendars": calendars}
     document |= {"description": description, "auto": auto, "aggregates": aggregates, "facts": facts}
     cube = reader.cube(name, document, base, ("cubes", name), ("cubes", name, "base"))
     if reader.problems or cube is None:

@@ -17,6 +17,7 @@ CATALOG = {"cubes": "Names of the cubes in this catalog, or `all`."}
 CUBE = {
     "aggregates": "Precomputed cells: `auto` chooses them from the queries, `none` keeps none, or list their levels.",
     "auto": "Derives further levels and measures from the columns of the base table.",
+    "calendars": "The referenced tables that are calendars. By default, their rows and names decide.",
     "dimensions": "Dimensions by name, by which queries group and filter: `Place: [country, city]`.",
     "facts": "Has no effect.",
     "measures": "Measures by name, which queries compute: `revenue: {sum: amount}`.",

@@ -23,6 +23,7 @@ class ExpressionReader:
     database: Database  # parses expressions and finds their types
     without: frozenset[str] = frozenset()  # functions that are refused although expressions may usually contain them
     time_zone: str = ""  # the zone of times in filters that have none; by default UTC
+    checks_rows: bool = True  # False if commits are known to keep the constraints
     # all problems so far, including those added by other classes
     problems: list[ModelProblem] = field(default_factory=list, init=False)
     _types: dict[object, tuple[DataType, ...]] = field(default_factory=dict, init=False)
@@ -84,6 +85,8 @@ class ExpressionReader:
 
     def check_constraint(self, constraint: ModelConstraint, path: ConfigurationPath, code: str) -> None:
         """Refuse a model whose rows violate a constraint. The problem has the code and examples."""
+        if not self.checks_rows:
+            return
         try:
             breaches = [str(row[0]) for row in self.database.query(constraint.sql)]
         except (EngineError, QueryTimeoutError) as error:

@@ -106,7 +106,7 @@ def lacks(document: object, key: str) -> bool:
     return not any(near_matches(str(other), (key,)) for other in document if other != key)
 
 
-CUBE_KEYS = ("auto", "dimensions", "measures", "aggregates", "facts", *TEXTS)
+CUBE_KEYS = ("auto", "dimensions", "measures", "aggregates", "calendars", "facts", *TEXTS)
 
 
 def read_model(
@@ -191,7 +191,16 @@ class ModelReader(ShapeReader):
             auto,
             self._aggregates(entries, (*path, "aggregates")),
             self._flat(entries, (*path, "facts")),
+            self._read_calendars(entries, (*path, "calendars")),
         )
+
+    def _read_calendars(self, entries: Mapping[str, object], path: ConfigurationPath) -> tuple[str, ...] | None:
+        value = entries.get("calendars")
+        if isinstance(value, list | tuple) and all(isinstance(name, str) for name in value):
+            return tuple(value)
+        if value is not None:
+            self.add(path, "INVALID_SHAPE", "`calendars` is a list of tables: `[days]`, or `[]` for none.")
+        return None
 
     def _flat(self, entries: Mapping[str, object], path: ConfigurationPath) -> bool:
         value = entries.get("facts", "rows")

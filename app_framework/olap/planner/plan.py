@@ -16,6 +16,7 @@ from app_framework.database.expressions.parser import Expression
 from app_framework.database.model.datatype import DataType
 from app_framework.errors import near_matches
 from app_framework.olap.calendars.days import DayTable
+from app_framework.olap.calendars.membership import CalendarRoles
 from app_framework.olap.cellset import CellColumn
 from app_framework.olap.errors import (
     INVALID_QUERY,
@@ -156,6 +157,7 @@ class QueryPlan:
     rewritten: tuple[AppliedRewrite, ...] = ()
     scans: Mapping[Cuboid, RowSource] | None = None
     array_bits: int = 0
+    _roles: CalendarRoles | None = None  # those that it assumes, if they depend on rows
 
     @property
     def common_conditions(self) -> tuple[Condition, ...]:

@@ -150,8 +150,7 @@ def test_a_table_that_is_filled_after_the_start_is_not_missed() -> None:
     with CubeTester.of(**write_model(MONTHS, "month", []), columns=columns) as cube:
         cube.cube.database.commit([Insert("days", TABLE)])
         assert cube.query(["to_date"], [*MONTHS, "w"]).rows[-1] == (2025, 2, 6, 1000)
-        with pytest.raises(QueryError, match="was empty at the start"):
-            cube.query(["to_date"], [*MONTHS, "label"])
+        assert cube.query(["to_date"], [*MONTHS, "label"]).rows[-1] == (2025, 2, "Feb 2025", 1100)
 
 
 def test_a_rule_hides_the_orders_of_others_although_each_has_a_day_of_its_own() -> None:

@@ -11,8 +11,9 @@ from typing import Any
 import pytest
 
 from app_framework.database import Insert
-from app_framework.olap import Cube, CubeQuery
+from app_framework.olap import CubeQuery
 from app_framework.olap.execution import kept_calendars
+from app_framework.olap.execution.kept_calendars import CalendarReader
 from app_framework.testing import CubeTester
 from tests.examples import examples, sample
 
@@ -118,7 +119,7 @@ def test_spans_and_kept_calendars_change_no_answer(spelling: str, monkeypatch: p
                 store.build(store.shape(["year", "month", "date", "weekend", "shop"])).result()
             fast = sales.cube.query_sync(query)
             with monkeypatch.context() as patched:
-                patched.setattr(Cube, "_read_calendars", lambda *_: None)
+                patched.setattr(CalendarReader, "prepare", lambda self, plan: self.choose(plan))
                 assert fast == sales.cube.query_sync(query), query.to_dict()
 
 
