@@ -17,7 +17,7 @@ from app_framework._internal.engine_reuse import REUSES_ENGINES
 from app_framework.database.commits.checkpoints import Checkpoints
 from app_framework.database.commits.commit_listener import CommitListener, CommitNews
 from app_framework.database.commits.commit_queue import CommitQueue, InlineCommitQueue
-from app_framework.database.commits.integrity import ReferenceCheck, check_rows
+from app_framework.database.commits.integrity import ReferenceCheck, check_rows, renew_proofs
 from app_framework.database.commits.key_index import KeyIndexes
 from app_framework.database.commits.request import CommitRequest, RejectsRecorder, check_few_rows
 from app_framework.database.commits.writer import Writer
@@ -31,7 +31,9 @@ from app_framework.database.errors import (
     EngineLostError,
     FailedCopyError,
     IncompleteTableError,
+    MemoryLimitError,
     ModelError,
+    ResultTooLargeError,
     TooManyStreamsError,
     UnknownTableError,
 )
@@ -234,13 +236,13 @@ class Database:
                 database._reports = reports
                 database._found_version, database._written = found_version, written
                 database._writer.is_provisional = is_provisional
-                if engine.is_recovered:  # otherwise, another crash would replay the same log again
-                    engine.checkpoint()
                 if not provisional:
                     database._log_loads()
                 return database
-            except BaseException:
+            except BaseException as error:
                 engine.close()
+                if isinstance(error, ResultTooLargeError):
+                    raise MemoryLimitError(None, "start") from error
                 raise
 
         if is_light and (spare := _take_spare_engine(tables, limits, folder, inline=inline)):
@@ -821,7 +823,8 @@ def _load(
             check = ReferenceCheck(loaded, [table.name for table in tables])
             checked = check.read(references)
             problems = [*loader.problems, *check.problems]
-            held = {name: loaded[name] for name in (loader.held() & loaded.keys()) - loader.empty}
+            proved = set() if engine.is_new or problems else renew_proofs(cursor, loaded, checked, loader.unchanged)
+            held = {name: loaded[name] for name in (loader.held() & loaded.keys()) - loader.empty - proved}
             problems += check_rows(cursor, held, tables, check.references)
             if problems:
                 raise ModelError(problems)

@@ -4,6 +4,7 @@ UserError
 ├── ModelError             the model cannot be built: all problems, each with its path
 ├── ExpressionError        a text is not a scalar expression over known names
 ├── QueryTimeoutError      TIMEOUT     the answer took too long
+│   └── CommitTimeoutError                 a commit took too long
 ├── OverloadedError        OVERLOADED  every thread is busy and the queue is full
 │   └── TooManyStreamsError                too many answers are being streamed
 │   └── TooManyCommitsError                too many commits are waiting
@@ -17,6 +18,7 @@ UserError
 │   └── BranchExistsError  ALREADY_EXISTS  a branch with this name exists
 ├── VersionGoneError       UNKNOWN_VERSION  a version is no longer kept, or never existed
 └── ResultTooLargeError    TOO_LARGE   the answer has too many rows, or needs too much memory
+    └── MemoryLimitError                   a start or a commit needs too much memory
 FrameworkError
 └── DatabaseError          the database file cannot be opened, read or written
     ├── DatabaseLockedError    another process or application holds the file
@@ -143,6 +145,16 @@ class QueryTimeoutError(UserError):
 
     def __str__(self) -> str:
         return f"The query was stopped after {self.timeout_s:g} s. Narrow the query, or allow more time with `timeout`."
+
+
+class CommitTimeoutError(QueryTimeoutError):
+    """Raised when a job of the writer was stopped because it took too long."""
+
+    def __str__(self) -> str:
+        return (
+            f"The commit was stopped after {self.timeout_s:g} s."
+            " Change fewer rows at once, or raise `database.commit-timeout`."
+        )
 
 
 @dataclass(eq=False)
@@ -316,6 +328,17 @@ class ResultTooLargeError(UserError):
         if self.limit is None:
             return "The query needs more memory than `database.memory-limit` allows. Narrow the query."
         return f"The answer holds more than {self.limit:,} rows. Filter it, or set `limit`."
+
+
+@dataclass(eq=False)
+class MemoryLimitError(ResultTooLargeError):
+    """Raised when a start or a commit has run out of memory."""
+
+    action: Literal["start", "commit"]
+
+    def __str__(self) -> str:
+        cure = "lower `database.threads`" if self.action == "start" else "change fewer rows at once"
+        return f"The {self.action} needs more memory than `database.memory-limit` allows. Raise the limit, or {cure}."
 
 
 @dataclass(eq=False)

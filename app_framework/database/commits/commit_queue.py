@@ -16,7 +16,7 @@ from app_framework.database.commits.request import CommitRequest
 from app_framework.database.commits.writer import Writer
 from app_framework.database.engine.inline import InlinePool
 from app_framework.database.engine.query_pool import PendingResult, QueryPool
-from app_framework.database.errors import EngineLostError, TooManyCommitsError
+from app_framework.database.errors import CommitTimeoutError, EngineLostError, TooManyCommitsError
 from app_framework.database.model.changes import Commit
 
 if TYPE_CHECKING:
@@ -74,6 +74,7 @@ class CommitQueue(QueryPool):
     def _enqueue(self, job: Callable[[Cursor], T], timeout_s: float, request: CommitRequest | None) -> PendingResult[T]:
         pending: PendingResult[T] = PendingResult(timeout_s)
         pending.future = Future()
+        pending._timed_out = CommitTimeoutError
         pending.future.add_done_callback(lambda _: self._release(pending))
         with self._lock:
             self._admit(pending)

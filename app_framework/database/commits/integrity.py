@@ -4,13 +4,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+import json
+from collections.abc import Iterable, Mapping, Sequence, Set
 from typing import TYPE_CHECKING
 
 from app_framework.database.errors import ModelProblem
 from app_framework.database.model.equality import have_order
 from app_framework.database.model.quoting import names, quote
 from app_framework.database.model.schema import Reference, ReferenceSyntaxError, Table, TableSchema
+from app_framework.database.versions.file_format import PROVED_KEYS
 from app_framework.errors import near_matches
 
 if TYPE_CHECKING:
@@ -116,6 +118,35 @@ class ReferenceCheck:
         self, path: tuple[str | int, ...], code: str, message: str, near: tuple[str, ...] = (), word: str = ""
     ) -> None:
         self.problems.append(ModelProblem(path, code, message, near, word=word))
+
+
+def renew_proofs(
+    cursor: Cursor, tables: Mapping[str, TableSchema], references: Sequence[Reference], unchanged: Set[str]
+) -> set[str]:
+    """Record the keys of all tables of a file as proved, and return the tables whose rows need no check.
+
+    Commits keep unique what was unique at the start, so the next start with the same rules need not read the rows.
+    The caller checks the other tables in the same transaction, and rolls it back if one fails.
+
+    Args:
+        cursor: the cursor of the transaction that opens the database.
+        tables: the declared tables.
+        references: the declared references.
+        unchanged: the tables that still have the rows of the last run.
+    """
+    rules = {name: _describe_rules(table, references) for name, table in tables.items()}
+    proved = {str(name): text for name, text in cursor.rows(f"SELECT table_name, rules FROM {PROVED_KEYS}")}
+    if proved != rules:
+        cursor.execute(f"DELETE FROM {PROVED_KEYS}")
+        cursor.append(PROVED_KEYS, ["table_name", "rules"], [*rules.items()])
+    return {name for name in unchanged & rules.keys() if proved.get(name) == rules[name]}
+
+
+def _describe_rules(table: TableSchema, references: Sequence[Reference]) -> str:
+    """Return the key of a table and its other unique columns, with their types."""
+    targets = {each.target_columns for each in references if each.target == table.name} - {table.key}
+    types = {name: column.type.sql for name, column in table.columns.items()}
+    return json.dumps([{name: types.get(name) for name in columns} for columns in (table.key, *sorted(targets))])
 
 
 def check_rows(

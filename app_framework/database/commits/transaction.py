@@ -33,6 +33,7 @@ class Transaction:
     Attributes:
         effects: the changes of each table.
         rejected: the rows that were left out.
+        widened: the number of stored rows that have got the hidden columns.
     """
 
     def __init__(
@@ -40,6 +41,7 @@ class Transaction:
     ) -> None:
         self.effects: dict[str, Effect] = {}
         self.rejected: list[RejectedRow] = []
+        self.widened = 0
         self._cursor = cursor
         self._tables = tables
         self._references = references
@@ -49,14 +51,14 @@ class Transaction:
     def apply(self, change: Change | CheckedRows, target: Trunk | Overlay, rejected_max: int | None) -> int:
         """Apply one change, and return the number of rows that it added or removed."""
         table = self._tables[change.table]
-        target.prepare(table)
+        self.widened += target.prepare(table)
         if isinstance(change, CheckedRows):
             if isinstance(target, Trunk) and not find_unique_references(table, self._references):
                 return self._collect(change, target)
             change = change.insert
         self.flush()
         if isinstance(change, Delete):
-            return self._delete(table, change.condition, target)
+            return self._delete(table, change.condition, self._locate(table, change.condition), target)
         return self._insert(table, change, target, rejected_max)
 
     def flush(self) -> None:
@@ -109,17 +111,22 @@ class Transaction:
 
     def _remove_replaced(self, table: TableSchema, count: int, target: Trunk | Overlay) -> None:
         """Remove the rows whose keys are among the `count` rows of the batch."""
-        if isinstance(target, Trunk) and count <= FEW_KEYS and has_rowids(table):
-            found = self._indexes.find_rows(self._cursor, table, KeyQuery.of_batch(table, BATCH))
-            self._remove(table, dict.fromkeys(found, target.version))
-        else:
-            same = " AND ".join(f"{BATCH}.{quote(c)} = {quote(table.name)}.{quote(c)}" for c in table.key)
-            self._delete(table, Condition(f"EXISTS (SELECT 1 FROM {BATCH} WHERE {same})"), target)  # noqa: S608
+        rowids = None
+        if count <= FEW_KEYS and has_rowids(table):
+            rowids = [*self._indexes.find_rows(self._cursor, table, KeyQuery.of_batch(table, BATCH))]
+        same = " AND ".join(f"{BATCH}.{quote(c)} = {quote(table.name)}.{quote(c)}" for c in table.key)
+        self._delete(table, Condition(f"EXISTS (SELECT 1 FROM {BATCH} WHERE {same})"), rowids, target)  # noqa: S608
 
-    def _delete(self, table: TableSchema, condition: Condition, target: Trunk | Overlay) -> int:
-        if isinstance(target, Trunk) and (rowids := self._locate(table, condition)) is not None:
+    def _delete(
+        self, table: TableSchema, condition: Condition, rowids: list[int] | None, target: Trunk | Overlay
+    ) -> int:
+        """Remove the rows that satisfy a condition. `rowids` are those of master's rows, if they are known."""
+        if isinstance(target, Overlay):
+            removed = target.delete_rows(table, condition, rowids)
+        elif rowids is None:
+            removed = target.delete_rows(table, condition)
+        else:
             return self._remove(table, dict.fromkeys(rowids, target.version))
-        removed = target.delete_rows(table, condition)
         self._count(table, removed=removed)
         return removed
 

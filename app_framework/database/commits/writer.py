@@ -22,7 +22,9 @@ from app_framework.database.commits.transaction import Transaction
 from app_framework.database.errors import (
     BranchConflictError,
     BranchExistsError,
+    MemoryLimitError,
     ReadOnlyTableError,
+    ResultTooLargeError,
     UnknownTableError,
     VersionGoneError,
 )
@@ -31,7 +33,7 @@ from app_framework.database.model.keys import FEW_KEYS, KeyCondition
 from app_framework.database.model.rejected_rows import Rejects
 from app_framework.database.model.schema import Reference, TableSchema
 from app_framework.database.versions.branches import MASTER, Overlay, Trunk, is_branch_name
-from app_framework.database.versions.history import Effect, compact, tables_with_history
+from app_framework.database.versions.history import HIDDEN_ROW_BYTES, Effect, compact, tables_with_history
 from app_framework.database.versions.receipt import Receipts
 from app_framework.database.versions.snapshot import Snapshots
 from app_framework.database.versions.version import Branch, Ledger, LedgerEntries
@@ -50,10 +52,12 @@ class TransactionResult:
     Args:
         news: the news for listeners; empty if nothing has to be committed.
         effects: the changes of master's tables.
+        of_branch: the changes of a branch's tables.
     """
 
     news: tuple[CommitNews, ...] = ()
     effects: Mapping[str, Effect] = field(default_factory=dict)
+    of_branch: Mapping[str, Effect] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,6 +117,8 @@ class Writer:
         self._branches_max = branches_max
         self._rejects = rejects
         self._state: WriterState | None = None
+        self._compacted: Mapping[str, int] = {}  # by table, the version up to which only branches need removed rows
+        self._bases: frozenset[int] = frozenset()  # the versions that are kept only for branches
         self.opened_ms = 0
         """The time at which the database was opened. Later versions have a later number."""
         self.constraints = Constraints(tables)
@@ -211,7 +217,10 @@ class Writer:
             if news and branch == MASTER:
                 self._advance(ledger, len(news))
             check_wanted()
-            return commits, TransactionResult(tuple(news), transaction.effects if branch == MASTER else {})
+            self._checkpoints.count_memory(HIDDEN_ROW_BYTES * transaction.widened)
+            if branch == MASTER:
+                return commits, TransactionResult(tuple(news), transaction.effects)
+            return commits, TransactionResult(tuple(news), of_branch=transaction.effects)
 
         try:
             commits = self._transact(cursor, make)
@@ -407,22 +416,27 @@ class Writer:
                 self._state = state
                 return result
             kept, branches = ledger.kept(), ledger.branches()
-            bases = sorted({branch.base for branch in branches.values()} - {*kept})
-            leaving = self._compact(cursor, _versions_with_removals(state, outcome, kept[-1]), kept[0], bases)
+            bases = frozenset(branch.base for branch in branches.values()) - {*kept}
+            leaving = _versions_with_removals(state, outcome, kept[-1])
+            leaving, compacted = self._compact(cursor, leaving, kept[0], bases)
             cursor.check_wanted()
             with self._snapshots.publishing(kept, branches, outcome.effects):
                 cursor.execute("COMMIT")
-        except BaseException:
+        except BaseException as error:
             self.constraints.end_transaction(is_committed=False)
             cursor.rollback()
+            if isinstance(error, ResultTooLargeError) and error.limit is None:
+                self._checkpoints.recover_memory(cursor)
+                raise MemoryLimitError(None, "commit") from error
             raise
         finally:
             self._rowids_lock.release()
         self.constraints.end_transaction(is_committed=True)
+        self._compacted, self._bases = compacted, bases
         if versions := [each.version for each in outcome.news if each.branch == MASTER]:
             self._sharing = {version for version in self._sharing if version > kept[0]} | {*versions[1:]}
-        self._indexes.count_changes(outcome.effects)
-        self._checkpoints.count_transaction(outcome.effects)
+        self._indexes.count_changes({**dict.fromkeys(outcome.of_branch, Effect()), **outcome.effects})
+        self._checkpoints.count_transaction(outcome.effects or outcome.of_branch)
         assert ledger.entries is not None
         self._state = WriterState(ledger.entries, frozenset(written_to), leaving)
         following = [name for name, branch in branches.items() if branch.follows]
@@ -437,20 +451,28 @@ class Writer:
         return WriterState(entries, names, dict.fromkeys(names, frozenset({0, *entries.kept})))
 
     def _compact(
-        self, cursor: Cursor, leaving: Mapping[str, frozenset[int]], oldest: int, bases: Sequence[int]
-    ) -> Mapping[str, frozenset[int]]:
-        """Delete removed rows that no kept version or hold needs, and return the versions for which this remains."""
+        self, cursor: Cursor, leaving: Mapping[str, frozenset[int]], oldest: int, bases: frozenset[int]
+    ) -> tuple[Mapping[str, frozenset[int]], Mapping[str, int]]:
+        """Delete removed rows that no kept version, branch or hold needs.
+
+        Returns:
+            for each table, the versions for which this remains, and the version up to which it is done.
+        """
+        compacted = dict(self._compacted)
+        if self._bases - bases:  # the rows that were kept for a branch are read again only when it lets go of them
+            leaving, compacted = {name: versions | {0} for name, versions in leaving.items()}, {}
         left = dict(leaving)
         for name, versions in leaving.items():
             if name in self._tables and min(versions, default=oldest + 1) <= oldest:
                 horizon = self._snapshots.holds.advance_horizon(name, oldest)
                 if min(versions) <= horizon:
-                    compact(cursor, self._tables[name], horizon, bases)
+                    compact(cursor, self._tables[name], compacted.get(name, 0), horizon, sorted(bases))
+                    compacted[name] = horizon
                 later = frozenset(version for version in versions if version > oldest)
                 if held := [version for version in versions if horizon < version <= oldest]:
                     later |= {horizon + 1, max(held)}  # they stand for all versions between them
-                left[name] = later | {0} if bases else later
-        return left
+                left[name] = later
+        return left, compacted
 
 
 def _versions_with_removals(

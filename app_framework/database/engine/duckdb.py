@@ -53,6 +53,11 @@ REOPEN_S = 10.0
 """The time to wait until the last results of a lost database are released, so that its file can be opened again."""
 STOP_S = 10.0
 """The time to wait for the end of an interrupted statement before its session is closed."""
+READERS_WAIT_S = (0.002, 0.005, 0.01, 0.02, 0.04, 0.08, 0.1)
+"""The pauses in which a checkpoint waits for readers of an earlier state. Commits wait as well, so it soon gives up."""
+_RECOVERY_FACTORS = (1, 2, 4, 16, 256, 65_536)
+"""The multiples of the memory limit with which a log is replayed, until one is enough. The limit may have been higher
+when the log was written, and without the replay no data could be read."""
 _NEVER = "1000TB"
 _TRANSACTION_STATEMENTS = ("BEGIN TRANSACTION", "COMMIT", "ROLLBACK")
 
@@ -76,7 +81,6 @@ class Engine:
         when_lost: called with the reason if the file cannot be opened again.
         checkpointing: a context entered around each statement that may be a checkpoint, which changes rowids.
         has_automatic_checkpoints: whether DuckDB also makes checkpoints by itself, within commits.
-        is_recovered: whether the file had a log when it was opened, because it was not closed.
     """
 
     def __init__(
@@ -94,7 +98,6 @@ class Engine:
         self.when_lost: Callable[[str], None] = lambda _: None
         self.checkpointing: Callable[[], AbstractContextManager[None]] = nullcontext
         self.has_automatic_checkpoints = path == MEMORY
-        self.is_recovered = self.log_bytes > 0
         config: dict[str, str | bool | int | float | list[str]] = {
             # Queries must neither read Python variables as tables nor install extensions.
             "python_enable_replacements": False,
@@ -127,6 +130,11 @@ class Engine:
     def is_new(self) -> bool:
         """Return whether the database was empty when it was opened."""
         return self.path == MEMORY
+
+    @property
+    def memory_limit(self) -> int:
+        """The memory in bytes that this engine and those `beside` it may use."""
+        return self._memory_limit
 
     @property
     def is_sealed(self) -> bool:
@@ -191,18 +199,31 @@ class Engine:
                 cursor.execute(f"SET GLOBAL checkpoint_threshold = '{_NEVER}'")
             self.has_automatic_checkpoints = False
 
-    def checkpoint(self) -> None:
-        """Write the log into the tables if the disk has enough space. If this fails, the log stays."""
-        if self.path != MEMORY and self.log_bytes > shutil.disk_usage(Path(self.path).parent).free:
-            return
+    def checkpoint(self) -> bool:
+        """Write the log into the tables if the disk has enough space. If this fails, the log stays.
+
+        Returns:
+            False if only other work was in the way, so that another attempt is worthwhile.
+        """
+        if not self._has_space_for_log():
+            return True
         try:
-            with closing(self.cursor()) as cursor:
-                cursor.execute("CHECKPOINT")
+            with self.checkpointing(), closing(self.cursor()) as cursor:
+                cursor.checkpoint()
         except (EngineLostError, DiskFullError) as error:
             _log.warning("the log of database %s is not written into its tables yet: %s", self.path, error.reason)
             self.cursor().close()  # opens the file again if necessary, so that the next commit does not fail
         except (DatabaseError, ResultTooLargeError) as error:
             _log.debug("the log of database %s is not written into its tables yet: %s", self.path, error)
+            return False
+        return True
+
+    def reopen(self, reason: str) -> None:
+        """Open the file again, which ends all sessions."""
+        _log.warning("database %s has to be opened again: %s", self.path, reason)
+        with self._lock:
+            self._failure = reason
+            self._reopen()
 
     def close(self) -> None:
         """Stop the statements that other threads still run, and close the database and all its cursors."""
@@ -224,11 +245,30 @@ class Engine:
     def _notice(self, sql: str) -> None:
         """Take note of a statement that a cursor is about to run."""
 
-    def _open(self) -> None:
-        self._root = self._connect()
+    def _has_space_for_log(self) -> bool:
+        return self.path == MEMORY or self.log_bytes <= shutil.disk_usage(Path(self.path).parent).free
 
-    def _connect(self) -> duckdb.DuckDBPyConnection:
-        config = dict(self._config)
+    def _open(self) -> None:
+        self._root = self._recover()
+
+    def _recover(self) -> duckdb.DuckDBPyConnection:
+        """Connect, and write a log that a crash has left into the tables. This frees the memory of its replay."""
+        if self.log_bytes and self._has_space_for_log():
+            for factor in _RECOVERY_FACTORS:
+                limit = self._memory_limit * factor
+                try:
+                    with closing(self._connect(memory_limit=f"{limit}B")) as root, _translated(self.path):
+                        root.execute("CHECKPOINT")
+                except (ResultTooLargeError, EngineLostError, DiskFullError) as error:
+                    if _OUT_OF_MEMORY.search(str(error.__cause__)):
+                        _log.warning("database %s needs more than %d MB to replay its log", self.path, limit // 10**6)
+                        continue
+                    _log.warning("the log of database %s is not written into its tables yet: %s", self.path, error)
+                break
+        return self._connect()
+
+    def _connect(self, **settings: str) -> duckdb.DuckDBPyConnection:
+        config = {**self._config, **settings}
         if self.path != MEMORY:
             # Connections of a process share an open file if their settings are equal. Two engines must not.
             config["custom_user_agent"] = f"app-framework-{uuid.uuid4().hex}"
@@ -272,7 +312,7 @@ class Engine:
         deadline_s = time.monotonic() + REOPEN_S
         while True:
             try:
-                return self._connect()
+                return self._recover()
             except DatabaseLockedError:
                 # A result of the lost database is still in use.
                 if time.monotonic() > deadline_s:
@@ -320,6 +360,7 @@ class Cursor:
         self._working = threading.Lock()
         self._ending = threading.Lock()
         self._ended = False
+        self.exhausted_by = ""  # the last statement that has run out of memory
 
     @property
     def is_clean(self) -> bool:
@@ -335,6 +376,16 @@ class Cursor:
             is_repeated = parameters or sql in _TRANSACTION_STATEMENTS
             statement = self._statements.get(self._connection, sql) if is_repeated else sql
             self._connection.execute(statement, parameters).fetchall()
+
+    def checkpoint(self) -> None:
+        """Make a checkpoint. DuckDB refuses it while a transaction from before the last commit is open."""
+        with self._guarded():
+            for pause_s in READERS_WAIT_S:
+                with suppress(duckdb.TransactionException):
+                    self._connection.execute("CHECKPOINT").fetchall()
+                    return
+                time.sleep(pause_s)
+            self._connection.execute("CHECKPOINT").fetchall()
 
     @contextmanager
     def in_time_zone(self, name: str) -> Iterator[None]:
@@ -594,6 +645,8 @@ class Cursor:
                 yield
         except BaseException as error:
             self._failed = True
+            if isinstance(error, ResultTooLargeError):
+                self.exhausted_by = sql
             if isinstance(error, EngineLostError):
                 self._lost(self, error.reason)
             elif self._abandoned:
@@ -627,7 +680,8 @@ def _error_of(error: duckdb.Error | OSError, path: str) -> Exception:
     if full := _DISK_FULL.search(text):
         folder = Path(full["file"] or path).absolute().parent
         return DiskFullError(path, str(folder), with_free_space(full["reason"], folder))
-    if isinstance(error, duckdb.OutOfMemoryException):
+    is_in_commit = isinstance(error, duckdb.TransactionException)
+    if isinstance(error, duckdb.OutOfMemoryException) or (is_in_commit and _OUT_OF_MEMORY.search(text)):
         return ResultTooLargeError(None)
     if "Could not set lock" in text:
         return DatabaseLockedError(path, _lock_owner(text))
@@ -641,6 +695,7 @@ def _error_of(error: duckdb.Error | OSError, path: str) -> Exception:
     return EngineError(path, _sentence(error), "interrupted" if text.startswith("INTERRUPT") else "other")
 
 
+_OUT_OF_MEMORY = re.compile(r"Out of Memory|failed to (?:pin block|allocate)|could not allocate")
 _DISK_FULL = re.compile(
     r"(?:file \"(?P<file>[^\"]+)\".*)?(?P<reason>No space left on device|File too large|Disk quota exceeded)", re.DOTALL
 )

@@ -135,7 +135,7 @@ class QueryPool:
     def _stopped(self, pending: PendingResult[T]) -> Exception:
         if self._closed:
             return ServiceUnavailableError("The database is closing.")
-        return QueryTimeoutError(pending.timeout_s)
+        return pending._timed_out(pending.timeout_s)
 
     def _cursor(self) -> Cursor:
         cursor: Cursor | None = getattr(self._local, "cursor", None)
@@ -150,6 +150,7 @@ class PendingResult(Generic[T]):
     def __init__(self, timeout_s: float) -> None:
         self.timeout_s = timeout_s
         self.future: Future[T]
+        self._timed_out = QueryTimeoutError
         self._deadline = time.monotonic() + timeout_s
         self._lock = threading.Lock()
         self._running: Cursor | None = None
@@ -165,7 +166,7 @@ class PendingResult(Generic[T]):
         try:
             return self.future.result(self._remaining_s())
         except (FutureTimeoutError, CancelledError) as error:
-            raise QueryTimeoutError(self.timeout_s) from error
+            raise self._timed_out(self.timeout_s) from error
         finally:
             self.cancel()
 
@@ -179,7 +180,7 @@ class PendingResult(Generic[T]):
             async with asyncio.timeout(self._remaining_s()):
                 return await asyncio.wrap_future(self.future)
         except TimeoutError as error:
-            raise QueryTimeoutError(self.timeout_s) from error
+            raise self._timed_out(self.timeout_s) from error
         finally:
             self.cancel()
 

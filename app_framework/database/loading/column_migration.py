@@ -17,7 +17,7 @@ from app_framework.database.model.datatype import VARCHAR, DataType
 from app_framework.database.model.quoting import names, quote
 from app_framework.database.model.schema import Table, TableSchema
 from app_framework.database.versions.branches import list_branch_rows
-from app_framework.database.versions.history import create_history, present_rows, removed_rows
+from app_framework.database.versions.history import create_history, has_hidden_columns, present_rows, removed_rows
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
@@ -99,7 +99,7 @@ class ColumnMigration:
                 self._cursor.execute(f"ALTER TABLE {rows} ALTER COLUMN {quote(name)} TYPE {new.sql} USING {value}")
             for name, kind in self._added.items():
                 self._cursor.execute(f"ALTER TABLE {rows} ADD COLUMN {quote(name)} {kind.sql}")
-        if self._has_history:
+        if has_hidden_columns(self._cursor, table):
             select = f"SELECT {names(order)} FROM {present_rows(self._stored)}"
             self._cursor.execute(f"CREATE OR REPLACE VIEW {quote(table)} AS {select}")
         return [
@@ -110,7 +110,8 @@ class ColumnMigration:
     def _list_row_tables(self) -> list[str]:
         """Return the tables with the rows of all versions and branches, as SQL."""
         if not self._has_history:
-            return [quote(self._table.name)]
+            is_view = has_hidden_columns(self._cursor, self._table.name)
+            return [present_rows(self._stored) if is_view else quote(self._table.name)]
         return [present_rows(self._stored), removed_rows(self._stored), *list_branch_rows(self._cursor, self._stored)]
 
     def _has_values(self, column: str) -> bool:

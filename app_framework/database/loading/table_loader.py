@@ -36,7 +36,14 @@ from app_framework.database.model.source import MissingFileError, Source, finger
 from app_framework.database.reading.load_progress import LoadProgress
 from app_framework.database.reading.parquet_query import SourceQuery, convert_columns, parquet_query
 from app_framework.database.versions.branches import Overlay
-from app_framework.database.versions.history import HIDDEN, PREFIX, drop_history, tables_of, tables_with_history
+from app_framework.database.versions.history import (
+    HIDDEN,
+    PREFIX,
+    drop_table,
+    load_rows,
+    tables_of,
+    tables_with_history,
+)
 from app_framework.database.versions.load_record import READER, LoadRecord
 from app_framework.database.versions.receipt import Receipts
 from app_framework.database.versions.version import META, NOTHING, Branch, Ledger
@@ -142,6 +149,11 @@ class TableLoader:
         """Return the newest version before any load, and the tables with commits that no source has."""
         return self._ledger.version(), {name for name in self._with_history if not self._receipts.is_following(name)}
 
+    @property
+    def unchanged(self) -> frozenset[str]:
+        """The tables that still have the rows of the last run."""
+        return self._present - self._reloaded
+
     def held(self) -> frozenset[str]:
         """Return the tables that can be queried. A failed load has rolled back the tables loaded before it."""
         return self._loaded if self._fresh and not self.problems else tables_of(self._cursor)
@@ -196,10 +208,7 @@ class TableLoader:
 
     def _drop(self, table: Table) -> None:
         """Remove a stored table, so that it is loaded like a new one."""
-        if table.name in self._with_history:
-            drop_history(self._cursor, table.name)
-        else:
-            self._cursor.execute(f"DROP TABLE {quote(table.name)}")
+        drop_table(self._cursor, table.name)
         self._receipts.forget(table.name)
         self._present -= {table.name}
         self._with_history -= {table.name}
@@ -410,11 +419,11 @@ class TableLoader:
         """Replace the rows of a table, and return their number."""
         self.replaced |= table.name in self._present
         self._reloaded.add(table.name)
-        if not self._fresh:
-            self._receipts.forget(table.name)
-        if table.name in self._with_history:
-            drop_history(self._cursor, table.name)
-        return self._cursor.count(f"CREATE OR REPLACE TABLE {quote(table.name)} AS FROM {rows}")
+        if self._fresh:  # in memory, hidden columns would take 16 bytes for each row of a table that may never change
+            return self._cursor.count(f"CREATE OR REPLACE TABLE {quote(table.name)} AS FROM {rows}")
+        self._receipts.forget(table.name)
+        drop_table(self._cursor, table.name)
+        return load_rows(self._cursor, table.name, rows)
 
     def _unknown(self, table: Table, found: Sequence[str]) -> bool:
         """Report declared columns that the files do not have, and return whether there are any."""

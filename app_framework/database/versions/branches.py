@@ -14,12 +14,14 @@ from app_framework.database.model.values import Bound
 from app_framework.database.versions.history import (
     FROM,
     ID,
+    TO,
     DataView,
     Effect,
     create_history,
     number_rows,
     present_rows,
     remove_rows,
+    removed_rows,
     rows_at,
     tables_with_history,
 )
@@ -82,14 +84,12 @@ class Overlay:
             f"(SELECT {columns} FROM {self._kept(table)} AS kept UNION ALL SELECT {columns} FROM {self._added(table)})"
         )
 
-    def prepare(self, table: TableSchema) -> None:
-        """Create the history of a table and the branch's own tables for it, unless they exist."""
+    def prepare(self, table: TableSchema) -> int:
+        """Create the history of a table and the branch's own tables for it, unless they exist. See `create_history`."""
         known = set(tables_with_history(self._cursor)) if self._with_history is None else self._with_history
-        if table.name not in known:
-            create_history(self._cursor, table)
-            known.add(table.name)
+        widened = 0 if table.name in known else create_history(self._cursor, table)
+        known.add(table.name)
         if table.name not in self._written:
-            number_rows(self._cursor, table)
             columns = names(table.columns)
             self._cursor.execute(
                 f"CREATE TABLE {self._added(table)} AS SELECT {columns} FROM {present_rows(table)} LIMIT 0"
@@ -97,12 +97,24 @@ class Overlay:
             hidden = f"SELECT {self._list_left_out_columns(table)} FROM {present_rows(table)} LIMIT 0"
             self._cursor.execute(f"CREATE TABLE {self._left_out(table)} AS {hidden}")
             self._written.add(table.name)
+        return widened
 
-    def delete_rows(self, table: TableSchema, condition: Condition) -> int:
-        """Remove rows from the branch and return their number."""
+    def delete_rows(self, table: TableSchema, condition: Condition, rowids: Sequence[int] | None = None) -> int:
+        """Remove rows from the branch and return their number.
+
+        `rowids` are those of master's present rows that satisfy the condition, if an index has found them.
+        """
+        base, present, sought = self.branch.base, present_rows(table), condition
+        if rowids is not None:
+            sought = Condition(f"rowid IN (SELECT unnest(CAST('{[*rowids]}' AS BIGINT[])))")
+            present = f"(FROM {present} WHERE {sought.sql} OFFSET 0)"
+        number_rows(self._cursor, table, present_rows(table), sought)
+        lost = Condition(f"{quote(TO)} > {base} AND ({condition.sql})", condition.parameters)
+        number_rows(self._cursor, table, removed_rows(table), lost)
+        kept = self._kept(table, present)
         bound, where = tuple(condition.parameters), f"AS {quote(table.name)} WHERE {condition.sql}"
         hide, columns = f"INSERT INTO {self._left_out(table)} BY NAME", self._list_left_out_columns(table)
-        left_out = self._cursor.count(f"{hide} SELECT {columns} FROM {self._kept(table)} {where}", bound)
+        left_out = self._cursor.count(f"{hide} SELECT {columns} FROM {kept} {where}", bound)
         if self.branch.follows and table.key:  # master may have these keys by now, or get them later
             own = _subtract(self._added(table), self._left_out(table), table.key)
             self._cursor.execute(f"{hide} SELECT * FROM {own} {where}", bound)
@@ -146,9 +158,9 @@ class Overlay:
                 self._cursor.execute(f"DROP TABLE {META}.{quote(f'{sign}{self._label}{sign}{name}')}")
         self._written = set()
 
-    def _kept(self, table: TableSchema) -> str:
+    def _kept(self, table: TableSchema, present: str = "") -> str:
         """Return the rows of the base version that the branch has not removed, with their ids, as SQL."""
-        base = rows_at(table, self.branch.base, ID)
+        base = rows_at(table, self.branch.base, ID, present=present)
         if not (self.branch.follows and table.key):
             return _subtract(base, self._left_out(table), [ID])
         key = names(table.key)
@@ -184,11 +196,11 @@ class Trunk:
         """Return the rows of a table, as SQL."""
         return quote(table.name)
 
-    def prepare(self, table: TableSchema) -> None:
-        """Create the history of a table, unless it exists."""
-        if table.name not in self._with_history:
-            create_history(self._cursor, table)
-            self._with_history.add(table.name)
+    def prepare(self, table: TableSchema) -> int:
+        """Create the history of a table, unless it exists. See `create_history`."""
+        widened = 0 if table.name in self._with_history else create_history(self._cursor, table)
+        self._with_history.add(table.name)
+        return widened
 
     def delete_rows(self, table: TableSchema, condition: Condition) -> int:
         """Remove rows and return their number."""
@@ -214,7 +226,7 @@ class Trunk:
 def _subtract(rows: str, hidden: str, columns: Sequence[str]) -> str:
     """Return the rows that no hidden row equals in some columns, as SQL."""
     same = " AND ".join(f"left_out.{quote(each)} = base.{quote(each)}" for each in columns)
-    return f"(FROM {rows} AS base WHERE NOT EXISTS (SELECT 1 FROM {hidden} AS left_out WHERE {same}))"
+    return f"(FROM {rows} AS base ANTI JOIN {hidden} AS left_out ON {same})"
 
 
 def _select_stored(table: TableSchema, batch: str) -> str:

@@ -17,8 +17,9 @@ from app_framework.database.versions.version import META
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
 
-FORMAT = 2
+FORMAT = 3
 NUMBER = f"{META}.format"
+PROVED_KEYS = f"{META}.proved_keys"
 
 
 def migrate(cursor: Cursor, path: str) -> None:
@@ -31,7 +32,8 @@ def migrate(cursor: Cursor, path: str) -> None:
     tables = {str(row[0]) for row in rows}
     if not tables:
         cursor.execute(f"CREATE SCHEMA IF NOT EXISTS {META}")
-        _add_number(cursor)
+        for step in MIGRATIONS.values():
+            step(cursor)
         return
     # The first format did not store its number.
     found = cursor.count(f"SELECT version FROM {NUMBER}") if "format" in tables else 1
@@ -47,5 +49,13 @@ def _add_number(cursor: Cursor) -> None:
     cursor.execute(f"CREATE TABLE {NUMBER} AS SELECT {FORMAT}::BIGINT AS version")
 
 
-MIGRATIONS: Mapping[int, Callable[[Cursor], None]] = MappingProxyType({1: _add_number})
+def _add_proved_keys(cursor: Cursor) -> None:
+    """Create the record of proved keys. It is empty, so the start checks all keys once more.
+
+    Format 3 also allows loaded rows without an id beside a branch, and hidden columns in tables without a history.
+    """
+    cursor.execute(f"CREATE TABLE {PROVED_KEYS} (table_name VARCHAR, rules VARCHAR)")
+
+
+MIGRATIONS: Mapping[int, Callable[[Cursor], None]] = MappingProxyType({1: _add_number, 2: _add_proved_keys})
 """For each format, the function that migrates it to the next one."""

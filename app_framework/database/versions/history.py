@@ -1,7 +1,8 @@
 """The history of tables: the present rows with the version that added them, and the removed rows in another table.
 
-A table is a plain table until the first commit changes it. It then becomes a view over its present rows, so queries of
-the newest version do not change. Only queries of older versions also read the removed rows.
+Such a table is a view over its present rows, so only queries of older versions also read the removed rows. The first
+commit creates the history. A table that was loaded into a file has its view and hidden columns by then, because adding
+them takes time and memory for each row. Other tables are plain until their first commit.
 """
 
 # ruff: noqa: S608 - names are quoted, values are bound
@@ -28,9 +29,10 @@ FROM, TO = "#from", "#to"
 ID = "#id"
 """The id that distinguishes equal rows, so that a branch can remove one of them.
 
-Loaded rows have no id until a branch first changes their table."""
+Loaded rows have no id until a branch removes them."""
 
 HIDDEN = (FROM, TO, ID)
+HIDDEN_ROW_BYTES = 16
 PREFIX = "#"
 """The first character of the tables behind views. Names of a model's tables cannot begin with it."""
 
@@ -109,37 +111,66 @@ def tables_of(cursor: Cursor, database: str | None = None) -> frozenset[str]:
 def tables_with_history(cursor: Cursor) -> frozenset[str]:
     """Return the names of the tables with a history, which are those that commits have changed."""
     rows = cursor.rows(
-        "SELECT view_name FROM duckdb_views() "
-        "WHERE database_name = current_database() AND schema_name = 'main' AND NOT internal"  # not those of a copy
+        "SELECT table_name FROM duckdb_tables() WHERE database_name = current_database()"  # not those of a copy
+        f" AND schema_name = '{META}' AND starts_with(table_name, '{PREFIX}')"
     )
-    return frozenset(str(row[0]) for row in rows)
+    return frozenset(str(row[0]).removeprefix(PREFIX) for row in rows)
 
 
-def create_history(cursor: Cursor, table: TableSchema) -> None:
-    """Create the history of a plain table."""
-    columns = names(table.columns)
-    cursor.execute(f"ALTER TABLE {quote(table.name)} RENAME TO {quote(PREFIX + table.name)}")
-    cursor.execute(f"ALTER TABLE {present_rows(table)} ADD COLUMN {quote(FROM)} BIGINT")
-    # Existing rows get their ids when a branch needs them. This takes time, and most tables have no branch.
-    cursor.execute(f"ALTER TABLE {present_rows(table)} ADD COLUMN {quote(ID)} BIGINT")
-    cursor.execute(f"ALTER TABLE {present_rows(table)} ALTER COLUMN {quote(ID)} SET DEFAULT nextval('{META}.rows')")
-    cursor.execute(
-        f"CREATE TABLE {removed_rows(table)} AS SELECT *, 0::BIGINT AS {quote(TO)} FROM {present_rows(table)} LIMIT 0"
-    )
-    cursor.execute(f"CREATE VIEW {quote(table.name)} AS SELECT {columns} FROM {quote(PREFIX + table.name)}")
+def has_hidden_columns(cursor: Cursor, name: str) -> bool:
+    """Return whether a table is a view over its present rows."""
+    inside = "database_name = current_database() AND schema_name = 'main'"
+    return bool(cursor.rows(f"FROM duckdb_tables() WHERE {inside} AND lower(table_name) = lower(?)", [PREFIX + name]))
 
 
-def number_rows(cursor: Cursor, table: TableSchema) -> None:
-    """Give an id to all rows without one, which are the loaded rows, whether removed since or not."""
-    for name in (present_rows(table), removed_rows(table)):
-        cursor.execute(f"UPDATE {name} SET {quote(ID)} = nextval('{META}.rows') WHERE {quote(ID)} IS NULL")
+def load_rows(cursor: Cursor, name: str, rows: str) -> int:
+    """Create a table with hidden columns from the rows of a query, and return their number."""
+    hidden = f"NULL::BIGINT AS {quote(FROM)}, NULL::BIGINT AS {quote(ID)}"
+    count = cursor.count(f"CREATE TABLE {quote(PREFIX + name)} AS SELECT *, {hidden} FROM {rows}")
+    _create_view(cursor, name, [column.name for column in cursor.columns_of(PREFIX + name)[:-2]])
+    return count
 
 
-def drop_history(cursor: Cursor, name: str) -> None:
-    """Remove a table with its history, before it is created again."""
-    cursor.execute(f"DROP VIEW {quote(name)}")
-    cursor.execute(f"DROP TABLE {quote(PREFIX + name)}")
-    cursor.execute(f"DROP TABLE {META}.{quote(PREFIX + name)}")
+def create_history(cursor: Cursor, table: TableSchema) -> int:
+    """Create the history of a table, and return the number of rows that had to get the hidden columns."""
+    present, widened = present_rows(table), 0
+    if not has_hidden_columns(cursor, table.name):
+        widened = cursor.count(f"SELECT count(*) FROM {quote(table.name)}")
+        cursor.execute(f"ALTER TABLE {quote(table.name)} RENAME TO {quote(PREFIX + table.name)}")
+        for column in (FROM, ID):
+            cursor.execute(f"ALTER TABLE {present} ADD COLUMN {quote(column)} BIGINT")
+        _create_view(cursor, table.name, [*table.columns])
+    _number_new_rows(cursor, present)
+    cursor.execute(f"CREATE TABLE {removed_rows(table)} AS SELECT *, 0::BIGINT AS {quote(TO)} FROM {present} LIMIT 0")
+    return widened
+
+
+def _create_view(cursor: Cursor, name: str, columns: Sequence[str]) -> None:
+    cursor.execute(f"CREATE VIEW {quote(name)} AS SELECT {names(columns)} FROM {quote(PREFIX + name)}")
+
+
+def _number_new_rows(cursor: Cursor, present: str) -> None:
+    cursor.execute(f"ALTER TABLE {present} ALTER COLUMN {quote(ID)} SET DEFAULT nextval('{META}.rows')")
+
+
+def rewrite_rows(cursor: Cursor, stored: str) -> None:
+    """Replace a stored table with a copy. `stored` is its SQL, with the schema."""
+    cursor.execute(f"CREATE OR REPLACE TABLE {stored} AS FROM {stored}")
+    if not stored.startswith(META):
+        _number_new_rows(cursor, stored)
+
+
+def number_rows(cursor: Cursor, table: TableSchema, stored: str, condition: Condition) -> None:
+    """Give an id to the loaded rows that satisfy a condition. `stored` has the present or the removed rows."""
+    change = f"SET {quote(ID)} = nextval('{META}.rows') WHERE {quote(ID)} IS NULL AND ({condition.sql})"
+    cursor.execute(f"UPDATE {stored} AS {quote(table.name)} {change}", tuple(condition.parameters))
+
+
+def drop_table(cursor: Cursor, name: str) -> None:
+    """Remove a table with its history, if it exists."""
+    cursor.execute(f"DROP {'VIEW' if has_hidden_columns(cursor, name) else 'TABLE'} IF EXISTS {quote(name)}")
+    for schema in ("main", META):
+        cursor.execute(f"DROP TABLE IF EXISTS {schema}.{quote(PREFIX + name)}")
 
 
 def remove_rows(
@@ -200,13 +231,12 @@ def match_rowids(rowids: Sequence[int], number: int = 1) -> tuple[str, object]:
     return f"rowid IN (SELECT unnest(CAST(${number} AS BIGINT[])))", rowids
 
 
-def compact(cursor: Cursor, table: TableSchema, oldest: int, bases: Sequence[int]) -> None:
-    """Delete the rows removed before the oldest kept version, except those in versions on which branches are based."""
-    condition = f"{quote(TO)} <= ?"
-    if bases:
-        seen = f"({quote(FROM)} IS NULL OR {quote(FROM)} <= version) AND {quote(TO)} > version"
-        condition += f" AND NOT EXISTS (SELECT 1 FROM (SELECT unnest(CAST(? AS BIGINT[])) AS version) WHERE {seen})"
-    cursor.execute(f"DELETE FROM {removed_rows(table)} WHERE {condition}", [oldest, [*bases]] if bases else [oldest])
+def compact(cursor: Cursor, table: TableSchema, done: int, oldest: int, bases: Sequence[int]) -> None:
+    """Delete the rows removed after version `done` and up to `oldest`, except those that the bases of branches have."""
+    unseen = "".join(f" AND ({quote(FROM)} > {base} OR {quote(TO)} <= {base})" for base in bases)
+    cursor.execute(
+        f"DELETE FROM {removed_rows(table)} WHERE {quote(TO)} > ? AND {quote(TO)} <= ?{unseen}", [done, oldest]
+    )
 
 
 def rows_since(table: TableSchema, version: int) -> str:
@@ -237,7 +267,11 @@ def changes_since(cursor: Cursor, tables: Mapping[str, TableSchema], version: in
     )
 
 
-def rows_at(table: TableSchema, version: int, *further: str) -> str:
-    """Return the rows of a table with a history in a version, as SQL. `further` are columns of the history."""
+def rows_at(table: TableSchema, version: int, *further: str, present: str = "") -> str:
+    """Return the rows of a table with a history in a version, as SQL.
+
+    `further` are columns of the history. `present` is the SQL of some present rows, if the others are not needed.
+    """
     columns, came = names([*table.columns, *further]), f"({quote(FROM)} IS NULL OR {quote(FROM)} <= {version})"
-    return f"(SELECT {columns} FROM {present_rows(table)} WHERE {came} UNION ALL {rows_lost(table, version, *further)})"
+    lost = rows_lost(table, version, *further)
+    return f"(SELECT {columns} FROM {present or present_rows(table)} WHERE {came} UNION ALL {lost})"

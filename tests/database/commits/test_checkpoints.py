@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from app_framework._internal.disk import size_of
-from app_framework.database import Database, Insert
+from app_framework.database import Database, DatabaseLimits, Insert
 from app_framework.database.commits import checkpoints, commit_queue
 from tests.database.commits.test_quick_commits import KEYED
 
@@ -40,3 +40,26 @@ def test_a_log_is_replayed_only_once(tmp_path: Path) -> None:
     with Database.open(crashed / "a.duckdb", tables=[KEYED]) as database:
         assert size_of(crashed / "a.duckdb.wal") == 0
         assert database.query("SELECT id FROM keyed") == [(1,)]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_idle", [True, False])
+def test_a_checkpoint_that_a_reader_prevented_is_repeated(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_idle: bool
+) -> None:
+    monkeypatch.setattr(commit_queue, "IDLE_S", 0.1 if is_idle else 600)
+    log, limits = tmp_path / "a.duckdb.wal", DatabaseLimits(log_bytes_max=100_000)
+    with Database.open(tmp_path / "a.duckdb", tables=[KEYED], limits=limits) as database:
+
+        def write(_: object) -> None:
+            database.commit([Insert("keyed", [{"id": 1, "x": "x" * 200_000}])])
+            database.commit([Insert("keyed", [{"id": 2}])])  # waits for the attempt
+            assert size_of(log) > 200_000
+
+        database.submit_job(lambda cursor: database.read_changes(cursor, write, database.version)).result()
+        for number in range(0 if is_idle else checkpoints.RETRY_TRANSACTIONS_MIN):
+            database.commit([Insert("keyed", [{"id": number}])])
+        deadline_s = time.monotonic() + 30
+        while size_of(log) > 200_000:
+            assert time.monotonic() < deadline_s
+            time.sleep(0.02)

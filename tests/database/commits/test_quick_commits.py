@@ -278,7 +278,7 @@ def test_a_problem_of_a_later_row_leaves_nothing_of_those_before_it(tmp_path: Pa
         assert database.query("SELECT count(*), sum(n) FROM plain") == [(10_001, sum(range(10_001)))]
 
 
-def test_equal_rows_of_a_source_are_told_apart_once_a_branch_changes_their_table(tmp_path: Path) -> None:
+def test_equal_rows_of_a_source_are_told_apart_once_a_branch_removes_them(tmp_path: Path) -> None:
     """They have no numbers before that; those that left master meanwhile get theirs too."""
     (tmp_path / "plain.csv").write_text("n,x\n1,a\n1,a\n2,b\n2,b\n")
     plain = Table("plain", columns=PLAIN.columns, source=Source.of(csv=tmp_path / "plain.csv"))
@@ -289,6 +289,8 @@ def test_equal_rows_of_a_source_are_told_apart_once_a_branch_changes_their_table
         database.commit([Delete("plain", Condition("n = 1")), Insert("plain", [{"n": 3}])], branch="b")
         assert rows_at(database, None, "plain", "b") == [(2, "b"), (2, "b"), (3, None)]
         assert rows_at(database, base, "plain") == [(1, "a")] * 3 + [(2, "b")] * 2
-        numbers = database.query('SELECT "#id" FROM "#plain" UNION ALL SELECT "#id" FROM _app_framework."#plain"')
-        assert len(set(numbers)) == 5
-        assert (None,) not in numbers
+        numbers = 'SELECT "#id" FROM "#plain" UNION ALL SELECT "#id" FROM _app_framework."#plain"'
+        assert database.query(numbers).count((None,)) == 2
+        database.commit([Delete("plain", Condition("n = 2"))], branch="b")
+        assert rows_at(database, None, "plain", "b") == [(3, None)]
+        assert len(set(database.query(numbers)) - {(None,)}) == 5
