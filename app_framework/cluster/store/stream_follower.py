@@ -141,14 +141,14 @@ class StreamFollower:
             await self._configure(name, "update", self._subjects)
         if self.last:
             reset = f"CONSUMER.RESET.{self._api.stream}.{name}"
-            consumer = await self._api.request(reset, {"seq": self.last + 1}, timeout_s=CREATE_TIMEOUT_S)
+            consumer = await self._request_state(reset, {"seq": self.last + 1})
         if consumer["num_pending"] > FILTERED_MAX and len(self._subjects) > 1 and self._all_subjects:
             self._subjects = (self._all_subjects,)
             await self._configure(name, "update", self._subjects)
 
     async def _configure(self, name: str, action: str, subjects: Sequence[str]) -> Mapping[str, Any]:
         """Create or update a consumer, and return its state."""
-        return await self._api.request(
+        return await self._request_state(
             f"CONSUMER.CREATE.{self._api.stream}.{name}",
             {
                 "stream_name": self._api.stream,
@@ -163,8 +163,13 @@ class StreamFollower:
                     "inactive_threshold": int(KEPT_S * _NANOSECONDS),
                 },
             },
-            timeout_s=CREATE_TIMEOUT_S,
         )
+
+    async def _request_state(self, operation: str, body: Mapping[str, object]) -> Mapping[str, Any]:
+        state = await self._api.request(operation, body, timeout_s=CREATE_TIMEOUT_S)
+        if "num_pending" not in state:  # while the voters change, a server can answer with neither state nor error
+            raise _BrokenError("the server has sent no state of the consumer")
+        return state
 
     async def _ask_for_more(self, name: str, inbox: str) -> None:
         request = {

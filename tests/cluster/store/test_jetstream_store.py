@@ -12,7 +12,7 @@ from app_framework.cluster.errors import ConflictError, EntryExistsError, NoQuor
 from app_framework.cluster.store import stream_follower
 from app_framework.cluster.store.interface import Change, Entry
 from app_framework.cluster.store.jetstream import JetStreamConsensusStore
-from app_framework.cluster.store.jetstream_api import RefusedError
+from app_framework.cluster.store.jetstream_api import JetStreamApi, RefusedError
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.rpc import enter_deadline
 from app_framework.testing.virtual_time import until
@@ -54,6 +54,23 @@ def test_revisions_begin_where_they_shall(server: NatsCluster) -> None:
         second = await store.create("b", b"")
         assert first < second < 510
         assert (await store.info()).last_revision == second
+
+    run(server, use)
+
+
+def test_a_consumer_without_a_state_is_created_again(server: NatsCluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    request, empty = JetStreamApi.request, [{"type": "io.nats.jetstream.api.v1.consumer_create_response"}]
+
+    async def answer(api, operation, *body, **options):
+        if operation.startswith("CONSUMER.CREATE") and empty:
+            return empty.pop()
+        return await request(api, operation, *body, **options)
+
+    async def use(store: JetStreamConsensusStore, _: Messenger) -> None:
+        await store.create("a", b"")
+        monkeypatch.setattr(JetStreamApi, "request", answer)
+        assert [entry.key for entry in await store.entries("")] == ["a"]
+        assert not empty
 
     run(server, use)
 
