@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import importlib
 import inspect
+import json
 import re
 import types
 import typing
@@ -34,12 +35,19 @@ from app_framework.testing import ContextRunner
 from app_framework.web import WebApp
 from app_framework.web.openapi import Problem
 from app_framework.web.problems import CODES
+from docs.bodies import Schema, Schemas
 from docs.exports import list_exports, list_packages
 
 HEADING = "<!-- Written by docs/generate.py from the code; `make docs` writes it again. -->"
 COLUMNS = 100
 STARTERS = {
     "backup": "web",
+    "distribution": "olap",
+    "feeds": "olap",
+    "login": "web",
+    "mcp": "studio",
+    "security": "web",
+    "verify": "olap` and `web",
     "engines": "clickhouse` or `spark",
     "outbox": "messaging` and `sql",
     "sql_endpoint": "sql-endpoint",
@@ -266,6 +274,7 @@ def endpoints_page() -> str:
         for method, operation in methods.items()
         if not path.startswith("/actuator")
     ]
+    schemas = Schemas(schema["components"]["schemas"])
     common = set.intersection(*(set(_codes(operation)) for _, _, operation in operations))
     intro = (
         "The routes of a node with every starter. Each may answer with the problems "
@@ -275,7 +284,9 @@ def endpoints_page() -> str:
     return _page(
         "Endpoints",
         intro,
-        *(_operation(*each, common) for each in operations),
+        *(_operation(*each, common, schemas) for each in operations),
+        "## Types in bodies",
+        *sorted(f"### {name}\n\n{_body(each, schemas)}" for name, each in schemas.list_linked()),
         "## Pages and WebSockets\n\n" + _table(("route", "methods"), plain),
         actuator,
     )
@@ -301,7 +312,7 @@ def _success(responses: Mapping[str, Any]) -> Mapping[str, Any]:
     return next(response for status, response in sorted(responses.items()) if status.startswith("2"))
 
 
-def _operation(method: str, path: str, operation: Mapping[str, Any], common: set[str]) -> str:
+def _operation(method: str, path: str, operation: Mapping[str, Any], common: set[str], schemas: Schemas) -> str:
     described = [f"{operation['summary']}.", operation.get("description", "")]
     parts = [f"## `{method} {path}`", *(_markdown(each) for each in described if each)]
     parameters = [each for each in operation.get("parameters", []) if each["in"] != "path" or "description" in each]
@@ -309,11 +320,27 @@ def _operation(method: str, path: str, operation: Mapping[str, Any], common: set
         parts.append(_table(("parameter", "in", "type", "description"), [_parameter(each) for each in parameters]))
     if "requestBody" in operation:
         parts.append(f"Body: {_media(operation['requestBody'])}.")
+        if body := operation["requestBody"]["content"].get("application/json"):
+            parts.append(_body(schemas.resolve(body["schema"]), schemas))
     parts.append(f"Answers: {_media(_success(operation['responses']))}.")
     own = [code for code in _codes(operation) if code not in common]
     if own:
         parts.append(f"Problems: {', '.join(f'{CODES[code][0]} `{code}`' for code in own)}.")
     return "\n\n".join(parts)
+
+
+def _body(schema: Schema, schemas: Schemas) -> str:
+    """Return the description of a JSON value, its fields or its type, and an example."""
+    fields = list(schemas.list_fields(schema))
+    parts = [
+        _markdown(_first_line(schema.get("description"))),
+        _markdown(_table(("field", "type", "description"), fields))
+        if fields
+        else f"JSON: {schemas.describe_type(schema)}.",
+        schema.get("items", {}).get("description"),
+        *(f"```text\n{json.dumps(each, ensure_ascii=False)}\n```" for each in schema.get("examples", [])[:1]),
+    ]
+    return "\n\n".join(filter(None, parts))
 
 
 def _parameter(parameter: Mapping[str, Any]) -> Row:

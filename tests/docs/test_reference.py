@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from functools import cache
 
 import pytest
@@ -27,3 +28,15 @@ def test_the_reference_is_what_the_code_says(name: str, request: pytest.FixtureR
 def test_every_property_has_a_description() -> None:
     rows = [line for line in text_of("properties.md").splitlines() if line.startswith("| `")]
     assert [row for row in rows if row.endswith("|  |")] == []
+
+
+def test_every_json_body_shows_its_fields() -> None:
+    bodies = re.findall(r"^Body: `application/json`.*?^Answers", text_of("endpoints.md"), re.MULTILINE | re.DOTALL)
+    assert any("| `measures` | array of string |" in body for body in bodies)
+    assert [body for body in bodies if "| field |" not in body and "JSON: " not in body] == []
+
+
+@pytest.mark.parametrize("name", ["conditions.md", "properties.md"])
+def test_every_named_starter_exists(name: str) -> None:
+    named = set(re.findall(r"starter `([\w-]+)`", text_of(name)))
+    assert named - {each.name for each in (ROOT / "starters").iterdir()} == set()
