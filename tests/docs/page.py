@@ -7,6 +7,7 @@
 | ```` ```python ```` | it is executed; with ``>>>`` it is compared as a doctest; all blocks share their names |
 | ```` ```yaml ```` without a file | it must be a valid application.yml for what is installed and exported |
 | ```` ```text ```` | nothing: a drawing, or what this suite cannot do |
+| ``<!-- The reader kills node NAME. -->``, without a fence | that node gets SIGKILL |
 
 ``...`` stands for any text and white space counts as one space. The ports of `tests.docs.ports` stand for free ones,
 and ``AF_URL`` is the address of the first, which commands ask that are given none.
@@ -44,6 +45,7 @@ DEFAULT = "default of ServerProperties"
 
 _FENCES = RawFencedCodeBlockLexer(re.compile(r"(?P<info>[^\n]*)$\n", re.MULTILINE))
 _TARGET = re.compile(r"make (?P<target>[a-z]+)(?: +#.*)?")
+_KILL = re.compile(r"<!-- The reader kills node (\w+)\. -->")
 _SECTION = re.compile(r"^## (?P<heading>.+)$", re.MULTILINE)
 
 
@@ -101,6 +103,8 @@ class Page:
             region.parsed = block
             region.evaluator = self._evaluate
             yield region
+        for found in _KILL.finditer(document.text):
+            yield Region(*found.span(), found[1], lambda example: self.terminal.kill_node(example.parsed))
 
     def _evaluate(self, example: Example) -> str | None:
         block: Block = example.parsed

@@ -26,7 +26,7 @@ END = "=== the command has ended ==="
 _NODE = re.compile(r"(?:\w+=\S* )*af (?P<kind>run|open|node start|witness)\b(?!.*--help)")
 _PORT = re.compile(r"--port (\d+)")
 _READS = re.compile(r".*\baf (cluster status|shell|query)\b|curl (?!.*( -X | -d | --json ))", re.DOTALL)
-_READS_LOG = re.compile(r"grep .*\.log$")
+_READS_LATE = re.compile(r"grep .*\.log$|af query ")
 _KILLS = re.compile(r"\bkill -(9|KILL)\b")
 _ADDRESS = re.compile(r"https?://(127\.|\.\.\.)")
 
@@ -63,13 +63,13 @@ class Terminal:
         """Run a command; return how what it prints differs from what is expected, None when it does not.
 
         While nodes of a cluster run, a command that only reads is repeated until it fits: people look again, too. So is
-        one that reads the log of a running node, which writes some lines after it has answered.
+        one that reads the log or a cube of a running node, because lines and followed rows arrive after an answer.
         """
         if node := _NODE.match(command):
             return self._check_node(command, expected, is_run=node["kind"] in ("run", "open"))
         self._kills |= bool(_KILLS.search(command))
         again = bool(
-            (self._cluster and _READS.match(command)) or ((self._run or self._cluster) and _READS_LOG.match(command))
+            (self._cluster and _READS.match(command)) or ((self._run or self._cluster) and _READS_LATE.match(command))
         )
         deadline_s = time.monotonic() + SETTLED_S
         while not matches(expected, printed := self.run(command)):
@@ -92,6 +92,12 @@ class Terminal:
                 raise TimeoutError(f"$ {command}\ndid not end within {TIMEOUT_S:g} s; it printed {''.join(printed)!r}")
             printed.append(line)
         return "".join(printed).removesuffix("\n")
+
+    def kill_node(self, name: str) -> None:
+        """Kill the running node of a cluster that has this name."""
+        (node,) = (each for each in self._cluster if f"--name {name} " in each.command and each.code is None)
+        self._kills = True
+        node.kill()
 
     def stop_cluster(self) -> str | None:
         """End the nodes of a cluster, with Ctrl+C in each terminal; return what is wrong with how one ended."""
