@@ -83,6 +83,10 @@ class NodeBackups:
             _check_name(kind, name)
         return found
 
+    async def _list_deleted_ids(self) -> list[str]:
+        """Return the ids of the deleted databases and tables."""
+        return sorted({id_ for source in self.sources.values() for id_ in await source._list_deleted_ids()})
+
     async def check_majority(self) -> None:
         """Check that the cluster can decide, without which nobody knows whether a backup has everything.
 

@@ -24,6 +24,7 @@ from app_framework._internal.disk import replace_file
 from app_framework._internal.recovery import ClusterInstallation, PendingRestore
 from app_framework._internal.system.durability import sync
 from app_framework.backup.choice import choose_installation
+from app_framework.backup.deletions import explain_deletion
 from app_framework.backup.errors import RecoveryError
 from app_framework.backup.installation import Installation, create_id
 from app_framework.backup.node import NodeBackups
@@ -79,7 +80,12 @@ def prepare_recovery(folder: Path, node: str, address: str, installation: str) -
     repository = BackupRepository(open_storage(address))
     chosen = choose_installation(repository, state.source if state else installation)
     repository = repository._select(chosen.lineage)
-    names = repository.names()
+    names = []
+    for item in repository.names():
+        if deletion := explain_deletion(repository, item):
+            _logger.warning("%s", deletion)
+        else:
+            names.append(item)
     backups = [repository.find(kind, name) for kind, name in names if kind != NODES or name == node]
     nodes = [name for kind, name in names if kind == NODES]
     verb = "continuing to restore" if state else "restoring"

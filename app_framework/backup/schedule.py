@@ -17,6 +17,7 @@ from datetime import datetime, timedelta
 from typing import Protocol
 
 from app_framework._internal.clock import Clock
+from app_framework.backup.deletions import mark_deleted
 from app_framework.backup.node import NodeBackups
 from app_framework.backup.repository import CLOCK_TOLERANCE, Backup, BackupItem as BackupItem, BackupRepository
 from app_framework.backup.retention import Retention
@@ -176,6 +177,7 @@ class BackupSchedule:
         for gone in (self.failures.keys() | self.newest.keys()) - set(waiting):  # deleted, or on other nodes now
             self._forget(gone)
         self._missing_since = {each: min(due, self._missing_since.get(each, due)) for each in waiting}
+        await self._mark_deleted()
         random.shuffle(waiting)  # the nodes should not all begin with the same one
         waiting = [each for each in waiting if not await self._attempt(each, due, due, incremental=incremental)]
         pauses_s = dict.fromkeys(waiting, AGAIN_S)
@@ -196,6 +198,14 @@ class BackupSchedule:
                     waiting.remove(each)
         for each in waiting:
             self.failures.setdefault(each, f"there is no backup since {due:%Y-%m-%d %H:%M} UTC")
+
+    async def _mark_deleted(self) -> None:
+        try:
+            if deleted := await self._backups._list_deleted_ids():
+                repository, present = await self._open_repository(), await self._backups.contents()
+                await asyncio.to_thread(mark_deleted, repository, present, deleted, self._clock.now())
+        except (FrameworkError, UserError, OSError) as error:
+            _logger.warning("deleted databases and tables are marked with the next backups: %s", error)
 
     async def _wait_for_items(self, due: datetime, began: datetime, *, incremental: bool) -> list[BackupItem] | None:
         """Return `items` when this node knows its cluster; None if the next backups are due before that."""

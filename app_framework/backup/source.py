@@ -99,6 +99,10 @@ class BackupSource(ABC):
         """Return whether an item is known to be gone, so that its failed backup is not tried again."""
         return False
 
+    async def _list_deleted_ids(self) -> set[str]:
+        """Return the ids of the databases or tables that users have deleted, as this node knows them."""
+        return set()
+
     async def _expect_nodes(self, name: str, facts: Mapping[str, Any], notes: list[str]) -> list[str]:
         """Prepare a restored item for the nodes that have yet to join a new cluster, and return the valid notes."""
         return notes

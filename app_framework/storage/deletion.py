@@ -6,16 +6,15 @@ the record goes, its id is added to the recorded deletions, which `UnusedFiles` 
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+import json
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any, ClassVar, Protocol, Self, TypeVar
 
 from app_framework.cluster.errors import ConflictError
-from app_framework.cluster.store.deletions import (
-    record_deletion,
-)
-from app_framework.cluster.store.interface import ConsensusStore
+from app_framework.cluster.store.deletions import DELETED, PREFIX, record_deletion
+from app_framework.cluster.store.interface import ConsensusStore, Entry
 from app_framework.cluster.store.records import write_record
 
 
@@ -105,6 +104,13 @@ async def confirm_deletion(
     changed = replace(record, unaware=tuple(each for each in record.unaware or nodes if each != node))
     content = changed.to_bytes() if changed.unaware else None
     return replace(changed, revision=await write_record(store, record.key, content, record.revision))
+
+
+async def list_deleted_ids(read: Callable[[str], Awaitable[Sequence[Entry]]]) -> set[str]:
+    """Return the ids of the deleted databases and tables, given a function that lists the entries below a prefix."""
+    records = [json.loads(each.value) for kind in ("databases", "tables") for each in await read(f"documents.{kind}")]
+    recorded = {each.key.removeprefix(f"{PREFIX}.") for each in await read(PREFIX) if each.value == DELETED}
+    return recorded | {each["id"] for each in records if each.get("is_deleted")}
 
 
 async def delete_entries(store: ConsensusStore, id_: str, prefixes: Sequence[str]) -> None:

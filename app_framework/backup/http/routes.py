@@ -77,6 +77,7 @@ class BackupHead(RequestBody):
 @answers(
     {
         "contents": [{"kind": str, "name": str}],
+        "deleted": [str],
         "to": str,
         "installation": {"id": str, "restoredFrom": str, "isUpgraded": bool},
     },
@@ -92,7 +93,7 @@ async def list_contents(
     """List what can be backed up: the kind and the name of everything in the cluster that has backups.
 
     A node in the list may have no analytic database. `to` is the address of the scheduled backups, or empty.
-    `af backup` labels its backups with `installation`.
+    `af backup` labels its backups with `installation`, and marks those of the ids in `deleted`.
     """
     if consistency is None:
         await backups.check_majority()
@@ -110,7 +111,8 @@ async def list_contents(
     found = await backups.installation.find()
     installation = {"id": found.id, "restoredFrom": found.restored_from, "isUpgraded": found.is_upgraded}
     listed = [{"kind": kind, "name": name} for kind, name in contents]
-    return json_response({"contents": listed, "to": backups.address, "installation": installation})
+    deleted = await backups._list_deleted_ids()
+    return json_response({"contents": listed, "deleted": deleted, "to": backups.address, "installation": installation})
 
 
 @router.post("/backups/nodes/{node}")

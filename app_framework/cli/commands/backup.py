@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from datetime import datetime
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -39,6 +39,7 @@ INSTALLATION = click.option("--installation", metavar="ID", help="Use only the b
 def _create(
     connection: Connection, address: str | None, incremental: bool, names: tuple[str, ...], output: str
 ) -> None:
+    from app_framework.backup.deletions import mark_deleted
     from app_framework.backup.installation import Installation
     from app_framework.cli.backups import back_up, of_name
 
@@ -59,6 +60,7 @@ def _create(
                 raise CommandError(
                     f"There is no database or table {name!r}.", hint or "Omit --database to back up everything."
                 )
+        mark_deleted(repository, contents, listed.get("deleted", ()), datetime.now(UTC))
         for kind, name in wanted:
             try:
                 with progress(f"Backing up {kind}/{name}"):

@@ -120,6 +120,7 @@ def _restore(
     *,
     is_file: bool = False,
 ) -> None:
+    from app_framework.backup.deletions import explain_deletion
     from app_framework.cli.backups import is_free, of_name, restore, target_of, things_of
     from app_framework.client import UnreachableError
 
@@ -136,6 +137,9 @@ def _restore(
     with cluster_call(), connection.client() as client:
         for kind, name in chosen:
             try:
+                if wanted is None and (deletion := explain_deletion(repository, (kind, name), until)):
+                    say(deletion)
+                    continue
                 backup = repository.find(kind, name, until=until)
                 target = target_of(backup, new_name)
                 if not is_free(client, kind, target):

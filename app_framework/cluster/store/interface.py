@@ -15,6 +15,8 @@ from typing import Protocol
 from app_framework.cluster.errors import InvalidKeyError, ValueTooLargeError
 
 KEY_CHARS_MAX = 512
+RECOVERED = "folders.recovered"
+"""The key of the time of the last `af cluster recover`, in microseconds since 1970."""
 VALUE_BYTES_MAX = 768 * 1024
 """The largest value. It leaves space for headers and base64 in answers of at most 1 MiB: 768 KiB become 1 MiB."""
 

@@ -18,7 +18,9 @@ from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.documents.backup.content import add_entries, check_documents, read_documents, write_documents
 from app_framework.documents.databases import DocumentDatabases
 from app_framework.documents.settings import ConflictResolver
+from app_framework.documents.transactions.cluster_transactions import skip_lost_indexes
 from app_framework.errors import ServiceUnavailableError
+from app_framework.storage.deletion import list_deleted_ids
 
 _logger = logging.getLogger("app_framework.backup.node")  # the name that `logging.level` knows
 
@@ -67,7 +69,7 @@ class DocumentBackups(BackupSource):
         await self._prepare_restore(name, facts)
         await self._databases.restore(
             name,
-            lambda path, log: read_documents(files, path, log, settings),
+            lambda path, log: skip_lost_indexes(read_documents(files, path, log, settings)),
             replication_factor=facts["replicationFactor"],
             settings=facts["settings"],
             is_dynamic=facts.get("isDynamic", "table" in facts),
@@ -113,6 +115,10 @@ class DocumentBackups(BackupSource):
     async def _check_majority(self) -> None:
         if self._databases.registry.is_in_cluster:
             await check_majority(self._databases.store)
+
+    @override
+    async def _list_deleted_ids(self) -> set[str]:
+        return await list_deleted_ids(self._databases.registry.known_entries)
 
     @override
     def _is_deleted(self, name: str) -> bool:

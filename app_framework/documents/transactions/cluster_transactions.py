@@ -13,6 +13,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import secrets
+import time
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
@@ -20,7 +21,7 @@ from dataclasses import dataclass, replace
 
 from app_framework._internal.clock import Clock, SystemClock
 from app_framework.cluster.errors import ConflictError, NoQuorumError, UnknownOutcomeError
-from app_framework.cluster.store.interface import VALUE_BYTES_MAX
+from app_framework.cluster.store.interface import RECOVERED, VALUE_BYTES_MAX
 from app_framework.cluster.store.records import follow_records, write_record
 from app_framework.documents.database import DocumentDatabase
 from app_framework.documents.databases import DocumentDatabases
@@ -112,6 +113,7 @@ class ClusterTransactions:
         self._clock = clock or SystemClock()
         self._locks: dict[str, asyncio.Lock] = {}
         self._pending: dict[str, TransactionLog] = {}
+        self._recovered_us: int | None = None  # read once, because no node runs through a recovery
 
     async def value(self, database: str, key: str) -> ExchangeValue | None:
         """Return a compare-exchange value as it is now for the whole cluster; None if there is none.
@@ -177,6 +179,8 @@ class ClusterTransactions:
     ) -> CommitAnswer | None:
         """Try once. Returns None if another node was quicker. Values may also get a place in the buckets `more`."""
         id_, store = database.record.id, self._databases.store
+        if self._recovered_us is None:
+            self._recovered_us = int(entry.value) if (entry := await store.get(RECOVERED)) else 0
         numbers = {bucket_of(exchange.key) for exchange in exchanges} | more
         log, stored = await self._read(id_, numbers | (await self._unsettled(id_)))
         buckets = {number: bucket.after(log.last, number) for number, bucket in stored.items()}
@@ -278,7 +282,7 @@ class ClusterTransactions:
     ) -> CountedTransaction:
         """Return the transaction, after the documents were compared with those of this node, which are the newest."""
         written = [exchange for exchange in exchanges if exchange.is_written]
-        number = log.number + 1
+        number = max(log.number, log.floor, self._recovered_us or 0) + 1
         transaction = CountedTransaction(
             number,
             "",
@@ -385,6 +389,16 @@ class ClusterTransactions:
                 continue
             if is_done and self._pending.get(id_) is log:
                 del self._pending[id_]
+
+
+def skip_lost_indexes(entries: Mapping[str, bytes]) -> Mapping[str, bytes]:
+    """Return the entries of a backup for a database whose indexes continue with the microseconds since 1970.
+
+    Clients may still hold indexes that were given after the backup, or after an earlier restore of it.
+    """
+    key = f"{TRANSACTIONS}/"
+    log = TransactionLog.from_bytes(entries[key], 0) if key in entries else TransactionLog()
+    return {**entries, key: replace(log, floor=time.time_ns() // 1000).as_bytes()}
 
 
 def _check_distinct(keys: Sequence[str]) -> None:

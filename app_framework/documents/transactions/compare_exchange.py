@@ -116,6 +116,7 @@ class TransactionLog:
     operations: Mapping[str, int] = field(default_factory=dict)
     chain: tuple[str, int] = ("", 0)  # the log id and the number of the last transaction with documents
     revision: int = 0  # the revision of the entry; 0 if it does not exist
+    floor: int = 0  # after a restore: a number above all that the lost database may have given
 
     @property
     def last(self) -> CountedTransaction | None:
@@ -173,7 +174,8 @@ class TransactionLog:
     def as_bytes(self) -> bytes:
         """Return the value for the consensus store."""
         transactions = [each.as_json() for each in self.transactions]
-        return _json({"transactions": transactions, "operations": self.operations, "chain": self.chain})
+        floor = {"floor": self.floor} if self.floor else {}
+        return _json({"transactions": transactions, "operations": self.operations, "chain": self.chain, **floor})
 
     @classmethod
     def from_bytes(cls, value: bytes, revision: int) -> TransactionLog:
@@ -190,7 +192,7 @@ class TransactionLog:
             for each in stored["transactions"]
         )
         log, number = stored["chain"]
-        return cls(transactions, stored["operations"], (log, number), revision)
+        return cls(transactions, stored["operations"], (log, number), revision, stored.get("floor", 0))
 
 
 @dataclass(frozen=True, slots=True)

@@ -21,6 +21,7 @@ from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.documents.backup.source import DocumentBackups, open_scratch_databases
 from app_framework.documents.databases import DocumentDatabases
 from app_framework.documents.errors import DatabaseExistsError, DatabaseSettingsError
+from app_framework.storage.deletion import list_deleted_ids
 from app_framework.tables.available_table import database_of
 from app_framework.tables.backup.content import is_free, merge_entries, read_entries, write_entries
 from app_framework.tables.keyed_tables import KeyedTables
@@ -84,6 +85,13 @@ class TableBackups(BackupSource):
     @override
     def estimate_size(self, name: str) -> int:
         return sum(sizes[name][1] for sizes in self._tables.sizes.values() if name in sizes)
+
+    @override
+    async def _list_deleted_ids(self) -> set[str]:
+        shared = self._databases.registry  # without a cluster, tables have a store of their own
+        return await list_deleted_ids(
+            shared.known_entries if shared.is_in_cluster else self._tables._registry.store.entries
+        )
 
     @override
     def _is_deleted(self, name: str) -> bool:
