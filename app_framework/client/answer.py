@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Self, TypeVar
 from uuid import UUID
 
 from app_framework._internal.format import Format, FormatError, NumberFormat, time_format
+from app_framework._internal.marks import DOCUMENTS, count_left_out, has_faults
 from app_framework.client.access.json_answer import JsonAnswer
 from app_framework.client.errors import UnavailableProblemError
 from app_framework.client.frames import pivot, to_arrow, to_index, to_pandas, to_polars, warn
@@ -154,9 +155,12 @@ class Rows(JsonAnswer, Sequence[Row]):
 
         Raises:
             UnavailableProblemError: if the answer lacks data, which objects cannot show. After a query with
-                ``unavailable="partial"``, and for the rows of a drillthrough, it is an `AnswerWarning`.
+                ``unavailable="partial"``, and for the rows of a drillthrough, it is an `AnswerWarning`. So it is
+                for entries that are left out, and for documents that do not fit the columns.
         """
-        if self.note and not self._accepts_marks:
+        has_conflicts = any(each.get("conflicts") and each["source"].startswith(DOCUMENTS) for each in self.missing)
+        is_warning = self.missing and not has_faults(self.missing) and not has_conflicts
+        if self.note and not (self._accepts_marks or is_warning):
             detail = f'{self.note} To use such an answer, query with unavailable="partial".'
             problem = {"code": "SERVICE_UNAVAILABLE", "detail": detail, "missing": [*self.missing]}
             raise UnavailableProblemError("", 503, problem)
@@ -295,7 +299,7 @@ class Answer(Rows):
 
     Attributes:
         grouping: a number for each row. Its bit i is set if level i of the query is rolled up in that row.
-        left_out: for each table, the number of documents that are left out because they are in conflict.
+        left_out: for each table, the number of documents or entries that are in conflict or do not fit its columns.
         periods: for each relative period in the filters, its words and the days `from` and `to`.
         elapsed_ms: the time that the node needed.
     """
@@ -379,7 +383,8 @@ class Answer(Rows):
     @property
     def note(self) -> str:
         """The sentences that say which data the answer lacks. The text is empty if it lacks nothing."""
-        return " ".join(filter(None, [super().note, left_out_text(self.left_out)]))
+        unmarked = {} if count_left_out(self.missing) else self.left_out  # from nodes before release 0.6
+        return " ".join(filter(None, [super().note, left_out_text(unmarked)]))
 
     def coordinates(self, index: int) -> dict[str, Any]:
         """Return the members of a row for `Cube.drillthrough`, for each level that is not rolled up in it."""

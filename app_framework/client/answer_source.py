@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
+from app_framework._internal.marks import has_faults
 from app_framework.client.access.modes import BlockedLoopError, complete
 from app_framework.client.description import Document, levels_of
 from app_framework.errors import ServiceUnavailableError, UserError
@@ -42,7 +43,7 @@ class AnswerSource:
         """
         query = {key: value for key, value in self.query.items() if key not in (*OF_DETAILS, "fresh")}
         query["levels"] = [self.query["levels"][at] for at in kept]
-        query |= {} if answer.partial else {"version": dict(answer.versions)}
+        query |= {} if has_faults(answer.missing) else {"version": dict(answer.versions)}
         totals = complete(self._blocking._access.query(self.cube.name, query))
         if (totals.versions, totals.missing) != (answer.versions, answer.missing):
             raise ServiceUnavailableError("the data has changed since the query")

@@ -280,10 +280,13 @@ class QueryCube(ForwardingCube):
         """The state that decides the marks of answers; see `olap.freshness.read_state`."""
         if (registry := self._registry) is None:
             return ""
-        view, behind = registry.view.newest, self._own.database.behind if self._own and self._looked_up else ""
+        view, gaps = (
+            registry.view.newest,
+            self._own.database._sources.condition if self._own and self._looked_up else "",
+        )
         # The tables of a node are compared only while it answers.
         silent = [id_ for id_ in view.published.keys() - registry.usable if view.published[id_].contribution.joined]
-        return f"{view.condition} {sorted(silent)} {behind}"
+        return f"{view.condition} {sorted(silent)} {gaps}"
 
     def _has_same_rows(self, query: CubeQuery, old: Mapping[str, int], new: Mapping[str, int]) -> bool:
         """Return whether the data cubes have the same rows in two versions; see `olap.freshness.has_same_rows`."""

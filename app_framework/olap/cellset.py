@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, tzinfo
 from typing import Literal
 
+from app_framework._internal.marks import count_left_out
 from app_framework._internal.time_zones import load_zone
 from app_framework.client.access.json_answer import JsonAnswer
 from app_framework.database.model.datatype import DataType
@@ -61,7 +62,6 @@ class CellSet(JsonAnswer):
         missing: the parts that a partial answer lacks.
 
     Attributes:
-        left_out: for each table, the number of documents that the cells lack because they are in conflict.
         periods: for each relative period in the filters, its field, its words, and the days that it stood for.
     """
 
@@ -85,7 +85,6 @@ class CellSet(JsonAnswer):
         self.partial = partial
         self.missing = tuple(missing)
         self.elapsed_ms = elapsed_ms
-        self.left_out: Mapping[str, int] = {}
         self.periods: Sequence[Mapping[str, str]] = ()
         self._rows = rows
         self._data = data
@@ -112,6 +111,11 @@ class CellSet(JsonAnswer):
         if self._grouping is None:
             self._grouping = [0] * len(self)
         return self._grouping
+
+    @property
+    def left_out(self) -> Mapping[str, int]:
+        """For each table, the number of documents or entries that `missing` reports as left out."""
+        return count_left_out(self.missing)
 
     @property
     def has_decimals(self) -> bool:

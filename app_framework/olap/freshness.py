@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
+from app_framework._internal.marks import Mark, has_faults
 from app_framework.olap.base_cube import as_base
 
 if TYPE_CHECKING:
-    from app_framework._internal.marks import Mark
+    from app_framework.olap.cellset import CellSet
+    from app_framework.olap.execution.cellstream import CellStream
     from app_framework.olap.manager import Queryable
     from app_framework.olap.query import CubeQuery
 
@@ -27,6 +29,11 @@ def has_same_rows(cube: Queryable, query: CubeQuery, old: Mapping[str, int], new
 async def catch_up(cube: Queryable, query: CubeQuery) -> None:
     """Wait until a cube knows the commits that a query must see. Call it before looking for a kept answer."""
     await as_base(cube)._catch_up(query)
+
+
+def is_repeatable(cells: CellSet | CellStream) -> bool:
+    """Return whether the versions of an answer decide its rows and its marks, so that it can be kept."""
+    return not has_faults(cells.missing) if cells.missing else not cells.partial
 
 
 class MarkedMembers(tuple[object, ...]):

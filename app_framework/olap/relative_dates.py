@@ -24,6 +24,7 @@ from app_framework.olap.calendars.placeholders import LAST_DAY, is_placeholder
 from app_framework.olap.date_levels import DateLevels, DayLevels
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
 from app_framework.olap.fiscal_periods import FiscalCalendar, Span
+from app_framework.olap.freshness import is_repeatable
 from app_framework.olap.long_queries import is_long, run_aside
 from app_framework.olap.query import CubeQuery, FilterShapeError, In, is_period, read_period
 
@@ -186,7 +187,7 @@ class RelativeDates:
             days = fiscal.calendar.count(fiscal.period, fiscal.day, cells.rows)
         except FilterShapeError as error:
             raise QueryError.of([QueryProblem(INVALID_QUERY, fiscal.field, str(error))]) from None
-        if not cells.partial:
+        if is_repeatable(cells):
             self._fiscal.keep((self._key(fiscal.probe), fiscal.period), (cells.versions, days))
         return days
 
@@ -231,7 +232,7 @@ class RelativeDates:
             with suppress(OverflowError):  # the last days of the calendar do not exist in every zone
                 days.append(levels.read_day([_in_zone(member, zone) for member in members]))
         found = cells.versions, max((day for day in days if day and not is_placeholder(day)), default=None)
-        return found if cells.partial else self._latest.keep(key, found)
+        return self._latest.keep(key, found) if is_repeatable(cells) else found
 
 
 class _Expander:

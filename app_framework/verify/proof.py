@@ -18,10 +18,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 from zipfile import ZipFile
 
+from app_framework._internal.marks import describe_marks
 from app_framework.database.model.quoting import literal
 from app_framework.errors import FrameworkError, UserError
 from app_framework.olap.builder.row_formulas import split_formulas
 from app_framework.olap.errors import TooLargeError
+from app_framework.olap.freshness import is_repeatable
 from app_framework.olap.query import CubeQuery
 from app_framework.olap.relative_dates import resolve_periods
 from app_framework.verify.aggregations import NotVerifiedError
@@ -109,7 +111,7 @@ def prove(cube: Queryable, query: CubeQuery, coordinates: Mapping[str, object]) 
         query = replace(query, fresh=False, min_version=cube.query_sync(query).versions)
     query = resolve_periods(cube, query)
     answer = cube.query_sync(query)
-    if answer.partial:
+    if not is_repeatable(answer):
         raise NoProofError("A partial answer cannot be proved: its `missing` says which data it lacks.")
     query = replace(query, define={name: part.declaration for name, part in split_formulas(query.definitions).items()})
     raw = RawRows.of(cube)
@@ -119,7 +121,7 @@ def prove(cube: Queryable, query: CubeQuery, coordinates: Mapping[str, object]) 
                 raw.model.define_level(name, str(body["expression"]))
         levels = [raw.model.level(name) for name in query.levels]
         cell, value = _cell_of(answer, levels, coordinates)
-        return _proved(cube, raw, query, cell, value, answer.versions)
+        return _proved(cube, raw, query, cell, value, answer)
     except NotVerifiedError as reason:
         raise NoProofError(f"{query.measures[0]!r} cannot be proved: {reason}.") from None
     finally:
@@ -132,9 +134,9 @@ def _proved(
     query: CubeQuery,
     cell: Mapping[NaiveLevel, object],
     value: object,
-    versions: Mapping[str, int],
+    answer: CellSet,
 ) -> Proof:
-    model, measure, question = raw.model, query.measures[0], query.to_dict()
+    model, measure, question, versions = raw.model, query.measures[0], query.to_dict(), answer.versions
     for level in model.undecided:  # the rows of the proof may not have the first member
         model.slicing[level] = next(iter(list_members(cube, level.full_name, versions, query)), None)
     raw.load_trees(cube, versions, query.branch)
@@ -176,6 +178,7 @@ def _proved(
         f"{measure} of cube {cube.name}{f' at {members}' if members else ''}: {value}",
         f"Query: {json.dumps(question, ensure_ascii=False, default=str)}",
         f"Data version: {', '.join(f'{node} {version}' for node, version in versions.items())}",
+        *([describe_marks(answer.missing)] if answer.missing else []),
         f"{ROWS_FILE} has the {rows:,} rows that the statement reads.",
         *[LOOKED_UP] * any("." in column.name for column in columns),
         f"Run it in this folder: duckdb < {SQL_FILE}",

@@ -81,7 +81,7 @@ def test_a_page_follows_the_death_and_the_return_of_a_node(tmp_path: Path) -> No
                 await page.goto(f"{address}#rows=region&values=revenue&where=%7B%22region%22:%22north%22%7D")
                 await expect(lines).to_have_text(["\u25beTotal1", "north1"])
                 await expect(page.get_by_test_id("partial")).to_have_text(
-                    "Without 2 documents of sales, which are in conflict."
+                    "These numbers are partial. Table sales has left out 2 of Shop/Orders (2 in conflict)."
                 )
                 await page.goto("about:blank")
 

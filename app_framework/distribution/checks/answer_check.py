@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from functools import cached_property, partial
 from typing import TYPE_CHECKING
 
-from app_framework._internal.marks import BEHIND, DIFFERS, Mark
+from app_framework._internal.marks import DIFFERS, LeftOut, Mark, mark_tables, merge_marks
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.checks.digests import LOOKED_UP
 from app_framework.distribution.checks.joined_tables import TableComparison, TableCopy
@@ -37,6 +37,7 @@ class AnswerCheck:
     view: View
     asked: Set[str]  # the data cubes that have answered
     is_strict: bool  # whether the query refuses partial answers
+    left_out: Mapping[str, Sequence[LeftOut]]  # of the data cubes that have sent cells, for exactly their version
     marks: list[Mark] = field(default_factory=list, init=False)
 
     async def check_applications(self, reads: Reads) -> None:
@@ -50,7 +51,8 @@ class AnswerCheck:
             if (cuboids := reads.get(unread.application, ())) and self._may_count(id_, unread.application, cuboids):
                 self._add([{**missing_of(unread.node, {}), "reason": unread.reason}])
         for application, cuboids in reads.items():
-            cubes = [each for each in self._cubes if each.application == application and (each.joined or each.behind)]
+            cubes = [each for each in self._cubes if each.application == application]
+            cubes = [each for each in cubes if each.joined or each.behind or self._list_left_out(each)]
             if cuboids and cubes:
                 await self._check_tables(application, cubes, cuboids)
             if cuboids and application in known and (view.lacking or view.differences):
@@ -59,15 +61,14 @@ class AnswerCheck:
                 if cube.masks and self.reader.find_state(cube)[0] != MASTER:
                     self._add(await UncountedRows(self.reader, view).mark_left_behind(cube, _list_filters(cuboids)))
 
-    async def check_lookup(self, own: TableCopy, behind: Mapping[str, str]) -> None:
-        """Add the marks for a table of this node that lookups read."""
+    async def check_lookup(self, own: TableCopy, gaps: Iterable[Mark]) -> None:
+        """Add the marks for a table of this node that lookups read. `gaps` are those for its source."""
         name = own.described.table
         cubes = (each for each in self._cubes if each.id.node != own.node)
         copies = [own, *self._list_copies(cubes, LOOKED_UP + name, frozenset())]
         columns = set(own.described.readers[""]).intersection(*(each.described.readers[""] for each in copies))
         await self._compare(LOOKED_UP + name, columns, copies)
-        follows_source = own.state[0] == MASTER or any(own.state[0] in each.following for each in self._cubes)
-        self._add(_mark_behind(own.node, behind, {name}) if follows_source else ())
+        self._add(gaps)
 
     @cached_property
     def _refused(self) -> Mapping[str, Contribution]:
@@ -123,14 +124,19 @@ class AnswerCheck:
                         cube
                     )
                     routing |= {path} if {*readers} & {*levels} else set()
-            is_behind = cube.behind and self.reader.find_state(cube)[0] in (MASTER, *cube.following)
-            if is_behind and self._may_count(str(cube.id), application, cuboids):
-                self._add(_mark_behind(cube.id.node, cube.behind, cube.behind.keys() - (unread - read)))
+            behind = cube.behind if self.reader.find_state(cube)[0] in (MASTER, *cube.following) else {}
+            left_out = self._list_left_out(cube)
+            if (behind or left_out) and self._may_count(str(cube.id), application, cuboids):
+                tables = {*behind, *(each.table for each in left_out)} - (unread - read)
+                self._add(mark_tables(cube.id.node, tables, behind, left_out))
         lists_members = any(each.members for each in cuboids) and not registry.is_restricted
         for (path, columns), having in alike.items():
             # If the table decides which nodes are queried, its stale copy may have left one out.
             copies = self._list_copies(having, path, self.view.published.keys() if path in routing else self.asked)
             await self._compare(path, columns, copies, lists_members=lists_members)
+
+    def _list_left_out(self, cube: Contribution) -> Sequence[LeftOut]:
+        return self.left_out.get(str(cube.id), cube._left_out.get(self.reader.find_state(cube)[0], ()))
 
     def _list_copies(self, cubes: Iterable[Contribution], path: str, read: Set[str]) -> list[TableCopy]:
         """Return the copies of a table, also on nodes that filters leave out, because a correction may be there."""
@@ -174,7 +180,7 @@ class AnswerCheck:
         return not is_replaced and not all(table.owns_all(routed_by(each), id_) for each in _list_filters(cuboids))
 
     def _add(self, marks: Iterable[Mark]) -> None:
-        self.marks += [each for each in marks if each not in self.marks]
+        self.marks = [*merge_marks((*self.marks, *marks))]
 
 
 def _list_shared(cube: Contribution, reads: Reads) -> list[PartialCuboid]:
@@ -199,8 +205,3 @@ def _list_names(where: Iterable[Restriction]) -> Iterator[str]:
             yield from (name for several in each.filter.alternatives for name in _list_names(several))
         else:
             yield each.name
-
-
-def _mark_behind(node: str, behind: Mapping[str, str], tables: Set[str]) -> list[Mark]:
-    mark = {**missing_of(node, {}), "reason": BEHIND}
-    return [{**mark, "table": table, "since": since} for table, since in behind.items() if table in tables]

@@ -130,7 +130,7 @@ class View:
         parts += [self.differences, sorted((id_, each.reason) for id_, each in self.lacking.items())]
         for each in cubes:
             tables = [(table.at_start, table.changed) for table in (each.joined or {}).values()]
-            parts.append((each.incarnation, each.behind, tables, tables and each.branches))
+            parts.append((each.incarnation, each.behind, each._left_out, tables, tables and each.branches))
         return blake2b(repr(parts).encode(), digest_size=8).hexdigest()
 
     def table_for(

@@ -13,6 +13,7 @@ from collections.abc import Container, Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from typing import TYPE_CHECKING, Literal, TypeVar
 
+from app_framework._internal.marks import LeftOut
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.parts import Layout
 from app_framework.distribution.discovery.liveness import ContributionVersion
@@ -101,6 +102,7 @@ class Contribution:
     edition: Edition | None = None  # of a placed table. Its rows are not divided by members, so none are published.
     followed: tuple[str, ...] | None = None  # the tables that follow a source; None from releases before 0.5
     following: tuple[str, ...] = ()  # the branches that follow master
+    _left_out: Mapping[str, tuple[LeftOut, ...]] = field(default_factory=dict)  # by branch; empty from release 0.5
 
     @property
     def facts(self) -> str:
@@ -139,6 +141,7 @@ class Contribution:
 
     def to_json(self) -> dict[str, object]:
         """Return everything except the members, as a JSON document."""
+        left_out = {branch: [*map(asdict, each)] for branch, each in self._left_out.items()}
         return {
             "node": self.id.node,
             "cube": self.id.cube,
@@ -156,6 +159,7 @@ class Contribution:
             **({"edition": asdict(self.edition)} if self.edition else {}),
             **({} if self.followed is None else {"followed": list(self.followed)}),
             **({"following": list(self.following)} if self.following else {}),
+            **({"left_out": left_out} if left_out else {}),
             **({"behind": dict(self.behind)} if self.behind else {}),
             **({} if self.unused_columns is None else {"unused_columns": list(self.unused_columns)}),
         }
@@ -218,6 +222,7 @@ class ContributionDocument:
     edition: Edition | None = None
     followed: tuple[str, ...] | None = None
     following: tuple[str, ...] = ()
+    left_out: Mapping[str, tuple[LeftOut, ...]] = field(default_factory=dict)
 
     def contribution(self, aggregations: Aggregations) -> Contribution:
         """Return the contribution. Its measures may use only these aggregations.
@@ -239,6 +244,7 @@ class ContributionDocument:
             joined=self.joined,
             tables=self.tables,
             behind=self.behind,
+            _left_out=self.left_out,
             edition=self.edition,
             followed=self.followed,
             following=self.following,

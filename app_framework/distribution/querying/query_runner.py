@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Literal, TypeVar
 
 from app_framework._internal.background import loop_time_s
+from app_framework._internal.marks import LeftOut, has_faults
 from app_framework.database.feeding.refresh import refresh_tables
 from app_framework.distribution.checks.answer_check import AnswerCheck
 from app_framework.distribution.checks.digest_reader import DigestReader
@@ -174,7 +175,7 @@ class QueryRunner:
     ) -> MergedAnswer:
         """Gather, check and merge the cells of a routed query. `started` is a value of `time.perf_counter`."""
         split_plan, gathered = await self._gather(view, routed, deadline_s)
-        check = await self._check(view, query, gathered.reads, gathered.work, deadline_s)
+        check = await self._check(view, query, gathered.reads, gathered.work, deadline_s, gathered.left_out)
         versions = self._find_own_version(view, split_plan.plan, query)
         lookups = await self._copy_lookups(check, _list_lookups(split_plan.plan), query)
         missing = self._accept(check, gathered.missing)
@@ -185,8 +186,6 @@ class QueryRunner:
         cells.cube, cells.periods = self._name, self.dates.expand(query).periods
         cells.versions = dict(sorted((versions | gathered.versions).items()))
         cells.partial, cells.missing = bool(missing), missing
-        if not self.registry.is_restricted:  # most may belong to other users
-            cells.left_out = {table: sum(counts.values()) for table, counts in sorted(gathered.left_out.items())}
         cells.elapsed_ms = (time.perf_counter() - started) * 1000
         return MergedAnswer(cells, query, split_plan, gathered, view, merger._statements, self.registry.is_restricted)
 
@@ -284,10 +283,16 @@ class QueryRunner:
         return await self.views.run(work, query)
 
     async def _check(
-        self, view: View, query: CubeQuery, reads: Reads, asked: Iterable[str], deadline_s: float
+        self,
+        view: View,
+        query: CubeQuery,
+        reads: Reads,
+        asked: Iterable[str],
+        deadline_s: float,
+        left_out: Mapping[str, Sequence[LeftOut]] | None = None,
     ) -> AnswerCheck:
         reader = DigestReader(self.registry, deadline_s, query.branch, requested_versions(query))
-        check = AnswerCheck(reader, view, {*asked}, is_strict=query.unavailable == "fail")
+        check = AnswerCheck(reader, view, {*asked}, is_strict=query.unavailable == "fail", left_out=left_out or {})
         await check.check_applications(reads)
         return check
 
@@ -295,15 +300,15 @@ class QueryRunner:
         """Return the rows of tables that lookups read, after comparing them with those on other nodes."""
         found = {}
         if tables and self.own:
-            state, behind = self.own.find_state(check.view, query), self.own.database.behind
+            state, sources = self.own.find_state(check.view, query), self.own.database._sources
             for name in sorted(tables):
                 found[name], copy = await self.own.copy_table(name, state)
-                await check.check_lookup(copy, behind)
+                await check.check_lookup(copy, sources.list_marks(copy.node, {name}, *state))
         return found
 
     def _accept(self, check: AnswerCheck, unavailable: Sequence[Mark] = ()) -> tuple[Mark, ...]:
         """Return the `missing` of an answer, unless the query cube refuses marked ones."""
-        if check.marks and check.is_strict and self.on_incomplete == "refuse":
+        if has_faults(check.marks) and check.is_strict and self.on_incomplete == "refuse":
             action = "The query cube refuses it (`on-incomplete`), unless the query requests a partial answer."
             raise IncompleteAnswerError(check.marks, action)
         missing = (*unavailable, *(each for each in check.marks if not any(_covers(one, each) for one in unavailable)))

@@ -9,6 +9,7 @@ from operator import itemgetter
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from app_framework._internal.marks import LeftOut
 from app_framework.database.errors import QueryTimeoutError
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.discovery.view import View, missing_of
@@ -91,8 +92,7 @@ class GatheredAnswer:
     missing: list[Mapping[str, object]] = field(default_factory=list)
     reads: dict[str, list[PartialCuboid]] = field(default_factory=dict)  # the requested cuboids by application
     reason: str = ""  # the reason why the first of them is missing
-    # for each table, the number of documents that are left out because they are in conflict, by their collection
-    left_out: dict[str, dict[str, int]] = field(default_factory=dict)
+    left_out: dict[str, Sequence[LeftOut]] = field(default_factory=dict)  # as each data cube has answered, by id
     work: dict[str, NodeWork] = field(default_factory=dict)  # the work of each data cube, by id
 
     def add(self, other: GatheredAnswer) -> None:
@@ -358,10 +358,7 @@ class _Gathering:
             self._tables.setdefault((plan.application, share.position), []).append((id_, table))
         versions = self._gathered.versions
         versions[contribution.id.node] = max(answer.version, versions.get(contribution.id.node, 0))
-        for table, collections in answer.left_out.items():
-            known = self._gathered.left_out.setdefault(table, {})
-            for name, count in collections.items():  # several nodes may have tables with the same collection
-                known[name] = max(count, known.get(name, 0))
+        self._gathered.left_out[id_] = answer.left_out
         work = self._gathered.work.setdefault(
             id_, NodeWork(contribution.id.node, contribution.id.cube, plan.application, answer.version)
         )

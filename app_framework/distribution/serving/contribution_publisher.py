@@ -14,6 +14,7 @@ from dataclasses import dataclass, replace
 from hashlib import blake2b
 from typing import TYPE_CHECKING
 
+from app_framework.database.versions.branches import MASTER
 from app_framework.database.versions.version import Branch
 from app_framework.distribution.checks.digests import NodeDigests
 from app_framework.distribution.discovery.liveness import ContributionVersion
@@ -107,7 +108,6 @@ class Publisher:
         self._levels = {each.full_name: path_levels(each) for each in contribution.outline.hierarchies}
         self._counts = MemberCounts(model, database, self._levels, limits.members_max)
         self._tables = {*contribution.tables, *(join.table.name for join in model.joins.joins.values())}
-        self._left_out: dict[str, Mapping[str, int]] = {}
         self._hidden = hidden
         local = [name for name, role in contribution.tables.items() if role == "local"]
         self.digests = NodeDigests(database, model, limits.compared_rows_max, [*local, *uncompared])
@@ -126,7 +126,7 @@ class Publisher:
         before = self.current.contribution if self.current else None
         # First, because a table that catches up meanwhile has its rows only in a later version.
         behind = {name: since for name, since in self._database.behind.items() if name in self.contribution.tables}
-        earlier = self._database.branches
+        earlier, sources = self._database.branches, self._database._sources
         version, members = await self._members()
         joined = await self.digests.describe(version)
         if self._read_outline and (outline := await self._read_outline()) is not self.contribution.outline:
@@ -146,10 +146,14 @@ class Publisher:
             self.contribution.having(members, version), branches=branches, following=(*following,), masks=dict(masks)
         )
         parts = [turn, masks_version, self._members_version, sorted(branches.items()), contribution.priority]
-        since = self._find_last_change(before, version)
-        followed = tuple(sorted(name for name in self._tables if self._database._sources.get(name).refreshes))
-        contribution = replace(contribution, joined=joined, behind=behind, unchanged_since=since, followed=followed)
-        parts += [behind, following, followed, [each.changed for each in joined.values()]]
+        lacking = ((name, sources.list_left_out(self._tables, name, version)) for name in (MASTER, *branches))
+        left_out = {name: each for name, each in lacking if each}
+        since = self._find_last_change(before, version) if before and before._left_out == left_out else version
+        followed = tuple(sorted(name for name in self._tables if sources.get(name).refreshes))
+        contribution = replace(
+            contribution, joined=joined, behind=behind, unchanged_since=since, followed=followed, _left_out=left_out
+        )
+        parts += [behind, repr(left_out), following, followed, [each.changed for each in joined.values()]]
         text = json.dumps([*parts, contribution.outline.digest, contribution.application])
         state = blake2b(text.encode(), digest_size=12).hexdigest()
         self.current = Published(contribution, turn, state, masks_version)
@@ -189,14 +193,9 @@ class Publisher:
         yield _LENGTH.pack(len(text)) + text
         yield from PartialAnswer(contribution.version, tuple(table for _, _, table in tables)).chunks()
 
-    def _find_last_change(self, before: Contribution | None, version: int) -> int:
-        """Return a version since which the answers of the cube have been the same."""
-        database, known = self._database, self._left_out
-        left_out = {name: each for name, each in database.left_out.items() if name in self._tables}
-        if before is None or version > before.version:  # another number of conflicts comes before its version
-            self._left_out = left_out
-        if before is None or left_out != known:
-            return version
+    def _find_last_change(self, before: Contribution, version: int) -> int:
+        """Return a version since which the tables of the cube have had the same rows."""
+        database = self._database
         return min(version, max(before.unchanged_since, *(database.changes(name).last for name in self._tables)))
 
     async def _members(self) -> tuple[int, dict[str, Paths]]:

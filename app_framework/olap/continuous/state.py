@@ -19,6 +19,7 @@ from dataclasses import dataclass, field, replace
 from itertools import pairwise
 from types import MappingProxyType
 
+from app_framework._internal.marks import has_faults
 from app_framework.database.commits.commit_listener import CommitNews
 from app_framework.database.model.rows import Row
 from app_framework.olap.cellset import CellSet
@@ -334,7 +335,9 @@ def changes_between(before: CellSet, after: CellSet) -> CellChanges | None:
     >>> changes_between(CellSet("till", columns, rows=rows), CellSet("till", columns, rows=[*rows[1:], ("urn", 2)]))
     CellChanges(removed=(0,), at=(2,), rows=(('urn', 2),), grouping=(0,))
     """
-    if before.columns != after.columns or before.periods != after.periods or before.partial or after.partial:
+    if before.columns != after.columns or before.periods != after.periods:
+        return None
+    if before.missing != after.missing or has_faults(after.missing):
         return None
     old = dict(zip(_keys(before), range(len(before)), strict=True))
     kept: list[tuple[int, int]] = []

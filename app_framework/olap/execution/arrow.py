@@ -366,7 +366,7 @@ def cell_stream(cells: CellSet) -> CellStream:
         missing=cells.missing,
         elapsed_ms=cells.elapsed_ms,
     )
-    stream.left_out, stream.periods = cells.left_out, cells.periods
+    stream.periods = cells.periods
     return stream
 
 

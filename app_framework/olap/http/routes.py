@@ -22,7 +22,7 @@ from app_framework.olap import CellSet, CellStream, CubeQuery, Manager, QueryErr
 from app_framework.olap.change_explanation import ChangeQuestion, explain_change
 from app_framework.olap.errors import INVALID_REQUEST, QueryProblem, TooManyQuestionsError
 from app_framework.olap.execution import arrow
-from app_framework.olap.freshness import catch_up, has_same_rows, list_marks, read_state, write_marks
+from app_framework.olap.freshness import catch_up, has_same_rows, is_repeatable, list_marks, read_state, write_marks
 from app_framework.olap.http import query_address
 from app_framework.olap.http.answer_cache import AnswerCache, EncodedAnswer, ParsedQuery, QueryCache
 from app_framework.olap.http.branch_routes import add_branches
@@ -93,7 +93,7 @@ _ROW_HEADERS = {
 }
 _CELL_HEADERS = {
     **{name: _ROW_HEADERS[name] for name in ("X-Cube", "X-Versions", "X-Partial", "X-Missing")},
-    "X-Left-Out": "`leftOut`, if documents are in conflict (all but JSON).",
+    "X-Left-Out": "`leftOut`, if documents or entries are left out (all but JSON).",
     "X-Periods": "`periods`, if a filter is a relative period (all but JSON).",
     **ETAG,
 }
@@ -450,7 +450,7 @@ async def _answer_as_arrow(parsed: ParsedQuery, request: Request, cache: AnswerC
     stream = await while_connected(request, parsed.cube.query_stream(parsed.query))
     read.note(lambda: stream.rows_read)
     response = await _arrow_response(stream)
-    if stream.partial or read_state(parsed.cube) != model:
+    if not is_repeatable(stream) or read_state(parsed.cube) != model:
         return response
     tag = parsed.tag_at(stream.versions)
     response.headers.update(tag_headers(tag))
@@ -526,7 +526,7 @@ async def _compute(parsed: ParsedQuery) -> EncodedAnswer:
     model = read_state(parsed.cube)
     cells = await parsed.cube.query(parsed.query)
     # If the data cubes of a query cube changed during the query, the answer belongs to no known state.
-    tag = None if cells.partial or read_state(parsed.cube) != model else parsed.tag_at(cells.versions)
+    tag = None if not is_repeatable(cells) or read_state(parsed.cube) != model else parsed.tag_at(cells.versions)
     media_type, series = parsed.media_type, parsed.series()
     headers = {
         **(_headers(cells) if media_type in (CSV, SPREADSHEET_CSV, XLSX) else {}),
@@ -537,7 +537,7 @@ async def _compute(parsed: ParsedQuery) -> EncodedAnswer:
         body = await asyncio.to_thread(workbook_of, cells)
         response = Response(body, headers=headers, media_type=XLSX)
         return EncodedAnswer(body, media_type, key=tag, response=response, is_reusable=tag is not None, rows=len(cells))
-    if len(cells) > rows_at_once(len(cells.columns)) or cells.partial:
+    if len(cells) > rows_at_once(len(cells.columns)) or not is_repeatable(cells):
         return EncodedAnswer(b"", media_type, headers, tag, cells, rows=len(cells))
     if media_type in (CSV, SPREADSHEET_CSV):
         pieces = cells.csv_pieces(for_spreadsheet=media_type == SPREADSHEET_CSV)

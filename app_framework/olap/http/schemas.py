@@ -139,13 +139,16 @@ class MissingNode(TypedDict):
     members: Annotated[dict[str, list[Scalar]], about("The members whose rows this concerns, by level.")]
     reason: NotRequired[
         Annotated[
-            Literal["misplaced", "refused", "differs", "behind", "lost", "missed"],
+            Literal["misplaced", "refused", "differs", "behind", "left-out", "lost", "missed"],
             about("Absent if the node does not answer."),
         ]
     ]
     moving: NotRequired[Annotated[bool, about("Of `misplaced`: the owner has these rows too, as during a move.")]]
-    table: NotRequired[Annotated[str, about("Of `differs` and `behind`.")]]
+    table: NotRequired[Annotated[str, about("Of `differs`, `behind` and `left-out`.")]]
     since: NotRequired[Annotated[str, about("Of `behind`: a time in ISO 8601.")]]
+    source: NotRequired[Annotated[str, about("Of `left-out`: the collection or keyed table, in words.")]]
+    count: NotRequired[Annotated[int, about("Of `left-out`: the number of documents or entries.")]]
+    conflicts: NotRequired[Annotated[int, about("Of `left-out`: how many are in conflict. The others do not fit.")]]
 
 
 class CellSet(TypedDict):
@@ -169,7 +172,7 @@ class CellSet(TypedDict):
     leftOut: NotRequired[
         Annotated[
             dict[str, int],
-            about("For each table, the number of documents that are left out because they are in conflict."),
+            about("For each table, the number of documents or entries that `missing` reports as left out."),
         ]
     ]
     elapsed_ms: float

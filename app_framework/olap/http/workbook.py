@@ -64,10 +64,7 @@ def workbook_of(cells: CellSet) -> bytes:
         sheet = book.add_sheet(name, cells.columns, cells.rows[:WIDTH_ROWS], frozen=levels)
         for row, bits in zip(cells.rows, cells.grouping, strict=True):
             sheet.write(shown(row, bits), bold=bits != 0)
-        missing = [
-            (f"left out of {table}", f"{count} documents in conflict") for table, count in cells.left_out.items()
-        ]
-        missing += map(_describe_missing, cells.missing)
+        missing = map(_describe_missing, cells.missing)
         periods = [(each["field"], "{relative}: {from} to {to}".format_map(each)) for each in cells.periods]
         book.add_origin(cells.cube, cells.versions, [*periods, *missing])
     return book.content

@@ -23,6 +23,7 @@ from uuid import UUID
 
 import pyarrow as pa
 
+from app_framework._internal.marks import LeftOut
 from app_framework.database.versions.branches import MASTER
 from app_framework.errors import FrameworkError, UserError
 from app_framework.olap.long_queries import LONG_VALUES, has_long_definitions
@@ -315,8 +316,7 @@ class PartialAnswer:
     tables: tuple[pa.Table, ...]  # one table for each requested cuboid, in the same order
     elapsed_ms: float = 0.0  # the time that the node needed
     size: int = 0  # the number of received bytes; 0 if the answer was not sent
-    # for each table, the number of documents that it lacks because they are in conflict, by their collection
-    left_out: Mapping[str, Mapping[str, int]] = field(default_factory=dict)
+    left_out: Sequence[LeftOut] = ()  # what the tables lack in this version
     rewrites: Sequence[Sequence[str]] = ()  # the names of the rewrites of each table; may be empty without any
 
     @property
@@ -334,7 +334,8 @@ class PartialAnswer:
         streams = [_stream(table) for table in self.tables]
         header = {"version": self.version, "elapsed_ms": self.elapsed_ms, "frames": [len(one) for one in streams]}
         if self.left_out:
-            header["left_out"] = self.left_out
+            header["left_out"] = {each.table: {each.source: each.count} for each in self.left_out}
+            header["conflicts"] = {each.table: each.conflicts for each in self.left_out}
         if any(self.rewrites):
             header["rewrites"] = self.rewrites
         text = json.dumps(header).encode()
@@ -357,7 +358,12 @@ class PartialAnswer:
                 start += length
             version, elapsed_ms = int(str(header["version"])), float(str(header["elapsed_ms"]))
             lacking = cast("Mapping[str, Mapping[str, int]]", header.get("left_out", {}))
-            left_out = {table: {name: int(count) for name, count in of.items()} for table, of in lacking.items()}
+            conflicts = cast("Mapping[str, int]", header.get("conflicts", {}))  # release 0.5 counts nothing else
+            left_out = tuple(
+                LeftOut(table, source, int(count), int(conflicts.get(table, count)))
+                for table, counts in lacking.items()
+                for source, count in counts.items()
+            )
             rewrites = tuple(tuple(map(str, each)) for each in cast("list[list[str]]", header.get("rewrites", [])))
         except (KeyError, TypeError, AttributeError, ValueError, struct.error, OSError, pa.ArrowException) as error:
             raise PartialAnswerError(str(error) or type(error).__name__) from error

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import TypeVar
 
+from app_framework._internal.marks import merge_marks
 from app_framework.database.versions.branches import MASTER
 from app_framework.olap.cellset import CellColumn, CellSet
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
@@ -106,9 +107,8 @@ def stack_answers(query: CubeQuery, answers: Mapping[str, CellSet], template: Ce
         grouping=grouping,
         versions=join_versions({name: cells.versions for name, cells in answers.items()}),
         partial=any(cells.partial for cells in parts),
-        missing=_drop_repeats([mark for cells in parts for mark in cells.missing]),
+        missing=merge_marks(mark for cells in parts for mark in cells.missing),
     )
-    stacked.left_out = template.left_out
     stacked.periods = _drop_repeats([period for cells in answers.values() for period in cells.periods])
     return stacked
 

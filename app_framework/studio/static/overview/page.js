@@ -5,7 +5,7 @@ import { isNumeric, writeDays } from "../pivot/model/format.js";
 import { EMPTY, toHash } from "../pivot/model/layout.js";
 import { PeriodControl } from "../pivot/period/control.js";
 import { PeriodError } from "../pivot/period/period.js";
-import { describeAway, describeLeftOut, describeMissing } from "../pivot/query/answer.js";
+import { describeAway, describeMissing } from "../pivot/query/answer.js";
 import { addressOfPath } from "../request.js";
 import { COMPARED, addressOfPivot, pageOf, readState, writeState } from "./address.js";
 import { areOfOneVersion, askAll } from "./batch.js";
@@ -84,7 +84,7 @@ const load = async (signal, hasNewData) => {
   showFigures(read(answers.slice(0, queries.length)));
   lists.forEach((each, at) => each.show(answers[queries.length + at], ranked));
   const marked = answers.find(({ partial }) => partial);
-  say("problem", [marked && `These numbers are partial. ${describeMissing(marked)}`, describeLeftOut(answers[0])].filter(Boolean).join(" "));
+  say("problem", marked ? `These numbers are partial. ${describeMissing(marked)}` : "");
   root.dataset.ready = "";
   return { layout: withTrend(cube, layout, state.period), versions: { ...answers[0].versions, ...plan?.versions } };
 };

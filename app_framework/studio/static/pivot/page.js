@@ -4,7 +4,7 @@ import { el, one, select } from "./dom.js";
 import { fieldsOf } from "./model/fields.js";
 import { CHARTS, EMPTY, UnreadableLayoutError, fromHash, remove, toHash, withFilter, withRanking } from "./model/layout.js";
 import { OF_LATEST, PeriodError } from "./period/period.js";
-import { answerOf, describeAway, describeLeftOut, describeMissing, describePeriods } from "./query/answer.js";
+import { answerOf, describeAway, describeMissing, describePeriods } from "./query/answer.js";
 import { RefusedError, keyOf } from "./query/queries.js";
 import { Table } from "./table/table.js";
 
@@ -197,10 +197,9 @@ const refuse = (error) => {
 };
 
 const showMissing = (answer) => {
-  const leftOut = describeLeftOut(answer);
-  partial.hidden = !answer.partial && !leftOut;
+  partial.hidden = !answer.partial;
   const missing = answer.partial ? [el("strong", {}, "These numbers are partial. "), `${describeMissing(answer)} `, layout.partial ? action("Retry with all nodes", () => change({ ...layout, partial: false })) : "", " "] : [];
-  partial.replaceChildren(...missing, leftOut);
+  partial.replaceChildren(...missing);
 };
 
 // ---- new data ----

@@ -46,10 +46,11 @@ export const answerOf = async (model, wanted, signal) => {
   return { layout: wanted, key: keyOf(wanted), answers, grid, elapsed: performance.now() - started, days, versions: { ...answers[0].versions, ...versions } };
 };
 
-// The documents that an answer lacks because they are in conflict, as a sentence; empty if there are none.
-export const describeLeftOut = ({ leftOut = {} }) => {
-  const tables = Object.entries(leftOut).map(([table, count]) => `${count.toLocaleString()} ${count === 1 ? "document" : "documents"} of ${table}`);
-  return tables.length ? `Without ${tables.join(" and ")}, which are in conflict.` : "";
+// The documents or entries that a table lacks, as a sentence. Under cube rules, the mark has no numbers.
+const describeLeftOut = ({ table, source, count, conflicts }) => {
+  if (!count) return "Rows that are in conflict or do not fit the columns are left out.";
+  const causes = [conflicts && `${conflicts.toLocaleString()} in conflict`, count > conflicts && `${(count - conflicts).toLocaleString()} not fitting the columns`];
+  return `Table ${table} has left out ${count.toLocaleString()} of ${source} (${causes.filter(Boolean).join(", ")}).`;
 };
 
 // The days that each period of an answer stood for.
@@ -64,6 +65,7 @@ const WHY = { misplaced: "has misplaced rows", refused: "is refused", differs: "
 
 // What a partial answer lacks, as sentences.
 export const describeMissing = ({ missing }) => missing.map((mark) => {
+  if (mark.reason === "left-out") return describeLeftOut(mark);
   const node = nodesOf({ missing: [mark] });
   return mark.reason ? `${mark.table ? `Table ${mark.table} on` : "Node"} ${node} ${mark.moving ? "has an unfinished copy" : WHY[mark.reason]}.` : `They are missing the data on ${node}.`;
 }).join(" ");

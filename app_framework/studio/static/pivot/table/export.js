@@ -1,7 +1,7 @@
 // Takes the table out of the page: as a file, as copied cells, and as an address that a spreadsheet reads again. What leaves
 // the page is what it shows: its rows, columns and order, with all digits of its numbers.
 import { addressOfPath, request } from "../../request.js";
-import { describeLeftOut, describeMissing, describePeriods } from "../query/answer.js";
+import { describeMissing, describePeriods } from "../query/answer.js";
 import { measuresOf } from "../model/derived.js";
 import { describeFilter, describeOnly } from "../model/filter.js";
 import { NOT_AVAILABLE, writerOf } from "../model/format.js";
@@ -53,7 +53,7 @@ const headsOf = ({ columns, layout, fields }) => {
 };
 
 // What an answer lacks, as a sentence; empty if it lacks nothing.
-const remarkOf = (answer, { marks } = {}) => [answer.partial && `Partial. ${describeMissing(answer)}`, describeLeftOut(answer), ...(marks?.notes ?? [])].filter(Boolean).join(" ");
+const remarkOf = (answer, { marks } = {}) => [answer.partial && `Partial. ${describeMissing(answer)}`, ...(marks?.notes ?? [])].filter(Boolean).join(" ");
 // Programs read plain cells, so these have a line about periods only if it explains a comparison.
 const lastLineOf = (answer, { grid }) => remarkOf(answer, grid.earlier ? grid : {});
 
