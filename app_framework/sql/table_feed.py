@@ -93,7 +93,11 @@ class SqlTableFeed(TableFeed):
         return {**super().report(), "lastAgreement": agreed, "warning": self.warning or None}
 
     def _continue(self, position: Mapping[str, Any]) -> bool:
-        return bool(position["query"] == self._query_id)
+        if position["query"] != self._query_id:
+            return False
+        for has_changes, reads_all, usual_s in position.get("readings", ()):
+            self._durations_s[has_changes, reads_all].append(usual_s)
+        return True
 
     async def _read_source(self) -> None:
         with self._reading():
@@ -153,7 +157,8 @@ class SqlTableFeed(TableFeed):
         if not commits and even_if_equal:
             commits = [[Delete(self.table, Condition("false"))]]
         # A commit whose receipt equals an earlier one is not made again, so each has a number of its own.
-        receipt = self._receipt({"query": self._query_id, **position, "copy": token_hex(8)})
+        own = {"query": self._query_id, "copy": token_hex(8), "readings": self._list_usual_times()}
+        receipt = self._receipt({**own, **position})
         for number, each in enumerate(commits, 1):
             self._check_wanted()
             last = receipt if number == len(commits) else None

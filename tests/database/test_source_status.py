@@ -238,9 +238,12 @@ def test_a_source_is_behind_once_a_reading_takes_longer_than_usual(distribution,
     monkeypatch.setattr(sql_feed, "in_thread", read_slowly)
     shop = describe_shop({"sql": "select * from orders", "every": "20s"}, key="id")
     node = start_alone(distribution, shop | {"distribution": WORLD, "sql.url": f"sqlite:///{tmp_path / 'shop.db'}"})
-    distribution.advance(20)
-    for _ in range(20):
-        distribution.advance(4)
+    distribution.until(lambda: node.client.post("/cubes/world/query", json=TOTAL).is_success)
+    distribution.advance(18)
+    distribution.kill(node)  # the next start knows how long a reading takes
+    distribution.restart(node)
+    for _ in range(30):
+        distribution.advance(2)
         assert list_reasons() == []
     server.is_locked = True
     distribution.advance(65)

@@ -13,7 +13,7 @@ from datetime import UTC, datetime
 from statistics import median_low
 from typing import Any, ClassVar
 
-from app_framework._internal.background import BackgroundTasks, loop_time_s, wait_briefly
+from app_framework._internal.background import BackgroundTasks, wait_briefly
 from app_framework.database.database import Database
 from app_framework.database.errors import DatabaseError
 from app_framework.database.feeding.refresh import RefreshQueue
@@ -79,6 +79,7 @@ class TableFeed(ABC):
         # A reading that finds changes, or reads all rows, may take far longer than the many that find nothing.
         self._durations_s = defaultdict[tuple[bool, bool], deque[float]](lambda: deque(maxlen=READINGS_KEPT))
         self._reads_all = False  # whether this reading takes all rows of a source that usually gives only its changes
+        self._began_s = 0.0
         self._is_stopping = False
         self._is_logged = False
 
@@ -135,7 +136,7 @@ class TableFeed(ABC):
         self.state.current_s = clock.monotonic_s() - age_s
         if self._is_polled and age_s > self._every_s:
             self._ready.clear()  # the start waits, so that the first answer is current or marked
-        self._set_deadline(max(self._every_s + GRACE_S - age_s, FIRST_COPY_S if self._is_polled else GRACE_S))
+        self._set_deadline(max(self._patience_s - age_s, FIRST_COPY_S if self._is_polled else GRACE_S))
 
     async def stop(self) -> None:
         """Stop after the current commit."""
@@ -176,9 +177,15 @@ class TableFeed(ABC):
         if self.state.is_quiet:
             self._end_quiet()
             self._set_deadline(self._patience_s)
-        began_s, commits, self._reads_all = loop_time_s(), self.state.commits, False
+        clock = self._database._clock
+        self._began_s, commits, self._reads_all = clock.monotonic_s(), self.state.commits, False
         yield
-        self._durations_s[self.state.commits > commits, self._reads_all].append(loop_time_s() - began_s)
+        self._durations_s[self.state.commits > commits, self._reads_all].append(clock.monotonic_s() - self._began_s)
+
+    def _list_usual_times(self) -> list[tuple[bool, bool, float]]:
+        """Return each kind of reading with its usual time. During the first one, that is the time so far."""
+        usual = [(*kind, median_low(each)) for kind, each in self._durations_s.items()]
+        return usual or [(True, self._reads_all, self._database._clock.monotonic_s() - self._began_s)]
 
     @property
     def _patience_s(self) -> float:

@@ -139,6 +139,7 @@ class FollowingFeed(SqlTableFeed):
                 with self._query.snapshot() as connection:
                     state, recording = self._read_state(connection)
                     keys = self._read_keys(connection, state, recording)
+                    self._reads_all |= bool(compared) or keys is None
                     if keys and self._copied is not None:
                         where = changed_since(recording.source, self._copied.changes, table)
                         changed = self._read_rows(connection, opened, where)
@@ -169,7 +170,6 @@ class FollowingFeed(SqlTableFeed):
             self._may_read_all = False
             return self._read_all()
         self._adopt(state, recording)
-        self._reads_all |= bool(compared) or everything is not None
         agrees = everything is not None or (checksums is not None and self._query_table(checksums.table) == expected)
         if agrees:
             self.last_agreement, self._failed_comparison = began, ""
