@@ -105,8 +105,10 @@ class RawRows:
     def load(self, tables: Mapping[str, ArrowStream]) -> None:
         """Make `rows` from the present rows of the tables."""
         for name, rows in tables.items():
-            self.receive(name, rows)
+            self.receive("##rows" if name.casefold() == ROWS else name, rows)
         self._rows_sql = self.model.rows_sql()
+        if ROWS in map(str.casefold, tables):
+            self._rows_sql = f'WITH {ROWS} AS (FROM "##rows") FROM ({self._rows_sql})'
         self.show()
         self.choose_defaults()
 

@@ -6,14 +6,17 @@ import math
 from collections.abc import Iterator
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
+from pathlib import Path
 from random import Random
 from typing import Any
 from uuid import UUID
 
 import pandas as pd
+import pyarrow as pa
+import pyarrow.parquet as pq
 import pytest
 
-from app_framework.database import Database, Insert, Table
+from app_framework.database import Database, Insert, Source, Table
 from app_framework.database.errors import InvalidRowsError
 from app_framework.database.model.datatype import _KNOWN, DataType
 from app_framework.olap import Cube, CubeDefinition, CubeQuery, delete_where
@@ -120,3 +123,20 @@ def test_a_stored_value_finds_and_deletes_exactly_its_rows(name: str, seed: int)
                 assert database.commit([delete_where(database.tables["items"], where)]).rows == (len(found),), where
                 assert {*database.query("SELECT bit FROM items")} == {(1 << at,) for at in stored - found}, where
                 database.commit([insert(*found)])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("sent", "name"), [("double", "decimal(38,18)"), ("float", "decimal(18,9)"), ("double", "float")]
+)
+def test_floats_of_files_and_frames_are_the_keys_that_rows_and_filters_name(
+    sent: str, name: str, tmp_path: Path
+) -> None:
+    values = [-0.0, 1e-7, *(cents / 100 for cents in Random(1).sample(range(1, 10**6), 200))]
+    frame = pa.table({"x": pa.array(values, sent)})
+    pq.write_table(frame, tmp_path / "items.parquet")
+    table = Table("items", Source.of(parquet=str(tmp_path / "items.parquet")), columns={"x": name}, key="x")
+    with Database.open(tables=[table]) as database:
+        database.commit([Insert("items", frame), Insert("items", [{"x": each} for each in values])])
+        assert database.commit([delete_where(database.tables["items"], {"x": values})]).rows == (len(values),)
+        assert database.query("FROM items") == []

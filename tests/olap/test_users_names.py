@@ -24,7 +24,7 @@ from app_framework.database.versions.history import HIDDEN
 from app_framework.olap import Cube, CubeDefinition, CubeQuery, Drillthrough, delete_where
 from app_framework.olap.restricted_cube import ReadableCube
 from app_framework.security.cube_rules import ReadablePart
-from app_framework.testing import DistributionTestHelper
+from app_framework.testing import DistributionTestHelper, verify
 from tests.examples import sample
 
 pytestmark = pytest.mark.slow
@@ -206,18 +206,27 @@ def test_further_columns_change_no_answer(history: History) -> None:
     assert [*history(Shop({}, ["rowid"]))] == answers  # the writer finds keys in another way
 
 
+@pytest.mark.parametrize("name", ["rows", "arrived"])
+def test_a_table_of_any_name_can_be_verified(name: str) -> None:
+    with Database.open(tables=[Table(name, columns={"city": "text", "n": "int"})]) as database:
+        database.commit([Insert(name, [{"city": "ab"[n % 2], "n": n} for n in range(9)])])
+        model = CubeDefinition.of("c", base=name, dimensions={"City": ["city"]}, measures={"total": {"sum": "n"}})
+        verify(Cube.of(model, database), count=6)
+
+
 def test_tables_may_be_called_like_temporary_ones() -> None:
     shop = Shop(dict(zip(TABLES, ["batch", "paths", "results", "nodes"], strict=True)))
     assert [*run_on_one_node(shop)] == record(run_on_one_node)[0]
 
 
 @each_history
-@pytest.mark.parametrize("part", sample(0, range(PARTS)))
+@pytest.mark.parametrize("part", sample(1, range(PARTS)))
 def test_renamed_tables_change_no_answer(history: History, part: int) -> None:
     assert not find_differences(history, [*TABLES], record(history)[1], part)
 
 
 @each_history
-@pytest.mark.parametrize("part", sample(0, range(PARTS)))
+@pytest.mark.soak
+@pytest.mark.parametrize("part", range(PARTS))
 def test_renamed_columns_change_no_answer(history: History, part: int) -> None:
     assert not find_differences(history, COLUMNS, record(history)[2], part)

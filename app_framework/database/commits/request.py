@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from decimal import Decimal
 
 from app_framework.database.commits.key_index import has_rowids
 from app_framework.database.commits.staging import RowReader
@@ -60,7 +59,7 @@ def _check_rows(table: TableSchema, insert: Insert) -> CheckedRows | Insert:
     if table.parts is not None:  # the engine computes the parts of rows
         return insert
     families = [table.columns[name].type.family for name in table.key]
-    # Only the engine knows which of these values are equal, after it has rounded them.
+    # Only the engine knows which of these values are equal.
     if {"float", "array", "other"} & {*families} or not has_rowids(table):
         return insert
     reader, places = RowReader(table, texts=insert.texts), find_key_places(table)
@@ -69,10 +68,7 @@ def _check_rows(table: TableSchema, insert: Insert) -> CheckedRows | Insert:
         values, problems = reader.read(0, reader.named(row))
         if problems or any(values[place] is None for place in places):
             return insert
-        key = tuple(
-            Decimal(str(values[place])) if family == "decimal" else values[place]  # -0.0 equals 0.0
-            for place, family in zip(places, families, strict=True)
-        )
+        key = tuple(values[place] for place in places)
         rows[key or object()] = tuple(values)
     return CheckedRows(table.name, insert, rows) if len(rows) == len(insert.rows) else insert
 

@@ -12,7 +12,7 @@ from app_framework._internal.system.machine import data_memory_bytes
 from app_framework.database.engine.duckdb import MEMORY, Cursor, Engine
 from app_framework.database.errors import EngineError, InvalidRowsError, RowProblem
 from app_framework.database.model.changes import Change, Condition, Delete, Insert
-from app_framework.database.model.columns import fits, misfit
+from app_framework.database.model.columns import fits, misfit, write_conversion
 from app_framework.database.model.datatype import VARCHAR, DataType
 from app_framework.database.model.keys import with_keys
 from app_framework.database.model.quoting import literal, names, quote
@@ -78,13 +78,14 @@ class RowCopy:
         kept = {name: self._table.columns[name].type for name in types}
         changed = {name: kind for name, kind in types.items() if kind is None or kind.sql != kept[name].sql}
         if parts := self._table.parts:
-            rows = f"(FROM {rows} WHERE {parts.write_condition(self._table.columns, converts=True)})"
+            values = {n: write_conversion(quote(n), kind or VARCHAR, kept[n], "TRY_CAST") for n, kind in types.items()}
+            rows = f"(FROM {rows} WHERE {parts.write_condition(self._table.columns, values)})"
         try:
             if changed:
                 self._cursor.execute(f"CREATE OR REPLACE TABLE {quote(_HELD)} AS FROM {rows}")
                 rows = quote(_HELD)
                 self._refuse_misfits(rows, changed)
-            casts = ", ".join(f"CAST({quote(name)} AS {kind.sql})" for name, kind in kept.items())
+            casts = ", ".join(write_conversion(quote(n), kind or VARCHAR, kept[n]) for n, kind in types.items())
             self._cursor.execute(f"INSERT INTO {_READ} ({names(types)}) SELECT {casts} FROM {rows}")
         except EngineError as error:
             if error.kind == "interrupted":

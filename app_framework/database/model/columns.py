@@ -50,7 +50,9 @@ class ColumnMatch:
     def cast(self) -> str:
         """The columns of the table as SQL over the received ones. A missing column is null."""
         return ", ".join(
-            f"CAST({quote(name) if name in self._sent else 'NULL'} AS {column.type.sql}) AS {quote(name)}"
+            f"{write_conversion(quote(name), self._sent[name].type, column.type)} AS {quote(name)}"
+            if name in self._sent
+            else f"CAST(NULL AS {column.type.sql}) AS {quote(name)}"
             for name, column in self._table.columns.items()
         )
 
@@ -102,9 +104,20 @@ _BECOMES = {
 """The families of types to which each family can be converted. Numbers can also become other numbers."""
 
 
+def write_conversion(name: str, sent: DataType, kept: DataType, cast: str = "CAST") -> str:
+    """Return the SQL that converts the values of a column as `parse_value` converts a single one."""
+    plain = f"{cast}({name} AS {kept.sql})"
+    if (sent.family, kept.family) != ("float", "decimal"):
+        return plain
+    # The engine fills further places with binary noise. The shortest text has none, but is slower.
+    digits = (15 if sent.sql == "DOUBLE" else 6) - kept.scale
+    written = f"{cast}(CAST({name} AS VARCHAR) AS {kept.sql})"
+    return f"CASE WHEN abs({name}) < 1e{digits} THEN {plain} ELSE {written} END"
+
+
 def misfit(name: str, sent: DataType, kept: DataType) -> str:
     """Return the SQL condition that a value would change if it got another type."""
-    cast = f"TRY_CAST({name} AS {kept.sql})"
+    cast = write_conversion(name, sent, kept, "TRY_CAST")
     if kept.family == "uuid":
         return f"{name} IS NOT NULL AND {cast} IS NULL"
     if kept.family == sent.family == "array" and kept.element.family == "float":

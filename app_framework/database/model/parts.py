@@ -60,22 +60,22 @@ class TableParts:
     # A digest of everything but the layout that decides the rows of a part. Loading adds the content of the files.
     digest: str
 
-    def write_part(self, columns: Mapping[str, Column], *, converts: bool = False) -> str:
-        """Return the SQL for the part of a row. With `converts`, its values do not have the types of `columns` yet.
+    def write_part(self, columns: Mapping[str, Column], values: Mapping[str, str] | None = None) -> str:
+        """Return the SQL for the part of a row. `values` has the SQL of columns that still need their types.
 
         Stored tables and other nodes depend on this hash, so it must never change. That of the engine may.
         """
         texts = []
         for name in sorted(self.by or columns.keys() - {PART}):
             kind = columns[name].type
-            value = f"TRY_CAST({quote(name)} AS {kind.sql})" if converts else quote(name)
+            value = values[name] if values else quote(name)
             texts.append(f"coalesce({_write_text(value, kind)}, '')")
         row = " || ',' || ".join(texts)
         return f"CAST(CAST('0x' || md5({row})[:8] AS BIGINT) % {len(self.layout.nodes)} + 1 AS SMALLINT)"
 
-    def write_condition(self, columns: Mapping[str, Column], *, converts: bool = False) -> str:
+    def write_condition(self, columns: Mapping[str, Column], values: Mapping[str, str] | None = None) -> str:
         """Return the SQL condition that this node stores a row."""
-        return f"list_contains({[*self.own]}, {self.write_part(columns, converts=converts)})" if self.own else "false"
+        return f"list_contains({[*self.own]}, {self.write_part(columns, values)})" if self.own else "false"
 
     def select_own(self, rows: str, columns: Mapping[str, Column], *, is_stream: bool = False) -> str:
         """Return the rows that this node stores, with their part, as SQL after FROM.

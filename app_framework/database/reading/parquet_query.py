@@ -13,7 +13,7 @@ from app_framework.database.files.errors import FileRefusedError
 from app_framework.database.files.formats import check_format
 from app_framework.database.files.settings import RECOGNISED
 from app_framework.database.files.source_file import SourceFile
-from app_framework.database.model.columns import fits, misfit
+from app_framework.database.model.columns import fits, misfit, write_conversion
 from app_framework.database.model.datatype import DataType, exact_types
 from app_framework.database.model.quoting import literal_or_null, quote
 from app_framework.database.parsing.text_file import literal_path
@@ -75,7 +75,7 @@ def convert_columns(cursor: Cursor, rows: str, types: Mapping[str, DataType]) ->
         if bad := cursor.rows(f"SELECT CAST({quote(column.name)} AS VARCHAR) FROM ({rows}) WHERE {condition} LIMIT 1"):
             wanted = f"{kind.name}, because the column's ENUM does not have it" if kind.members else kind.name
             raise FileRefusedError(f"{bad[0][0]} cannot be stored as {wanted}", column=column.name)
-        casts.append(f"CAST({quote(column.name)} AS {kind.sql}) AS {quote(column.name)}")
+        casts.append(f"{write_conversion(quote(column.name), column.type, kind)} AS {quote(column.name)}")
     sql = f"SELECT * REPLACE ({', '.join(casts)}) FROM ({rows})" if casts else rows
     return SourceQuery(sql, list(found))
 
