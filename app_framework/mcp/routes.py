@@ -18,7 +18,7 @@ from app_framework.olap.http.section import CubePages
 from app_framework.web.access import access_of
 from app_framework.web.autowired import Autowired
 from app_framework.web.disconnect import while_connected
-from app_framework.web.encoding import dumps, loads
+from app_framework.web.encoding import dump_answer, dumps, json_text, loads
 from app_framework.web.problems import problem_of
 
 _logger = logging.getLogger(__name__)
@@ -55,5 +55,5 @@ async def _call(tools: CubeTools, name: str, arguments: Mapping[str, Any]) -> Ma
         if problem.code == "INTERNAL":
             _logger.error("the tool %s failed", name, exc_info=error)
         return {"content": [{"type": "text", "text": "\n".join(problem.sentences)}], "isError": True}
-    text = dumps(result).decode()
-    return {"content": [{"type": "text", "text": text}], "structuredContent": result, "isError": False}
+    text = dump_answer(result).decode()  # it keeps the time zone of the query
+    return {"content": [{"type": "text", "text": text}], "structuredContent": json_text(text), "isError": False}

@@ -335,9 +335,15 @@ class ArrowRows:
         return ArrowRows(self.columns[:shown], self.count, self.versions, table)
 
     def rows(self, sql: str, parameters: Sequence[object] = ()) -> Iterator[list[Row]]:
-        """Yield the rows in batches. No statement is run."""
+        """Yield the rows in batches, with moments in UTC without a zone, as DuckDB gives them. No statement is run."""
+        import pyarrow as pa
+
         for batch in self._table.to_batches(max_chunksize=BATCH_ROWS_MAX):
-            yield list(zip(*(column.to_pylist() for column in batch.columns), strict=True))
+            columns = (
+                each.cast(pa.timestamp(each.type.unit)) if pa.types.is_timestamp(each.type) else each
+                for each in batch.columns
+            )
+            yield list(zip(*(column.to_pylist() for column in columns), strict=True))
 
     def arrow(self, sql: str, parameters: Sequence[object], batch_rows: int) -> Iterator[ArrowBatch]:
         """Yield the rows in batches of Arrow. No statement is run."""
