@@ -1,0 +1,324 @@
+"""The kinds of cube in the matrix. Each shows the same rows as the cube `sales`, in another way.
+
+To add one, write a generator with `@kind` that starts its nodes, calls `load` and yields a `Subject`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import contextmanager
+from dataclasses import dataclass, field, replace
+from tempfile import mkdtemp
+from typing import Any
+
+import httpx
+import pytest
+import yaml
+
+from app_framework import Application
+from app_framework.client import AsyncCubes
+from app_framework.database import Database
+from app_framework.database.feeding.source_status import SourceStatus
+from app_framework.documents.autoconfigure import DocumentsAutoConfiguration
+from app_framework.engines.autoconfigure import EnginesAutoConfiguration
+from app_framework.olap import Manager
+from app_framework.olap.planner.rewrites import REWRITES
+from app_framework.security.principal import Principal, Role
+from app_framework.sql_endpoint.autoconfigure import SqlEndpointAutoConfiguration
+from app_framework.studio.autoconfigure import StudioAutoConfiguration
+from app_framework.testing import ContextRunner, DistributionTestHelper
+from app_framework.testing.client import Client
+from tests.engines import spark_server
+from tests.olap.matrix.questions import NEWEST, OLD
+from tests.olap.matrix.shop import REGIONS, SHOPS, list_items
+
+ADMIN, READER = "admin-" + "k3" * 20, "reader-" + "q7" * 20
+
+
+@dataclass
+class Subject:
+    """A running cube, as one user reaches it."""
+
+    client: httpx.Client
+    run: Callable[[Any], Any]  # awaits a coroutine on the node
+    manager: Manager
+    cubes: AsyncCubes
+    databases: list[tuple[Callable, Database]]  # of all nodes, each with the `run` of its node
+    headers: dict[str, str] = field(default_factory=dict)  # of the user's requests, instead of those of the client
+    settle: Callable[[], object] = lambda: None  # lets all nodes learn of a write
+    versions: dict[str, dict[str, int]] = field(default_factory=dict)  # by `OLD` and `NEWEST`
+    adapt: Callable[[str, dict], dict] = lambda shape, request: request  # adds the fields that choose this kind
+    has_documents: bool = True
+
+    def write(self, path, body, method="POST"):
+        response = self.client.request(method, path, json=body)
+        assert response.is_success, response.text
+        self.settle()
+        return response.json()
+
+    def read_versions(self):
+        """Let the tables read their sources, and return the versions then."""
+        return self.write("/cubes/sales/query", {"measures": ["orders"], "fresh": True, "timeout": "10m"})["versions"]
+
+    def put_shops(self, shops):
+        for shop in shops:
+            self.write(f"/databases/Chain/docs/{shop['id']}", {k: v for k, v in shop.items() if k != "id"}, "PUT")
+        self.read_versions()
+
+    def fall_behind(self):
+        """Report on all nodes that the facts cannot follow a source."""
+
+        async def report(sources):
+            sources.put("orders", status := SourceStatus())
+            sources.set_trouble(status, "the source does not answer")
+
+        for run, database in self.databases:
+            run(report(database._sources))
+        self.settle()
+
+    def put_items(self, state, branch="master"):
+        self.write(f"/cubes/sales/tables/items/rows?branch={branch}", list_items(state))
+
+    def load(self):
+        """Give the cube its shops, an old version, its present items, and the branch `trial`."""
+        if self.has_documents:
+            self.put_shops(SHOPS)
+        self.versions[OLD] = self.read_versions()
+        self.put_items("present")
+        self.write("/cubes/sales/branches", {"name": "trial"})
+        self.put_items("trial", "trial")
+        self.versions[NEWEST] = self.read_versions()
+        return self
+
+    def restrict(self):
+        """Return the cube for the reader of `add_rule`."""
+        user = Principal.of("nora", [Role.READER], ["staff"], {})
+        headers = {"Authorization": f"Bearer {READER}"}
+        return replace(self, headers=headers, manager=self.manager.seen_by(user), cubes=self.cubes.seen_by(user))
+
+
+@dataclass(frozen=True)
+class Kind:
+    start: Callable  # takes a `Shop`, and returns the context manager of a `Subject`
+    family: str  # its name in the reference's table of refusals
+    classes: frozenset[str]  # the cubes, readers and engines that it tests
+    marks: object  # of its small test; None if only `make acceptance` and `make soak` start it
+
+
+KINDS: dict[str, Kind] = {}
+
+
+def kind(*classes, family="", marks=pytest.mark.slow):
+    def register(start):
+        KINDS[start.__name__] = Kind(contextmanager(start), family, frozenset(classes), marks)
+        return start
+
+    return register
+
+
+def log_in(settings):
+    return {"Authorization": f"Bearer {ADMIN}"} if "security" in settings else {}
+
+
+@contextmanager
+def start_node(shop, settings, *auto):
+    own = {"server.port": 0, "app.data-dir": mkdtemp(dir=shop.folder)}
+    runner = (
+        ContextRunner([DocumentsAutoConfiguration, SqlEndpointAutoConfiguration, StudioAutoConfiguration, *auto])
+        .yaml(yaml.safe_dump(settings, sort_keys=False))
+        .properties(own)
+    )
+    with runner.run() as context, Client(context, headers=log_in(settings)) as client:
+        yield Subject(
+            client,
+            context.call,
+            context[Manager],
+            context[AsyncCubes],
+            [(context.call, context[Database])],
+            has_documents="documents" in settings,
+        )
+
+
+@contextmanager
+def start_cluster(shop, settings, nodes):
+    """Start simulated nodes, and yield the cube of the first one."""
+    settings["documents"]["databases"]["Chain"] = {"replication-factor": len(nodes)}
+    with DistributionTestHelper(seed=shop.seed) as helper:
+        started = helper.cluster(Application("shop"), nodes=nodes, properties=settings)
+        node, databases = started[0], [(each.run, each[Database]) for each in started]
+        node.client.headers.update(log_in(settings))
+        yield Subject(
+            node.client, node.run, node[Manager], node[AsyncCubes], databases, settle=lambda: helper.advance("1s")
+        )
+
+
+def start_reference(shop):
+    """Return the plain local cube whose rows all kinds must show."""
+    return start_node(shop, shop.configure(has_documents=False))
+
+
+WITH_SECRET = [*REGIONS, "secret"]
+
+
+def add_rule(settings):
+    """Return settings with a reader who sees only the `REGIONS`."""
+    tokens = {
+        "root": {"token": ADMIN, "roles": ["admin"], "groups": ["board"]},
+        "nora": {"token": READER, "roles": ["reader"], "groups": ["staff"]},
+    }
+    rules = [
+        {"cube": "sales", "groups": ["staff"], "where": {"region": REGIONS}},
+        {"cube": "sales", "groups": ["board"]},
+    ]
+    return settings | {"security": {"tokens": tokens, "cube-rules": rules}}
+
+
+@kind("Cube", "LocalReader", marks=())
+def local(shop):
+    with start_node(shop, shop.configure()) as subject:
+        yield subject.load()
+
+
+@kind(marks=None)
+def with_shortcuts(shop):
+    settings = shop.configure() | {"olap": {"rewrites": dict.fromkeys(REWRITES, "always")}}
+    settings["schemas"]["Shop"]["cubes"]["sales"]["aggregates"] = [
+        ["family", "item", "region", "country", "online", "size"]
+    ]
+    with start_node(shop, settings) as subject:
+        subject.load().manager.cube("sales").aggregates.advance().result()
+        yield subject
+
+
+@kind("ReadableCube")
+def restricted(shop):
+    with start_node(shop, add_rule(shop.configure(regions=WITH_SECRET))) as subject:
+        yield subject.load().restrict()
+
+
+def move_to_branch(subject, *, as_level):
+    """Return the cube with its present items in a branch. Only the old version is still read from master."""
+    subject.write("/cubes/sales/branches", {"name": "plan", "follow": True})
+    subject.put_items("decoy")
+    subject.put_items("present", "plan")
+
+    def adapt(shape, request):
+        request = {"branch": "master" if "version" in request else "plan", **request}
+        if as_level and shape != "members":
+            request["where"] = {**request.get("where", {}), "@branch": request.pop("branch")}
+        return request
+
+    return replace(subject, adapt=adapt)
+
+
+@kind(marks=None)
+def branch(shop):
+    with start_node(shop, shop.configure()) as subject:
+        yield move_to_branch(subject.load(), as_level=False)
+
+
+@kind("SideBySide")
+def branch_level(shop):
+    with start_node(shop, shop.configure()) as subject:
+        yield move_to_branch(subject.load(), as_level=True)
+
+
+@kind("QueryCube", family="query cube")
+def query_cube(shop):
+    settings = shop.configure(cube="part")
+    settings["distribution"] = {
+        "data-cubes": {"part": {"application": "shop"}},
+        "query-cubes": {"sales": {"applications": {"shop": {"distributing-levels": ["region"]}}}},
+    }
+    files = {
+        name: shop.write_table(name, shop.draw_orders(own)) for name, own in (("a", REGIONS[:1]), ("b", REGIONS[1:]))
+    }
+    nodes = {
+        name: {"database.tables.orders.source.parquet": table["source"]["parquet"]} for name, table in files.items()
+    }
+    with start_cluster(shop, settings, nodes) as subject:
+        yield subject.load()
+
+
+def place_orders(settings):
+    return settings | {"distribution": {"placement": {"orders": {"nodes": [*"abc"], "copies": 2}}}}
+
+
+@kind("PlacedCube", family="query cube")
+def placed(shop):
+    with start_cluster(shop, place_orders(shop.configure()), [*"abc"]) as subject:
+        yield subject.load()
+
+
+@kind("ReadableQueryCube", family="query cube", marks=None)
+def restricted_placed(shop):
+    with start_cluster(shop, add_rule(place_orders(shop.configure(regions=WITH_SECRET))), [*"abc"]) as subject:
+        yield subject.load().restrict()
+
+
+@kind(family="query cube", marks=None)
+def fact_tables(shop):
+    settings = shop.configure(cube="part") | {"distribution": {"query-cubes": {"sales": {"cubes": ["part", "goals"]}}}}
+    goals = [{"id": at, "region": region, "amount": 100} for at, region in enumerate(REGIONS)]
+    settings["database"]["tables"]["goals"] = shop.write_table("goals", goals)
+    cube = {"dimensions": {"Region": ["region"]}, "measures": {"goal": {"sum": "amount"}}}
+    settings["schemas"]["Goals"] = {"base": "goals", "cubes": {"goals": cube}}
+    with start_cluster(shop, settings, ["a"]) as subject:
+        yield replace(subject.load(), adapt=choose_orders)
+
+
+def choose_orders(shape, request):
+    """Let a drillthrough list only the orders, by a filter that keeps them all, on a level that the goals lack."""
+    sizes = {"size": ["S", "M", "L", "XL", None]}
+    return request | {"where": sizes | request.get("where", {})} if shape == "rows" else request
+
+
+@contextmanager
+def start_over_engine(shop, engine, create, *, has_rule=False):
+    """Yield a cube over the database `matrix` of an engine. `create` makes a table there from a file."""
+    settings = shop.configure(regions=WITH_SECRET if has_rule else REGIONS, items="present", has_documents=False)
+    for name, table in settings["database"]["tables"].items():
+        create(f"matrix.{name}", table["source"]["parquet"])
+        table["source"] = {"engine": f"warehouse/matrix.{name}"}
+    settings["engines"] = {"warehouse": {**engine, "refresh": "1h"}}
+    with start_node(shop, add_rule(settings) if has_rule else settings, EnginesAutoConfiguration) as subject:
+        subject.versions = dict.fromkeys((OLD, NEWEST), subject.read_versions())
+        yield subject.restrict() if has_rule else subject
+
+
+@kind("EngineReader", "ClickHouse", family="engine")
+def clickhouse(shop, *, has_rule=False):
+    pytest.importorskip("chdb", reason="needs chdb: make peers")
+    client = pytest.importorskip("clickhouse_connect", reason="needs clickhouse-connect: make peers").get_client(
+        dsn="chdb://memory"
+    )
+
+    def create(table, file):
+        client.command(f"CREATE TABLE {table} ORDER BY tuple() AS SELECT * FROM file('{file}')")
+
+    client.command("CREATE DATABASE matrix")
+    try:
+        with start_over_engine(shop, {"url": "chdb://memory"}, create, has_rule=has_rule) as subject:
+            yield subject
+    finally:
+        client.command("DROP DATABASE matrix")
+        client.close()
+
+
+@kind(family="engine", marks=None)
+def restricted_clickhouse(shop):
+    yield from clickhouse(shop, has_rule=True)
+
+
+@kind("Spark", family="engine", marks=None)
+def spark(shop):
+    if not spark_server.SPARK.exists():
+        pytest.skip(spark_server.MISSING)
+    with spark_server.start_spark(shop.folder) as address, spark_server.open_session(address) as session:
+
+        def create(table, file):
+            session.sql(f"CREATE TABLE {table} USING parquet LOCATION '{file}'").collect()
+
+        session.sql("CREATE DATABASE matrix").collect()
+        with start_over_engine(shop, {"url": address, "password": spark_server.TOKEN}, create) as subject:
+            yield subject
