@@ -36,16 +36,19 @@ BATCH_BYTES_MAX = 256 << 20
 BATCH_ROWS = 2_048
 COLUMNS_MAX = 1_664
 """The most columns of a query, as in PostgreSQL."""
+CONJUNCTIONS_MAX = 32
+"""The deepest nesting of `AND` and `OR` in each other. DuckDB's optimizer takes seconds for twice as many."""
 
 _ALLOWANCES = (VALUE_BYTES_MAX, 4 << 20, 1 << 20, 64 << 10, 32 << 10, 16 << 10, 4 << 10, 1 << 10, 256)
 
 _COPIES = {
-    **dict.fromkeys(("between", "nullif", "split_part", "array_to_string", "fmod"), 2),
+    **dict.fromkeys(("between", "nullif", "split_part", "array_to_string", "fmod", "lambda"), 2),
     **dict.fromkeys(("text", "array_lowest"), 3),
 }
-"""The number of times that a macro writes an argument."""
+"""The number of times that a macro writes an argument, or that DuckDB prepares the body of a lambda."""
 _OTHER_MACRO_COPIES = 9
 """The same for the macros of PostgreSQL's catalogue, which are the functions with a schema."""
+_COMPARED_CONSTANTS_MAX = 6
 
 _SETS = frozenset({"unnest", "generate_subscripts", "regexp_split_to_table", "_pg_expandarray"})
 _ONE_ROW = frozenset({"string_agg", "array_agg", "count", "count_star", "sum", "min", "max", "avg"})
@@ -139,6 +142,7 @@ class _Estimate:
         self._bytes = 0
         self._parts = 0  # the nodes so far, with macros and names written out
         self._nodes = 0
+        self._conjunctions = 0  # those around the current node
 
     def run(self) -> None:
         if "class" in self._root:
@@ -296,8 +300,12 @@ class _Estimate:
             self._count(size.parts)
             return size
         name = _name(node)
+        self._conjunctions += kind == "CONJUNCTION"
+        if self._conjunctions > CONJUNCTIONS_MAX:
+            raise BoundExceededError(f"AND and OR are nested too deeply: the limit is {CONJUNCTIONS_MAX} levels.")
         given = [self._value(each, scope) for each in _arguments(node)]
         others = self._below([value for key, value in node.items() if key not in ("arguments", "subquery")], scope)
+        self._conjunctions -= kind == "CONJUNCTION"
         given = given or others
         varies = any(each.varies for each in (*given, *others)) or (
             name in _SETS or name in ("random", "gen_random_uuid")
@@ -311,6 +319,8 @@ class _Estimate:
         else:
             size = replace(self._result(node, name, given), varies=varies or kind == "WINDOW")
         self._charge(size, name)
+        if name in ("compare_in", "compare_not_in"):
+            self._count(given[0].parts * (_count_comparisons(given[1:]) - 1))
         copies = _COPIES.get(name, _OTHER_MACRO_COPIES if node.get("schema") else 1)
         self._count(1 + (self._parts - before) * (copies - 1))
         return replace(size, parts=self._parts - before)
@@ -342,6 +352,11 @@ class _Estimate:
         self.checks.append(RunTimeCheck("bytes", node, self._allowance, name))
         element = largest(given[:1]).bytes if name == "array_agg" else None
         return ValueSize(self._allowance, element, varies=scope.aggregates_to_many or node["class"] == "WINDOW")
+
+
+def _count_comparisons(items: Sequence[ValueSize]) -> int:
+    """Return how often DuckDB may write the operand of `IN`. Only a long list of constants becomes a join."""
+    return len(items) if any(each.varies for each in items) else min(len(items), _COMPARED_CONSTANTS_MAX)
 
 
 def _cast(kind: Node, value: ValueSize) -> ValueSize:

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
+from app_framework.database.bounds.tokens import BoundExceededError
 from app_framework.database.expressions.functions import PARAMETERS
 
 TreePosition = tuple[Any, str | int]
@@ -15,6 +16,21 @@ TreePosition = tuple[Any, str | int]
 
 FIRST_VALUE = {"if": 1, "least": 0, "greatest": 0, "list_value": 0, "list_contains": 0}
 """The functions that choose between values or compare them with one type, with the position of the first value."""
+
+TYPED_PARTS_MAX = 15_000
+"""The most nodes in the values of all choices. A nested value counts once for each choice around it."""
+
+
+def check_choices(tree: Any) -> None:
+    """Refuse a tree for which the engine would take long to find the type of each value of each choice."""
+    parts = 0
+    for values in choices(tree):
+        parts += sum(_count_nodes(holder[key]) for holder, key in values)
+        if parts > TYPED_PARTS_MAX:
+            raise BoundExceededError(
+                f"The values of CASE, if, coalesce and similar choices have more than {TYPED_PARTS_MAX:,} parts, where "
+                "a nested value counts for each choice around it. Nest them less deeply."
+            )
 
 
 def choices(part: Any) -> Iterator[list[TreePosition]]:
@@ -42,6 +58,17 @@ def _values(node: dict[str, Any]) -> Iterator[TreePosition]:
     elif node.get("class") == "FUNCTION":
         first = FIRST_VALUE.get(node["qualified_name"]["path"][-1].lower())
         yield from ((argument, "expression") for argument in node["arguments"][first:] if first is not None)
+
+
+def _count_nodes(node: dict[str, Any]) -> int:
+    count, left = 0, list[Any]([node])
+    while left:
+        part = left.pop()
+        if isinstance(part, dict):
+            count += "class" in part
+            part = part.values()
+        left += [each for each in part if isinstance(each, dict | list)]
+    return count
 
 
 def _has_parameter(part: Any) -> bool:

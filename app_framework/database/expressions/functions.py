@@ -54,6 +54,14 @@ def _with_values(sql: str, array: str = '"array"') -> str:
     return f'list_transform([{array}], lambda "#values": {sql})[1]'
 
 
+def _with_pair(first: str, second: str, sql: str) -> str:
+    """Return SQL that reads two values as "#pair".a and "#pair".b.
+
+    They stay outside of the lambda. The engine prepares its body twice, so the cost would double with each nesting.
+    """
+    return f"""list_transform([{{'a': {first}, 'b': {second}}}], lambda "#pair": {sql})[1]"""
+
+
 # The engine sorts NaN as the largest number, which would turn an unknown loss into the largest gain.
 _HAS_NAN = """typeof("#values"[1]) IN ('DOUBLE', 'FLOAT')
     AND list_contains(TRY_CAST("#values" AS DOUBLE[]), CAST('nan' AS DOUBLE))"""
@@ -116,11 +124,8 @@ def _by_element(operation: str) -> str:
     """Return the SQL that combines the elements of two arrays. Each array is written once, because it may be long."""
     lengths = 'len("#pair".a), len("#pair".b)'
     combined = f'list_transform("#pair".a, lambda "#element", "#place": {operation})'
-    return (
-        f"""list_transform([{{'a': "left", 'b': "right"}}], lambda "#pair": CASE"""
-        f" {_refuse_different(lengths)}"
-        f' WHEN "#pair".a IS NOT NULL AND "#pair".b IS NOT NULL THEN {combined} END)[1]'
-    )
+    both = '"#pair".a IS NOT NULL AND "#pair".b IS NOT NULL'
+    return _with_pair('"left"', '"right"', f"CASE {_refuse_different(lengths)} WHEN {both} THEN {combined} END")
 
 
 ARRAY_OPERATORS: Mapping[str, str] = MappingProxyType({
@@ -134,13 +139,13 @@ ARRAY_OPERATORS: Mapping[str, str] = MappingProxyType({
 
 def _with_number(operation: str) -> str:
     """Return the SQL that combines each element with a number, which is computed once."""
-    return f'list_transform(["number"], lambda "#number": list_transform("array", lambda "#element": {operation}))[1]'
+    return _with_pair('"array"', '"number"', f'list_transform("#pair".a, lambda "#element": {operation})')
 
 
 SCALING_OPERATORS: Mapping[tuple[bool, str, bool], str] = MappingProxyType({
-    (True, "*", False): _with_number('"#element" * "#number"'),
-    (False, "*", True): _with_number('"#number" * "#element"'),
-    (True, "/", False): _with_number('"#element" / nullif("#number", 0)'),
+    (True, "*", False): _with_number('"#element" * "#pair".b'),
+    (False, "*", True): _with_number('"#pair".b * "#element"'),
+    (True, "/", False): _with_number('"#element" / nullif("#pair".b, 0)'),
 })  # fmt: skip
 """The operators between an array and a number, each between flags that say which operand is the array."""
 
@@ -159,7 +164,7 @@ def write_extremes(name: str, are_arrays: Sequence[bool]) -> str:
     return _with_values(f"CASE {_refuse_different(lengths)} ELSE {combined} END", f"[{given}]")
 
 
-PARAMETERS = _words("#element #number #place #pair #values")
+PARAMETERS = _words("#element #place #pair #values")
 """The parameters of the lambda functions in the SQL above."""
 
 OF_ARRAYS = _words("array_scale array_lowest array_slice list_value || if nullif")

@@ -6,6 +6,7 @@ each name by the result of the caller's `Resolve`. The engine then converts the 
 
 from __future__ import annotations
 
+import hashlib
 import re
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
@@ -13,10 +14,11 @@ from dataclasses import dataclass, field
 from functools import cached_property, partial
 from typing import cast
 
+from app_framework._internal.recent import RecentValues
 from app_framework.database.bounds.tokens import BoundExceededError
 from app_framework.database.bounds.values import check_values
 from app_framework.database.errors import ExpressionError
-from app_framework.database.expressions.choices import choices
+from app_framework.database.expressions.choices import TreePosition, check_choices, choices
 from app_framework.database.expressions.functions import (
     AGGREGATES,
     ARITHMETIC,
@@ -38,6 +40,8 @@ from app_framework.errors import near_matches
 
 Node = dict[str, object]
 TEXT_MAX = 10_000
+CACHED_CHARS_MAX = 200_000
+"""The length of all texts whose trees are kept. A tree takes several hundred bytes for each character."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,8 +109,8 @@ class ExpressionParser:
     def __init__(self, parse: Callable[[str], Node], render: Callable[[Node], str]) -> None:
         self._parse = parse
         self._render = render
-        self._trees: dict[str, Node] = {}
-        self._texts: dict[str, str] = {}
+        self._trees = RecentValues[str, tuple[Node, int]](CACHED_CHARS_MAX, weigh=lambda kept: kept[1])
+        self._texts = RecentValues[bytes, str](10 * CACHED_CHARS_MAX, weigh=len)
 
     def read(self, text: str, resolve: Resolve) -> Expression:
         """Return the expression in a text.
@@ -133,6 +137,7 @@ class ExpressionParser:
             expression = self.read(text, resolve)
             if checks := check_values(expression.tree):  # nothing checks them while the expression runs
                 raise ExpressionError(text, f"the length in {checks[0].function} must be a number")
+            check_choices(expression.tree)
         except RecursionError:
             raise ExpressionError(text, "the expression is nested too deeply") from None
         except BoundExceededError as error:
@@ -169,18 +174,20 @@ class ExpressionParser:
 
         `types_of` returns the types of several expressions, given as a list in SQL.
         """
+
+        def read_types(values: Sequence[TreePosition]) -> Sequence[DataType]:
+            return types_of(self._text(*(holder[key] for holder, key in values))) if values else ()
+
         tree, changed = _copy(tree), False
-        while found := [*choices(tree)]:
-            types = iter(types_of(self._text(*(holder[key] for values in found for holder, key in values))))
-            exact = ((values, exact_types([next(types) for _ in values])) for values in found)
+        found = [*choices(tree)]
+        unchanged = iter(read_types([each for values in found for each in values]))
+        for values in found:
             # A choice within another one comes first. With its casts, the other one has other types.
-            values, casts = next((each for each in exact if any(each[1])), ([], []))
-            if not casts:
-                break
-            for (holder, key), kind in zip(values, casts, strict=True):
+            casts = exact_types(read_types(values) if changed else [next(unchanged) for _ in values])
+            for (holder, key), kind in zip(values, casts, strict=True) if any(casts) else ():
                 if kind:
                     holder[key] = _filled(self._syntax(f'CAST("value" AS {kind})'), {"value": holder[key]})
-            changed = True
+                    changed = True
         return self._text(tree) if changed else ""
 
     def functions(self, text: str) -> frozenset[str]:
@@ -204,10 +211,10 @@ class ExpressionParser:
 
     def _checked(self, text: str, node: Node, resolve: Resolve) -> Expression:
         wide = _Walk(text, resolve, self._syntax, widen=True)
-        wide_node = wide.check(_copy(node))
+        wide_node = _copy(wide.check(_copy(node)))  # templates share an argument that they use twice
         narrow_node = wide_node
         if wide.widened:
-            narrow_node = _Walk(text, resolve, self._syntax, widen=False).check(_copy(node))
+            narrow_node = _copy(_Walk(text, resolve, self._syntax, widen=False).check(_copy(node)))
         sql, narrow_sql = self._text(wide_node), self._text(narrow_node)
         return Expression(text, sql, narrow_sql, frozenset(wide.names), wide.size, wide_node, narrow_node)
 
@@ -220,8 +227,8 @@ class ExpressionParser:
     def _syntax(self, text: str) -> Node:
         if not text.strip():
             raise ExpressionError(text, "the expression is empty", 0)
-        if text in self._trees:
-            return self._trees[text]
+        if (kept := self._trees.get(text)) is not None:
+            return kept[0]
         if len(text) > TEXT_MAX:
             raise ExpressionError(text[:60] + "…", f"an expression has at most {TEXT_MAX:,} characters")
         tree = self._parse(f"{_HEAD}{text}\n)")
@@ -233,18 +240,18 @@ class ExpressionParser:
         has_clauses = {**select, "select_list": []} != self._select
         if len(statements) != 1 or len(columns) != 1 or has_clauses or columns[0].get("alias"):
             raise ExpressionError(text, "this is more than one expression")
-        self._trees[text] = columns[0]
+        self._trees.keep(text, (columns[0], len(text)))
         return columns[0]
 
     def _text(self, *nodes: Node) -> str:
         if all(node.get("class") == "COLUMN_REF" for node in nodes):
             return ", ".join(".".join(map(quote, cast("list[str]", node["column_names"]))) for node in nodes)
-        key = repr(nodes)
-        if key not in self._texts:
+        key = hashlib.blake2b(repr(nodes).encode(), digest_size=32).digest()
+        if (text := self._texts.get(key)) is None:
             statement = {"node": {**self._select, "select_list": [*nodes]}, "named_param_map": []}
             rendered = self._render({"error": False, "statements": [statement]})
-            self._texts[key] = rendered.removeprefix("SELECT ").strip()
-        return self._texts[key]
+            text = self._texts.keep(key, rendered.removeprefix("SELECT ").strip())
+        return text
 
 
 class _Walk:
@@ -462,7 +469,7 @@ def _filled(part: object, given: Mapping[str, Node]) -> object:
     if not isinstance(part, dict):
         return part
     if part.get("class") == "COLUMN_REF" and (name := part["column_names"][0]) in given:
-        return _copy(given[name])
+        return given[name]
     return {key: _filled(each, given) for key, each in part.items()}
 
 

@@ -66,6 +66,8 @@ class ExpressionReader:
                 if error.kind == "interrupted":  # the start took too long or was cancelled
                     raise
                 refusal = refusal or error.reason
+            except RecursionError:
+                refusal = "The expression is nested too deeply."
         self.add(path, "INVALID_EXPRESSION", f"{refusal} In: {read.text}")
         return None
 
