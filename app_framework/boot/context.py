@@ -26,6 +26,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, overload
 
 from app_framework._internal.background import BackgroundTasks
 from app_framework._internal.clock import Clock, SystemClock
+from app_framework._internal.current_user import CURRENT_USER, NoUser
 from app_framework._internal.disk import DiskReserve
 from app_framework._internal.system.event_loops import has_imported_psycopg
 from app_framework.boot.assembly import Assembly, Requirement, assemble, method_requirements, property_models
@@ -202,6 +203,7 @@ class ApplicationContext:
         """
         self.prepare()
         self._loop = asyncio.get_running_loop()
+        CURRENT_USER.set(NoUser.APPLICATION)
         self._variables = contextvars.copy_context().copy
         settings = self.environment.bind(AppProperties)
         reserve = DiskReserve(settings.data_dir.absolute())
@@ -577,6 +579,8 @@ class ApplicationContext:
     async def unit(self) -> AsyncIterator[RequestScope]:
         """Open a unit of work: a request scope with its own transaction, which is committed unless the block fails."""
         await self._require(self.wiring.in_every_unit)
+        if CURRENT_USER.get() is NoUser.UNKNOWN:  # a job. Inside a request, a unit keeps its user
+            CURRENT_USER.set(NoUser.APPLICATION)
         outer = contextvars.copy_context()
         try:
             async with self.request_scope() as scope:

@@ -42,7 +42,8 @@ class AsyncCubes:
     """The cubes by name, for coroutines: ``await cubes["sales"].query("revenue", "day")``.
 
     A component receives them as a parameter, and a client has ``client.cubes.asynchronous``. With
-    ``Autowired[AsyncCubes]``, a route gets them under the cube rules for the sender of the request.
+    ``Autowired[AsyncCubes]``, a route gets them under the cube rules for the sender of the request. With
+    ``security.component-queries: as-user``, so does every component that the route calls.
     """
 
     __iter__ = None  # Python would try the names 0, 1, 2 … for ever
@@ -53,6 +54,10 @@ class AsyncCubes:
     def __getitem__(self, name: str) -> AsyncCube:
         """Return a cube. It stays valid when the model changes. If it does not exist, its first use fails."""
         return AsyncCube(self._access, name)
+
+    def unrestricted(self) -> AsyncCubes:
+        """Return the cubes with all rows, whoever the current user is. It works only inside a node."""
+        return type(self)(self._access.lift_rules())
 
     async def discovery(self) -> dict[str, Any]:
         """Return every catalog with its cubes: dimensions, hierarchies, levels and measures."""

@@ -49,6 +49,10 @@ class Cubes(Mapping[str, "Cube"]):
         """The same cubes for coroutines."""
         return AsyncCubes(self._access.with_mode(is_blocking=False))
 
+    def unrestricted(self) -> Cubes:
+        """Return the cubes with all rows, whoever the current user is. It works only inside a node."""
+        return type(self)(self._access.lift_rules())
+
     discovery = blocking(AsyncCubes.discovery)
     query_all = blocking(AsyncCubes.query_all)
 

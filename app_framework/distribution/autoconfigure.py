@@ -170,7 +170,9 @@ class DistributedCubes(Lifecycle):
     def _model_changed(self, change: ModelChange, loop: asyncio.AbstractEventLoop) -> None:
         if change and not loop.is_closed():
             loop.call_soon_threadsafe(
-                lambda: self._tasks.start(self.distribution.exchange(self.manager.cubes), "following the model")
+                lambda: self._tasks.start(
+                    self.distribution.exchange(self.manager.unrestricted().cubes), "following the model"
+                )
             )
 
 
@@ -258,7 +260,7 @@ class DistributionAutoConfiguration:
             _check_placed(properties, manager, database)
             tables = environment.bind(DatabaseProperties).tables
             distribution._followed = {name for name, each in tables.items() if each.source and each.source._is_mirrored}
-        distribution.connect(manager.cubes, database, _sources(environment))
+        distribution.connect(manager.unrestricted().cubes, database, _sources(environment))
         return DistributedCubes(
             distribution,
             manager,
@@ -312,7 +314,7 @@ def _check_placed(properties: DistributionProperties, manager: Manager, database
     from app_framework.olap.cube import Cube
 
     divided = {name for name, table in database.tables.items() if table.parts} if database else set()
-    divided -= {cube.model.joins.base.name for cube in manager.cubes.values() if isinstance(cube, Cube)}
+    divided -= {cube.model.joins.base.name for cube in manager.unrestricted().cubes.values() if isinstance(cube, Cube)}
     if others := sorted(properties.placement.keys() - divided):
         reason = "this needs the `Database` and the `Manager` that the framework creates from the configuration"
         raise ModelError([refuse_table(name, reason) for name in others])

@@ -198,6 +198,20 @@ class Distribution(CubeSource):
         return {"kind": DATA_CUBE, "application": found.application, "state": found.state} if found else {}
 
     @override
+    def _list_used_columns(self, cube: str, table: str) -> set[str] | None:
+        registry = self._query_cubes[cube]._registry if cube in self._query_cubes else None
+        published = [each.contribution for each in registry.view.newest.published.values()] if registry else []
+        # Data cubes publish only the columns of their facts.
+        used = [
+            {*(each.outline.columns or ())} - {*each.unused_columns}
+            if each.tables[table] == "facts" and each.unused_columns is not None
+            else set()
+            for each in published
+            if table in each.tables
+        ]
+        return set.intersection(*used) if used else None
+
+    @override
     def _check_models(self, models: Sequence[CubeModel], database: Database) -> Sequence[ModelProblem]:
         problems = [each for model in models for each in check_model(model, database, self._aggregations)]
         for model in (each for each in models if each.joins.base.parts and each.name in self._needs):

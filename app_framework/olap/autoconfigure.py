@@ -28,6 +28,7 @@ from app_framework.boot import (
     on_missing_component,
     on_module,
 )
+from app_framework.boot.definition import is_ours, type_name
 from app_framework.database.autoconfigure import explain_model, list_tables, located
 from app_framework.database.database import Database
 from app_framework.database.errors import ModelError, ModelProblem, path_text
@@ -43,6 +44,7 @@ from app_framework.olap.modeler import ModelChange, Modeler
 from app_framework.olap.planner.rewrites import Rewrites
 from app_framework.olap.properties import OlapProperties
 from app_framework.security.cube_rules import CubeRules
+from app_framework.security.properties import SecurityProperties
 
 if TYPE_CHECKING:
     from app_framework.client.async_cubes import AsyncCubes
@@ -53,6 +55,7 @@ if not TYPE_CHECKING:
     __getattr__, __dir__ = lazy_exports(globals())
 
 _log = logging.getLogger(__name__)
+_COMPONENT_QUERIES = "security.component-queries"
 
 
 class ModelRefusedError(UserError):
@@ -91,7 +94,7 @@ class CubesEndpoint(Endpoint):
     writable = True
 
     def __init__(self, manager: Manager, environment: Environment) -> None:
-        self._manager = manager
+        self._manager = manager.unrestricted()
         self._environment = environment
 
     def read(self, request: EndpointRequest) -> EndpointResponse:
@@ -157,6 +160,37 @@ def _warn_of_built_beans(context: ApplicationContext) -> None:
             )
 
 
+def _apply_component_queries(manager: Manager, context: ApplicationContext) -> None:
+    """Let a manager have the rights of its caller, if that is configured and some rule can restrict a user."""
+    if manager._unrestricted is not None or not context.environment.contains(_COMPONENT_QUERIES):
+        return
+    security = context.environment.bind(SecurityProperties)
+    has_rules = manager._rules or any(each.rule().is_within("database") for each in security.access_rules)
+    if security.component_queries == "as-user" and has_rules:
+        from app_framework.olap.access.caller import UserExecutor
+
+        manager._follow_caller(context._loop)
+        if context._loop is not None:
+            context._loop.set_default_executor(UserExecutor(thread_name_prefix="asyncio"))
+
+
+def _warn_of_unrestricted_components(context: ApplicationContext) -> None:
+    """Name the components of the application that read all rows although there are cube rules."""
+    kinds = ("app_framework.client.async_cubes:AsyncCubes", "app_framework.client.cubes:Cubes", Manager)
+    cubes = {name for name, each in context.definitions.items() if any(map(each.satisfies, kinds))}
+    users = [
+        f"{name} ({type_name(each.provides)})"
+        for name, each in context.definitions.items()
+        if not is_ours(each) and any(cubes.intersection(one.names) for one in context.wiring.bindings.get(name, ()))
+    ]
+    if users:
+        _log.warning(
+            "security.cube-rules do not apply to these components, which show the rows of all users to any request: "
+            "%s. Set %s to `as-user` to apply the rules, or to `unrestricted` if this is intended",
+            *(", ".join(users), _COMPONENT_QUERIES),
+        )
+
+
 def _section(environment: Environment, key: str) -> Mapping[str, object]:
     found = environment.get(key)
     return found if isinstance(found, Mapping) else {}
@@ -216,7 +250,7 @@ class OlapAutoConfiguration:
             origins=table_origins(configured, list_tables(configured, table_beans)) if rules else {},
         )
         catalogs, _ = modeler.apply(read_model(properties.schemas, properties.catalogs))
-        return Manager(
+        manager = Manager(
             catalogs,
             name=properties.manager.name,
             batch_max=properties.olap.max_batch,
@@ -225,14 +259,20 @@ class OlapAutoConfiguration:
             sources=sources,
             rules=rules,
         )
+        _apply_component_queries(manager, context)  # before any component can keep one of its cubes
+        return manager
 
     @bean(on_component(Manager))
     async def node_cube_access(
-        self, manager: Manager, properties: OlapProperties, context: ApplicationContext
+        self, manager: Manager, managers: list[Manager], properties: OlapProperties, context: ApplicationContext
     ) -> AsyncIterator[NodeCubeAccess]:
         """The connection of `AsyncCubes` and `Cubes` with the manager."""
         from app_framework.olap.node_cubes import Followers, NodeCubeAccess
 
+        for each in managers:  # beans of the application
+            _apply_component_queries(each, context)
+        if manager._rules and context.environment.bind(SecurityProperties).component_queries is None:
+            _warn_of_unrestricted_components(context)
         followers = Followers(manager, properties.olap.follow.max_rows, properties.olap.follow.pace.total_seconds())
         yield NodeCubeAccess(manager, context.node_name, followers)
         await followers.close()

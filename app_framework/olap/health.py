@@ -11,7 +11,7 @@ class CubesHealth(HealthIndicator):
     """Reports UP with the names of the cubes. If a cube cannot be built, the node does not start."""
 
     def __init__(self, manager: Manager) -> None:
-        self._manager = manager
+        self._manager = manager.unrestricted()
 
     async def health(self) -> Health:
         """Return the names of the cubes."""
@@ -26,7 +26,7 @@ class AggregatesEndpoint(Endpoint):
     selectors = "cube"
 
     def __init__(self, manager: Manager) -> None:
-        self._manager = manager
+        self._manager = manager.unrestricted()
 
     def read(self, request: EndpointRequest) -> EndpointResponse:
         """Return the aggregates of all cubes of this node, or of one cube.

@@ -10,11 +10,12 @@ import asyncio
 import logging
 import threading
 from abc import ABC, abstractmethod
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Protocol, TypeAlias, cast
+from typing import TYPE_CHECKING, Protocol, TypeAlias, TypeVar, cast
 
+from app_framework._internal.current_user import NoUser
 from app_framework._internal.recent import RecentValues
 from app_framework.database.versions.branches import MASTER
 from app_framework.errors import UserError, near_matches
@@ -22,6 +23,7 @@ from app_framework.olap.base_cube import as_base
 from app_framework.olap.errors import QueryError, QueryProblem, TooLargeError, TooManyQuestionsError, UnknownCubeError
 from app_framework.olap.long_queries import is_long
 from app_framework.olap.scenarios.level import BRANCH_LEVEL, is_in_branch, uses_branch_level
+from app_framework.security.closed_tables import NO_BRANCHES
 
 if TYPE_CHECKING:
     from app_framework.database import Database
@@ -39,6 +41,7 @@ if TYPE_CHECKING:
     from app_framework.security.cube_rules import CubeRules, ReadablePart
     from app_framework.security.principal import Principal
 
+T = TypeVar("T")
 _logger = logging.getLogger(__name__)
 
 BATCH_MAX = 100
@@ -76,6 +79,11 @@ class Catalog:
     ) -> dict[str, object]:
         """Describe the catalog and its cubes."""
         return {"name": self.name, "cubes": [describe(cube) for cube in self.cubes.values()]}
+
+    def _with_cubes(self, cubes: Mapping[str, Queryable]) -> Catalog:
+        catalog = Catalog(self.name, ())
+        catalog.cubes = cubes
+        return catalog
 
     def __repr__(self) -> str:
         return f"<Catalog {self.name!r}: {', '.join(self.cubes)}>"
@@ -128,7 +136,10 @@ class Manager:
         self._rules = rules
         self._find_closed_tables: Callable[[Principal | None], ClosedTables | None] = lambda principal: None
         self._find_closed_branches: Callable[[Principal | None], ClosedBranches | None] = lambda principal: None
-        self._closed_branches: ClosedBranches | None = None
+        self._closed_branches = NO_BRANCHES
+        self._may: Callable[[Principal | None, str, str], bool] = lambda principal, method, path: True
+        self._find_caller: Callable[[], Principal | NoUser | None] = lambda: NoUser.APPLICATION
+        self._unrestricted: Manager | None = None  # set if this manager has the rights of its caller
         self._seen = RecentValues[object, Manager](SEEN_MAX)
         self.batch_max = batch_max
         self.batch_rows_max = batch_rows_max
@@ -141,35 +152,62 @@ class Manager:
     @property
     def catalogs(self) -> Mapping[str, Catalog]:
         """The catalogs by name."""
-        return self._current.catalogs
+        if self._unrestricted is None:
+            return self._current.catalogs
+        return {name: each._with_cubes(self._of_caller(each.cubes)) for name, each in self._current.catalogs.items()}
 
     @property
     def cubes(self) -> Mapping[str, Queryable]:
         """The cubes of all catalogs by name."""
-        return self._current.cubes
+        return self._current.cubes if self._unrestricted is None else self._of_caller(self._current.cubes)
+
+    def unrestricted(self) -> Manager:
+        """Return the manager with all rows, names and branches, whoever the current user is."""
+        return self._unrestricted or self
+
+    def _follow_caller(self, loop: asyncio.AbstractEventLoop | None) -> None:
+        """Apply the rights of the current user from now on. The framework's own work takes `unrestricted`."""
+        from app_framework.olap.access.caller import find_caller
+        from app_framework.olap.restricted_manager import WholeManager
+
+        self._find_caller = lambda: find_caller(loop)
+        self._unrestricted = self._unrestricted or WholeManager(self)
+
+    def _for_caller(self) -> Manager:
+        """Return the manager that answers the running code. It keeps its rights wherever it is used."""
+        if self._unrestricted is None:
+            return self
+        caller = self._find_caller()
+        return self._unrestricted if isinstance(caller, NoUser) else self.seen_by(caller)
+
+    def _of_caller(self, cubes: Mapping[str, Queryable]) -> Mapping[str, Queryable]:
+        from app_framework.olap.access.cube_proxies import CallerCubes
+
+        return CallerCubes(self, cubes)
 
     def seen_by(self, principal: Principal | None) -> Manager:
         """Return the manager with the parts of the cubes that a user may read, None for somebody without a login.
 
-        Components of the application have the whole cubes. Handlers of requests receive this manager.
+        Handlers of requests receive this manager. With ``security.component-queries: as-user``, it also answers the
+        components that they call.
         """
         rules, closed = self._rules, self._find_closed_tables(principal)
         branches = self._find_closed_branches(principal)
         if not rules and not closed and not branches:
-            return self
+            return self.unrestricted()
         key = rules.key(principal) if rules else "", closed, branches
         seen = self._seen.get(key)
         if seen is None:
             from app_framework.olap.restricted_manager import ReadableManager, find_part
 
-            seen = ReadableManager(self, lambda cube: find_part(cube, principal, rules, closed))
-            seen._closed_branches = branches
+            seen = ReadableManager(self.unrestricted(), lambda cube: find_part(cube, principal, rules, closed))
+            seen._closed_branches = branches or NO_BRANCHES
             seen = self._seen.keep(key, seen)
         return seen
 
     def restricts(self, cube: str) -> bool:
         """Return whether this manager shows only a part of a cube."""
-        return False
+        return self._unrestricted is not None and self._for_caller().restricts(cube)
 
     def _tables_behind(self, cube: str) -> set[str]:
         """Return the tables of this node that have the data of a cube. A declared query cube has none."""
@@ -201,7 +239,9 @@ class Manager:
         from app_framework.olap.restricted_manager import explain_rules
         from app_framework.security.cube_rules import CubeRules
 
-        return explain_rules(self.cube(cube), self.seen_by(principal), self._rules or CubeRules(), principal)
+        return explain_rules(
+            self.unrestricted().cube(cube), self.seen_by(principal), self._rules or CubeRules(), principal
+        )
 
     def cube(self, name: str) -> Queryable:
         """Return a cube.
@@ -216,21 +256,21 @@ class Manager:
 
     def _route_query(self, cube: str, query: CubeQuery) -> Queryable:
         """Return the cube that answers a query. Only a wrapper of the cube knows the level `@branch`."""
-        return self._add_branch_level(cube) if uses_branch_level(query) else self.cube(cube)
+        return self._add_branch_level(cube) if uses_branch_level(query) else self._for_caller().cube(cube)
 
     def _route_cell(self, cube: str, cell: Drillthrough) -> Queryable:
-        return self._add_branch_level(cube) if is_in_branch(cell) else self.cube(cube)
+        return self._add_branch_level(cube) if is_in_branch(cell) else self._for_caller().cube(cube)
 
     def _route_members(self, cube: str, level: str) -> Queryable:
-        return self._add_branch_level(cube) if level == BRANCH_LEVEL else self.cube(cube)
+        return self._add_branch_level(cube) if level == BRANCH_LEVEL else self._for_caller().cube(cube)
 
     def _add_branch_level(self, cube: str) -> Queryable:
         from app_framework.olap.scenarios.side_by_side import SideBySide
-        from app_framework.security.closed_tables import NO_BRANCHES
 
-        found = self.cube(cube)
+        seen = self._for_caller()
+        found = seen.cube(cube)
         rows_max = as_base(found)._rows_max or self.batch_rows_max
-        return cast("Queryable", SideBySide(found, self._closed_branches or NO_BRANCHES, rows_max))
+        return cast("Queryable", SideBySide(found, seen._closed_branches, rows_max))
 
     def read(self, cube: str, document: object) -> CubeQuery:
         """Return the query in a decoded JSON document.
@@ -283,7 +323,7 @@ class Manager:
 
         if len(questions) > self.batch_max:
             raise TooManyQuestionsError(self.batch_max)
-        return await answer_batch(self, questions)
+        return await self._for_caller()._run_batch(answer_batch, questions)
 
     def query_sync(self, cube: str, query: CubeQuery) -> CellSet:
         """Answer a query and block this thread until then. See `query`."""
@@ -307,7 +347,12 @@ class Manager:
 
         if len(questions) > self.batch_max:
             raise TooManyQuestionsError(self.batch_max)
-        return await explain_batch(self, questions)
+        return await self._for_caller()._run_batch(explain_batch, questions)
+
+    async def _run_batch(
+        self, run: Callable[[Manager, Sequence[Question]], Awaitable[list[T]]], questions: Sequence[Question]
+    ) -> list[T]:
+        return await run(self, questions)
 
     async def drillthrough(self, cube: str, drillthrough: Drillthrough) -> RowSet:
         """Return exactly the rows that a cell counts. The caller closes them.
@@ -378,7 +423,7 @@ class Manager:
         """Report to the listeners that every answer may differ, although no model has changed."""
         from app_framework.olap.modeler import ModelChange
 
-        self._announce(ModelChange(changed=tuple(self.cubes)))
+        self._announce(ModelChange(changed=tuple(self.unrestricted().cubes)))
 
     def _announce(self, change: ModelChange) -> None:
         for listener in self._listeners:
@@ -395,7 +440,7 @@ class Manager:
         return {"catalogs": catalogs, **self._described(self.cube(cube))}
 
     def _described(self, cube: Queryable) -> dict[str, object]:
-        return cube.discovery() | self._about(cube.name)
+        return cube.discovery() | self._for_caller()._about(cube.name)
 
     def _heading(self, cube: str) -> dict[str, object]:
         """Describe at least the caption and the kind of a cube, for menus."""
@@ -576,6 +621,10 @@ class CubeSource(ABC):
     def _check_models(self, models: Sequence[CubeModel], database: Database) -> Sequence[ModelProblem]:
         """Return the reasons why this source cannot work with new cubes of the database."""
         return ()
+
+    def _list_used_columns(self, cube: str, table: str) -> Collection[str] | None:
+        """Return the columns of a table that one of its cubes is known to use, None if it does not have the table."""
+        return None
 
     def _take_over(self, cubes: Sequence[Cube]) -> Mapping[str, Queryable]:
         """Return the cubes that answer instead of some cubes of the database, by name."""

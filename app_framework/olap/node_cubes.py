@@ -8,21 +8,22 @@ from __future__ import annotations
 import asyncio
 import json
 import math
-from collections.abc import AsyncGenerator, Iterable, Sequence
-from contextlib import closing
+from collections.abc import AsyncGenerator, Callable, Iterable, Sequence
+from contextlib import AbstractContextManager, closing
 from copy import copy
 from datetime import UTC
 from decimal import Decimal
-from functools import cached_property
+from functools import cached_property, partial
 from importlib.util import find_spec
 from io import BytesIO
 from operator import itemgetter
-from typing import TYPE_CHECKING, Any, NoReturn, Self
+from typing import TYPE_CHECKING, Any, NoReturn, Self, TypeVar
 
 from app_framework._internal import json_text
+from app_framework._internal.current_user import NoUser
 from app_framework._internal.json_values import to_json_value
 from app_framework.client.access.cubes import ARROW, XLSX, CubeAccess
-from app_framework.client.access.modes import in_node
+from app_framework.client.access.modes import Work, in_node
 from app_framework.client.answer import Answer, CellRows
 from app_framework.client.async_cubes import AsyncCubes
 from app_framework.client.cube_writes import BranchChange, CubeCommit, CubeWrite
@@ -45,6 +46,7 @@ if TYPE_CHECKING:
     from app_framework.olap.manager import Manager, Question
     from app_framework.security.principal import Principal
 
+T = TypeVar("T")
 ROWS_IN_LOOP_MAX = 20_000
 """Longer answers are converted in a thread, so that the node serves other requests meanwhile."""
 
@@ -77,7 +79,8 @@ class NodeCubeAccess(CubeAccess):
     """Reads and writes the cubes of a manager. Create it in the event loop of the node."""
 
     def __init__(self, manager: Manager, node: str, followers: Followers) -> None:
-        self._whole = self._manager = manager
+        self._root = self._given = manager
+        self._find_user: Callable[[], Principal | NoUser | None] = manager._find_caller
         self._node = node
         self._followers = followers
         self._loop = asyncio.get_running_loop()
@@ -92,11 +95,34 @@ class NodeCubeAccess(CubeAccess):
         """The event loop of the node."""
         return self._loop
 
+    @property
+    def _manager(self) -> Manager:
+        return self._given._for_caller()
+
+    @property
+    def _whole(self) -> Manager:
+        return self._root.unrestricted()
+
     def restrict(self, principal: Principal | None) -> Self:
         """Return the access to the parts of the cubes that a user may read."""
         seen = copy(self)
-        seen._manager = self._manager.seen_by(principal)
+        seen._given, seen._find_user = self._given.seen_by(principal), lambda: principal
         return seen
+
+    def lift_rules(self) -> Self:
+        """Return the access to the whole cubes."""
+        whole = copy(self)
+        whole._given, whole._find_user = self._whole, lambda: NoUser.APPLICATION
+        return whole
+
+    async def run_in_loop(self, work: Work[T]) -> T:
+        """Run a coroutine in the event loop, unless the caller's thread has lost its user."""
+        try:
+            self._find_user()
+        except RuntimeError:
+            work.close()
+            raise
+        return await super().run_in_loop(work)
 
     async def describe(self, cube: str | None, /, *, for_display: bool = False) -> dict[str, Any]:
         """Return a description. It waits for nothing, so blocking callers can have it in the event loop, too."""
@@ -182,11 +208,20 @@ class NodeCubeAccess(CubeAccess):
     @in_node
     async def write(self, cube: str, write: CubeWrite, /) -> CubeCommit:
         """Commit a write here, or let a query cube forward it. Both read the same bytes as their routes do."""
+        from app_framework.olap.access.deletion_rights import check_deletion
+
+        self._manager.cube(cube)
+        self._check_rules(cube, write.table)
+        if not write.format and not isinstance(user := self._find_user(), NoUser):
+            check_deletion([self._root], user, partial(self._root._may, user), write.table, write.content)
+        with self._using_branch(write.branch):
+            return await self._write(cube, write)
+
+    async def _write(self, cube: str, write: CubeWrite) -> CubeCommit:
         from app_framework.olap.execution.deletion import delete_where
         from app_framework.olap.execution.row_formats import RowFormatError, read_rows
 
         found = self._manager.cube(cube)
-        self._check_rules(cube, write.table)
         body = await asyncio.to_thread(write.encode) if write.is_long else write.encode()
         if isinstance(base := as_base(found), ForwardingCube):
             return await base._forward_write(write, body)
@@ -211,10 +246,19 @@ class NodeCubeAccess(CubeAccess):
         if any(each == cube or self._whole._tables_behind(each) for each in restricting):  # a branch has all tables
             text = "security.cube-rules show you only a part of this data, so you cannot change its branches."
             raise WriteRefusedError(text, "FORBIDDEN")
-        if isinstance(base := as_base(found), ForwardingCube):
-            await base._forward_branch_change(change)
-        else:
-            await change_local_branch(self._whole, cube, change)
+        with self._using_branch(change.name):
+            if isinstance(base := as_base(found), ForwardingCube):
+                await base._forward_branch_change(change)
+            else:
+                await change_local_branch(self._whole, cube, change)
+
+    def _using_branch(self, branch: str) -> AbstractContextManager[None]:
+        """Refuse to change a branch that the user may not read, and keep such branches out of suggestions."""
+        from app_framework.olap.access.cube_proxies import find_branch_refusal, hiding_branches
+
+        if refusal := find_branch_refusal(closed := self._manager._closed_branches, branch):
+            raise refusal
+        return hiding_branches(closed)
 
     def _check_rules(self, cube: str, table: str) -> None:
         """Refuse a user who sees only a part of this cube, or of another one with the same table."""
@@ -270,7 +314,7 @@ class Followers:
         """The service, which the first follower creates."""
         from app_framework.olap.continuous.service import ContinuousQueries, FollowLimits
 
-        return ContinuousQueries(self._manager, FollowLimits(*self._limits))
+        return ContinuousQueries(self._manager.unrestricted(), FollowLimits(*self._limits))
 
     async def close(self) -> None:
         """End the loops of all followers."""

@@ -2,21 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 
+from app_framework.olap.access.cube_proxies import BranchGuard, find_branch_refusal, hide_branches
 from app_framework.olap.cube import Cube
-from app_framework.olap.manager import Catalog, Manager, Queryable
+from app_framework.olap.manager import Catalog, Manager, Queryable, Question
 from app_framework.olap.model.hidden_columns import list_unused_columns
 from app_framework.security.cube_rules import WHOLE, UserValues
 
 if TYPE_CHECKING:
     from app_framework.olap.modeler import ModelChange, Modeler
-    from app_framework.security.closed_tables import ClosedTables
+    from app_framework.security.closed_tables import ClosedBranches, ClosedTables
     from app_framework.security.cube_rules import CubeRules, ReadablePart
     from app_framework.security.principal import Principal
 
+T = TypeVar("T")
 PartOf = Callable[[str], "ReadablePart | None"]
 """Returns the readable part of a cube, None if the cube does not exist for the user."""
 
@@ -45,11 +47,15 @@ class ReadableManager(Manager):
     @property
     def catalogs(self) -> Mapping[str, Catalog]:
         """The catalogs by name, with the readable cubes."""
-        found = {}
-        for name, catalog in self._whole.catalogs.items():
-            found[name] = Catalog(name, ())
-            found[name].cubes = self._readable(catalog.cubes)
-        return found
+        return {name: each._with_cubes(self._readable(each.cubes)) for name, each in self._whole.catalogs.items()}
+
+    def unrestricted(self) -> Manager:
+        """Return the manager with the whole cubes."""
+        return self._whole.unrestricted()
+
+    def seen_by(self, principal: Principal | None) -> Manager:
+        """Return this manager. Only `unrestricted` leads to the rights of another user."""
+        return self
 
     def listen(self, listener: Callable[[ModelChange], None]) -> None:
         """Call `listener` after each change of the model, in the thread that makes it."""
@@ -67,6 +73,20 @@ class ReadableManager(Manager):
     async def _exchange(self, change: Callable[[Modeler], tuple[list[Catalog], ModelChange]]) -> ModelChange:
         return await self._whole._exchange(change)
 
+    async def _run_batch(
+        self, run: Callable[[Manager, Sequence[Question]], Awaitable[list[T]]], questions: Sequence[Question]
+    ) -> list[T]:
+        """Check the branches here, because queries that share their work do not call the methods of their cube."""
+        closed = self._closed_branches
+        checked = [
+            each if isinstance(each, Exception) else find_branch_refusal(closed, each[1].branch) or each
+            for each in questions
+        ]
+        results = await run(self, checked)
+        for each in results if closed else ():
+            hide_branches(closed, each)
+        return results
+
     def _is_distributed(self, cube: str) -> bool:
         return self._whole._is_distributed(cube)
 
@@ -75,7 +95,7 @@ class ReadableManager(Manager):
         return {} if self.restricts(cube) else self._whole._about(cube)
 
     def _readable(self, cubes: Mapping[str, Queryable]) -> Mapping[str, Queryable]:
-        return _ReadableCubes(cubes, self._part_of, self._made())
+        return _ReadableCubes(cubes, self._part_of, self._made(), self._closed_branches)
 
     def _made(self) -> dict[str, Queryable]:
         """Return the cubes that were made for the present model."""
@@ -84,6 +104,31 @@ class ReadableManager(Manager):
             made = {}
             self._read = self._whole.catalogs, made
         return made
+
+
+class WholeManager(ReadableManager):
+    """The whole cubes of a manager that itself has the rights of its caller."""
+
+    def __init__(self, whole: Manager) -> None:
+        super().__init__(whole, lambda cube: WHOLE)
+        self._rules, self._modeler, self._sources = whole._rules, whole._modeler, whole._sources
+
+    @property
+    def cubes(self) -> Mapping[str, Queryable]:
+        """The cubes of all catalogs by name."""
+        return self._whole._current.cubes
+
+    @property
+    def catalogs(self) -> Mapping[str, Catalog]:
+        """The catalogs by name."""
+        return self._whole._current.catalogs
+
+    def seen_by(self, principal: Principal | None) -> Manager:
+        """Return the manager with the parts of the cubes that a user may read."""
+        return self._whole.seen_by(principal)
+
+    def _announce(self, change: ModelChange) -> None:
+        self._whole._announce(change)
 
 
 def find_part(
@@ -132,7 +177,10 @@ def _is_whole(cube: Queryable, part: ReadablePart) -> bool:
 class _ReadableCubes(Mapping[str, Queryable]):
     """The readable parts of some cubes. Each is made when it is first needed."""
 
-    def __init__(self, whole: Mapping[str, Queryable], part_of: PartOf, made: dict[str, Queryable]) -> None:
+    def __init__(
+        self, whole: Mapping[str, Queryable], part_of: PartOf, made: dict[str, Queryable], closed: ClosedBranches
+    ) -> None:
+        self._closed = closed
         self._whole = whole
         self._part_of = part_of
         self._made = made
@@ -142,7 +190,8 @@ class _ReadableCubes(Mapping[str, Queryable]):
             cube, part = self._whole[name], self._part_of(name)
             if part is None:
                 raise KeyError(name)
-            self._made[name] = cube if _is_whole(cube, part) else cube.readable(part)
+            cube = cube if _is_whole(cube, part) else cube.readable(part)
+            self._made[name] = cast("Queryable", BranchGuard(cube, self._closed)) if self._closed else cube
         return self._made[name]
 
     def __iter__(self) -> Iterator[str]:

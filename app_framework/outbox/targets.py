@@ -12,6 +12,7 @@ from typing import Any, TypeAlias
 import sqlalchemy as sa
 from typing_extensions import override
 
+from app_framework._internal.current_user import CURRENT_USER, NoUser
 from app_framework._internal.error_codes import CODES
 from app_framework._internal.trace import TRACEPARENT
 from app_framework.boot import ApplicationContext
@@ -172,6 +173,7 @@ class ListenerTarget(Target):
     ) -> None:
         commits: list[bool] = []
         async with self._context.unit() as scope:
+            CURRENT_USER.set(NoUser.APPLICATION)  # the commit of a request may have started this worker
             scope.give(self._delivery, Delivery(claim.event, claim.attempts))
             whole = current_transaction()
             assert whole is not None

@@ -324,6 +324,11 @@ class SecurityProperties(ConfigProperties, prefix="security"):
         description="Readable rows, levels and measures of cubes. A cube with rules does not exist for users to whom "
         "none applies.",
     )
+    component_queries: Literal["as-user", "unrestricted"] | None = Field(
+        default=None,
+        description="Rights with which components read cubes during a request: those of its user (`as-user`), or all "
+        "(`unrestricted`). Without a value they read everything, and the start warns of that if there are cube rules.",
+    )
     roles: dict[RoleName, Names] = Field(
         default={}, description="Groups that have a role. `*` is everybody with a login."
     )

@@ -139,9 +139,16 @@ class AccessCheck:
     def limit_suggestions(self, error: NoSuchNameError, method: str, path: str) -> None:
         """Remove the names that the sender may not use from the near matches of a wrong name in the path."""
         steps = path.split("/")
+        if error.code == "UNKNOWN_BRANCH":
+            error.near = tuple(filter(self.sees_branch, error.near))
         if error.name in steps:
             paths = {name: "/".join(name if step == error.name else step for step in steps) for name in error.near}
             error.near = tuple(name for name, meant in paths.items() if self.allows(method, meant))
+
+    def sees_branch(self, branch: str) -> bool:
+        """Return whether lists and suggestions may show a branch to the sender."""
+        paths = "/database/branches", f"/database/branches/{branch}"
+        return branch == _DEFAULT_BRANCH or all(self.allows("GET", path) for path in paths)
 
     def sees_cube(self, cube: str) -> bool:
         """Return whether a cube exists for the sender."""

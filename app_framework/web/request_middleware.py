@@ -29,6 +29,7 @@ from starlette.requests import ClientDisconnect, HTTPConnection, Request
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from starlette.websockets import WebSocket, WebSocketDisconnect
 
+from app_framework._internal.current_user import CURRENT_USER, NoUser, acting_as
 from app_framework._internal.error_monitors import record_in_span, report_error
 from app_framework._internal.trace import with_traceparent
 from app_framework.boot import ApplicationContext, RequestScope
@@ -456,6 +457,8 @@ class RequestMiddleware:
         reference = ref(context)
         _current.set(reference)
         CURRENT_WORK.set(reference)
+        caller = CURRENT_USER.get()  # a test client calls the application in its own task
+        CURRENT_USER.set(None)
         self._open.add(context)
         try:
             self._decide(scope, path, headers, context)
@@ -495,6 +498,7 @@ class RequestMiddleware:
                 raise
         finally:
             context.stop_watching()
+            CURRENT_USER.set(caller)
             context.scope = None
             self._open.discard(context)
             self._report(scope, context, time.perf_counter() - started_s)
@@ -514,7 +518,7 @@ class RequestMiddleware:
         CURRENT_WORK.set(ref(context))
         socket = context.socket = GuardedSocket(context, receive, send)
         try:
-            with _traced(headers):
+            with _traced(headers), acting_as(None):
                 async with asyncio.timeout(None) as context.deadline:
                     await (self._outer or self._enter)(scope, socket.receive, socket.send)
         except (WebSocketDisconnect, ExceptionGroup) as error:  # tasks of a handler end with a group
@@ -635,7 +639,9 @@ class RequestMiddleware:
             note = partial(setattr, context, "wrong_password")
             authorization = self._settings.application_login.authorization_for(context.destination.guards, note)
         check = partial(admit, authorization, sessions, method, path, credentials, headers.get(b"cookie"))
-        principal = await check()
+        with acting_as(NoUser.APPLICATION):  # an authenticator may look the user up in a cube
+            principal = await check()
+        CURRENT_USER.set(principal)
         context.stop_watching()  # middleware of the application may pass a request on twice
         if principal is not None:
             context.login = LoginWatch(principal, check, context.end_with_login)

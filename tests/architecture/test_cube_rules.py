@@ -6,7 +6,7 @@ import ast
 
 from tests.architecture.source_tree import ROOT
 
-KNOWN = {"cube_streams", "cubes_section", "cube_lineage", "list_tables"}
+KNOWN = {"_find_whole", "cube_lineage", "delete_rows"}
 """The functions that take the manager from the context.
 
 The first two ask it for the cubes of each user, the others read only the names of tables.

@@ -7,6 +7,7 @@ from collections.abc import AsyncGenerator, Sequence
 from typing import TYPE_CHECKING, Any
 
 from app_framework.client.access.modes import Access
+from app_framework.errors import UserError
 
 if TYPE_CHECKING:
     from app_framework.client.answer import Answer, CellRows
@@ -61,6 +62,10 @@ class CubeAccess(Access):
     @abstractmethod
     def open_distribution(self, cube: str, /) -> CubeDistribution:
         """Return the administration of a distributed cube."""
+
+    def lift_rules(self) -> CubeAccess:
+        """Return the access to the whole cubes, which only the components of a node have."""
+        raise UserError(f"Only components of a node can read all rows. A client of {self.place} has its user's rights.")
 
     def link_studio(self, cube: str, /) -> str:
         """Return the address of a cube's page, or an empty text."""

@@ -26,10 +26,11 @@ from app_framework.database.files.settings import FileSettings
 from app_framework.database.http.body_formats import body_error, charset, read_format
 from app_framework.database.versions.branches import MASTER
 from app_framework.errors import near_matches
-from app_framework.olap import delete_where
+from app_framework.olap import Manager, delete_where
+from app_framework.olap.access.deletion_rights import check_deletion
 from app_framework.olap.execution.row_formats import SMALL_BYTES, RowFormatError, is_row_format, read_rows
 from app_framework.olap.execution.unpacked_size import UnpackedLimit
-from app_framework.web.access import access_of, note_write
+from app_framework.web.access import access_of, note_write, principal_of
 from app_framework.web.autowired import Autowired
 from app_framework.web.disconnect import while_connected
 from app_framework.web.encoding import dumps, loads_exact
@@ -178,7 +179,9 @@ async def delete_rows(
 ) -> Response:
     """Delete the rows that match all filters, in one commit. Older versions keep them."""
     access_of(request).check_branch(branch, "POST")
-    change = delete_where(_schema(database, table), body.where)
+    schema = _schema(database, table)
+    check_deletion(context.all(Manager), principal_of(request), access_of(request).may, table, body.where)
+    change = delete_where(schema, body.where)
     commit = await while_connected(request, database.submit_commit([change], branch=branch).wait())
     note_write(request, branch=branch, rows=commit.rows[0], version=commit.version)
     answer = {"table": table, "rows": commit.rows[0], "version": commit.version}
@@ -187,16 +190,18 @@ async def delete_rows(
 
 @router.get("/database/branches")
 @answers({"branches": list[DataBranch]})
-async def list_branches(database: Autowired[Database]) -> Response:
+async def list_branches(request: Request, database: Autowired[Database]) -> Response:
     """List master and the branches, each with its newest version and the version of master that it is based on."""
     master = {"name": MASTER, "version": database.version, "base": None}
-    return _json({"branches": [master, *(_described(branch) for branch in database.branches.values())]})
+    shown = filter(access_of(request).sees_branch, branches := database.branches)
+    return _json({"branches": [master, *(_described(branches[name]) for name in shown)]})
 
 
 @router.post("/database/branches")
 @answers(DataBranch, "CONFLICT", "ALREADY_EXISTS", "UNKNOWN_VERSION")
 async def create_branch(body: JsonBody[NewBranch], request: Request, database: Autowired[Database]) -> Response:
     """Create a branch of the newest version of master, or of an older one that still exists. It copies no rows."""
+    access_of(request).check_branch(body.name, "POST")
     note_write(request, branch=body.name)
     return _json(_described(await database.create_branch(body.name, body.version, follow=body.follow).wait()))
 

@@ -36,6 +36,7 @@ from app_framework.distribution import Distribution
 from app_framework.distribution.writing.cube_writer import CubeWriter
 from app_framework.distribution.writing.table_write import Caller, TableWrite
 from app_framework.olap import Manager
+from app_framework.olap.access.deletion_rights import check_deletion
 from app_framework.olap.local_writes import check_local_write
 from app_framework.web.access import access_of, note_write, principal_of
 from app_framework.web.autowired import Autowired
@@ -121,6 +122,7 @@ def add_writes(router: APIRouter, find: Callable[[], Distribution | None]) -> No
         if (writer := open_writer(cube)) is None:
             database = check_local_write(manager, cube, table, node).database
             return await delete_rows(table, body, request, database, context, branch)
+        check_deletion([manager], principal_of(request), access_of(request).may, table, body.where)
         write = TableWrite.of_filters(table, body.where, branch)
         return await _forward(request, writer, write, node)
 

@@ -59,7 +59,8 @@ class TableService:
             self.guard.check(write.caller.principal, write.path, write.branch)
         if write.table not in self.tables:
             raise UnknownTableError(write.table, ())
-        if write.branch in self.concealed_branches:
+        # Without suggestions, because they could name a branch that is concealed, or closed to the sender.
+        if write.branch in self.concealed_branches or write.branch not in (MASTER, *self.database.branches):
             raise WriteRefusedError(f"There is no branch {write.branch!r}.", UNKNOWN_BRANCH)
         if write.branch == MASTER and write.step == "try":  # so that no other node commits it
             self.database._writer.check_writable([write.table])

@@ -14,6 +14,7 @@ from functools import partial
 from typing import Any
 from urllib.parse import quote
 
+from app_framework._internal.current_user import NoUser, acting_as
 from app_framework._internal.error_monitors import report_error
 from app_framework._internal.trace import TRACEPARENT
 from app_framework.boot import ApplicationContext, Lifecycle
@@ -147,7 +148,7 @@ class Listeners(Lifecycle):
                 _logger.exception("%s failed. It is not durable, so it does not get the message again", listener.name)
 
     async def _answer(self, listener: Listener, arrived: Message | Call) -> bytes:
-        with listener.begin_span(arrived.headers):
+        with listener.begin_span(arrived.headers), acting_as(NoUser.APPLICATION):
             message = listener.kind.decode(arrived.data)
             async with self._context.unit() as scope:
                 result = await listener.call(message, scope)

@@ -69,6 +69,12 @@ class ColumnAccess:
 
     app: WebApp
 
+    def may(self, principal: Principal | None, method: str, path: str) -> bool:
+        """Return whether the access rules allow a user a request."""
+        from app_framework.web.access import AccessCheck
+
+        return AccessCheck(self.app.settings.access_rules, principal).may(method, path)
+
     def find_closed_tables(self, principal: Principal | None) -> ClosedTables:
         """Return the tables of which a user may read only the columns that a model uses."""
         from app_framework.web.access import find_closed_tables
@@ -115,6 +121,7 @@ class OlapHttpAutoConfiguration:
         for manager in managers if app.settings.access_rules else ():
             manager._find_closed_tables = lru_cache(USERS_MAX)(access.find_closed_tables)
             manager._find_closed_branches = lru_cache(USERS_MAX)(access.find_closed_branches)
+            manager._may = access.may
         return access
 
     @bean
@@ -127,7 +134,7 @@ class OlapHttpAutoConfiguration:
             message_bytes_max=bounds.max_message_size,
             patience_s=bounds.patience.total_seconds(),
         )
-        streams = CubeStreams(lambda: context[_manager_type()], settings, lambda: _follow_limits(context.environment))
+        streams = CubeStreams(lambda: _find_whole(context), settings, lambda: _follow_limits(context.environment))
         if metrics is not None:
             streams.show(metrics)
         return streams
@@ -140,13 +147,15 @@ class OlapHttpAutoConfiguration:
     @bean
     def cubes_section(self, context: ApplicationContext, pages: CubePages | None) -> StudioSection:
         """The cubes on the Studio's start page."""
-        return CubesSection(lambda: context[_manager_type()], pages)
+        return CubesSection(lambda: _find_whole(context), pages)
 
     @bean
     def cube_lineage(self, context: ApplicationContext) -> Lineage:
         """The analytic tables of this node behind each cube."""
         find: Callable[[], Manager] = cache(lambda: context[_manager_type()])
-        return Lineage("cube", "table", lambda cube: find()._tables_behind(cube), lambda: find()._current)
+        return Lineage(
+            "cube", "table", lambda cube: find().unrestricted()._tables_behind(cube), lambda: find()._current
+        )
 
 
 def _cube_query() -> Callable[[Request, str], Awaitable[Response]]:
@@ -159,6 +168,11 @@ def _manager_type() -> type[Any]:
     from app_framework.olap import Manager
 
     return Manager
+
+
+def _find_whole(context: ApplicationContext) -> Manager:
+    manager: Manager = context[_manager_type()]
+    return manager.unrestricted()
 
 
 def _follow_limits(environment: Environment) -> FollowLimits:

@@ -18,6 +18,7 @@ from app_framework._internal.background import loop_time_s
 from app_framework.database.errors import QueryTimeoutError
 from app_framework.database.versions.branches import MASTER
 from app_framework.errors import ServiceUnavailableError, UserError
+from app_framework.olap.access.cube_proxies import find_branch_refusal
 from app_framework.olap.base_cube import BaseCube, as_base
 from app_framework.olap.cellset import CellSet
 from app_framework.olap.cube import MEMBERS_MAX, Cube, milliseconds_since
@@ -288,8 +289,8 @@ class SideBySide(BaseCube):
             raise refuse(FILTER_FIELD, f"a query compares at most {BRANCHES_MAX:,} branches.")
         parts = []
         for name in names:
-            if name != MASTER and name in self.closed.names:
-                raise refuse(FILTER_FIELD, f"an access rule keeps you from branch {name!r}.", "FORBIDDEN")
+            if refusal := find_branch_refusal(self.closed, name, FILTER_FIELD):
+                raise refusal
             part = narrow_query(query, name)
             if versions and part.version is None and self.cube.versions(part):
                 raise refuse("version", f"it lacks branch {name!r}. Pass the `versions` of an answer with this branch.")

@@ -1,0 +1,129 @@
+"""Proxies that apply a user's rights to every read of a cube, whatever its kind is."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import replace
+from functools import partial
+from inspect import isawaitable
+from typing import TYPE_CHECKING, Any, cast
+
+from app_framework.database.errors import NoSuchBranchError
+from app_framework.database.versions.branches import MASTER
+from app_framework.olap.errors import UNKNOWN_BRANCH, QueryError, QueryProblem
+
+if TYPE_CHECKING:
+    from app_framework.olap.manager import Manager, Queryable
+    from app_framework.security.closed_tables import ClosedBranches
+
+_CHECKS = frozenset({"check", "check_drillthrough"})
+_READS = _CHECKS | {
+    *("query", "query_arrow", "query_stream", "query_sync", "explain", "members", "versions", "untouched"),
+    *("drillthrough", "drillthrough_sync"),
+}
+
+
+class _CubeProxy:
+    """Has the attributes and the class of a cube. Calls of the methods that read go through `_af_read`."""
+
+    __slots__ = ("_af_find",)
+
+    def __init__(self, find: Callable[[], Queryable]) -> None:
+        self._af_find = find
+
+    @property  # type: ignore[misc]
+    def __class__(self) -> type:
+        return self._af_find().__class__
+
+    def __getattr__(self, name: str) -> Any:
+        return partial(self._af_read, name) if name in _READS else getattr(self._af_find(), name)
+
+    def _af_read(self, method: str, /, *args: Any, **kwargs: Any) -> Any:
+        return getattr(self._af_find(), method)(*args, **kwargs)
+
+    def __repr__(self) -> str:
+        return repr(self._af_find())
+
+
+class CallerCubes(Mapping[str, "Queryable"]):
+    """The cubes of a manager, or some of them. A component may keep one: each use has the rights of its caller."""
+
+    def __init__(self, manager: Manager, among: Mapping[str, Queryable]) -> None:
+        self._manager = manager
+        self._among = among
+
+    def __getitem__(self, name: str) -> Queryable:
+        if name not in self._among or name not in self._manager._for_caller().cubes:
+            raise KeyError(name)
+        return cast("Queryable", _CubeProxy(lambda: self._manager._for_caller().cube(name)))
+
+    def __iter__(self) -> Iterator[str]:
+        return (name for name in self._manager._for_caller().cubes if name in self._among)
+
+    def __len__(self) -> int:
+        return sum(1 for _ in self)
+
+
+class BranchGuard(_CubeProxy):
+    """A cube that neither reads nor suggests the branches that are closed to its user."""
+
+    __slots__ = ("_af_closed",)
+
+    def __init__(self, cube: Queryable, closed: ClosedBranches) -> None:
+        super().__init__(lambda: cube)
+        self._af_closed = closed
+
+    def _af_read(self, method: str, /, *args: Any, **kwargs: Any) -> Any:
+        closed, request = self._af_closed, args[0] if args else kwargs.get("query", kwargs.get("drillthrough"))
+        query = request.query if request is not None and "drillthrough" in method else request
+        branch = kwargs.get("branch", MASTER) if query is None or method == "members" else query.branch
+        if refusal := find_branch_refusal(closed, branch):
+            if method in _CHECKS:
+                return refusal.problems
+            raise refusal
+        with hiding_branches(closed):
+            result = super()._af_read(method, *args, **kwargs)
+        if method in _CHECKS:
+            return _hide_in_problems(closed, result)
+        return self._af_await(result) if isawaitable(result) else result
+
+    async def _af_await(self, result: Any) -> Any:
+        with hiding_branches(self._af_closed):
+            return await result
+
+
+def find_branch_refusal(closed: ClosedBranches, branch: str, field: str = "branch") -> QueryError | None:
+    """Return the error for a branch that is closed to a user, None for any other one."""
+    if branch == MASTER or branch not in closed.names:
+        return None
+    return QueryError.of([QueryProblem("FORBIDDEN", field, f"an access rule keeps you from branch {branch!r}.")])
+
+
+@contextmanager
+def hiding_branches(closed: ClosedBranches) -> Iterator[None]:
+    """Remove closed branches from the suggestions of an error that a block raises."""
+    try:
+        yield
+    except (QueryError, NoSuchBranchError) as error:
+        hide_branches(closed, error)
+        raise
+
+
+def hide_branches(closed: ClosedBranches, result: object) -> None:
+    """Remove closed branches from the suggestions of a result that is an error."""
+    if isinstance(result, QueryError):
+        result.problems = _hide_in_problems(closed, result.problems)
+    elif isinstance(result, NoSuchBranchError):
+        result.near = _list_open(closed, result.near)
+
+
+def _hide_in_problems(closed: ClosedBranches, problems: Iterable[QueryProblem]) -> tuple[QueryProblem, ...]:
+    return tuple(
+        replace(each, near=_list_open(closed, each.near) or (MASTER,)) if each.code == UNKNOWN_BRANCH else each
+        for each in problems
+    )
+
+
+def _list_open(closed: ClosedBranches, names: Iterable[str]) -> tuple[str, ...]:
+    return tuple(name for name in names if name == MASTER or (closed.may_list and name not in closed.names))

@@ -1,0 +1,80 @@
+"""The columns by which a user may filter a deletion. Its number of rows would reveal the values of a closed column."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import TYPE_CHECKING
+
+from app_framework.olap.access.restricted_model import readable_model
+from app_framework.olap.errors import WriteRefusedError
+from app_framework.olap.model.hidden_columns import list_unused_columns
+from app_framework.security.cube_rules import WHOLE
+from app_framework.security.principal import Principal, Role
+
+if TYPE_CHECKING:
+    from app_framework.olap.manager import Manager
+
+
+def check_deletion(
+    managers: Sequence[Manager],
+    principal: Principal | None,
+    may: Callable[[str, str], bool],
+    table: str,
+    columns: Iterable[str],
+) -> None:
+    """Refuse filters by columns that a user can read neither in the table nor through a cube.
+
+    Args:
+        managers: the managers of the node.
+        principal: the user.
+        may: returns whether the access rules allow the user a request, by its method and path.
+        table: the table.
+        columns: the filtered columns. One that does not exist is refused like a closed one.
+    """
+    path, whole = f"/database/tables/{table}/rows", [each.unrestricted() for each in managers]
+    if not may("GET", path):
+        reason = f"you have no right to GET {path}"
+    elif any(_hides_names(each, principal, table) for each in whole):
+        reason = "security.cube-rules hide some of its columns from you"
+    else:
+        return
+    shown = {column for each in whole for column in _list_shown(each, principal, may, table)}
+    for column in columns:
+        if column not in shown:
+            text = (
+                f"You cannot filter table {table!r} by {str(column)[:100]!r}, because {reason}. Filter by the columns "
+                f"that your cubes show: {', '.join(sorted(shown)) or 'none'}."
+            )
+            raise WriteRefusedError(text, "FORBIDDEN")
+
+
+def _hides_names(manager: Manager, principal: Principal | None, table: str) -> bool:
+    if not (rules := manager._rules) or (principal is not None and principal.may(Role.ADMIN)):
+        return False
+    hiding = (cube for cube in rules.by_cube if (part := rules.part(cube, principal)) and part.hide)
+    return any(
+        table in manager._tables_behind(cube)
+        or any(each._list_used_columns(cube, table) is not None for each in manager._sources)
+        for cube in hiding
+    )
+
+
+def _list_shown(
+    manager: Manager, principal: Principal | None, may: Callable[[str, str], bool], table: str
+) -> Iterator[str]:
+    for name in manager.cubes:
+        part = manager._rules.part(name, principal) if manager._rules else WHOLE
+        if part is None or not may("POST", f"/cubes/{name}/query"):
+            continue
+        if (cube := manager._find_local(name)) is not None:
+            model = readable_model(cube.model, part) if part.hide else cube.model
+            closed, visible = list_unused_columns(model, {table}), {each.full_name for each in model.levels}
+            hidden = {
+                key for each in cube.model.levels if each.full_name not in visible for key in each.expression.names
+            }
+            for join in model.joins.joins.values():
+                if join.table.name == table and not join.flat:
+                    yield from (each for each in join.table.columns if (join.path, each) not in closed | hidden)
+        elif not part.hide:  # only its data cubes know the columns of hidden names
+            for source in manager._sources:
+                yield from source._list_used_columns(name, table) or ()
