@@ -17,7 +17,8 @@ from app_framework._internal.engine_reuse import REUSES_ENGINES
 from app_framework.database.commits.checkpoints import Checkpoints
 from app_framework.database.commits.commit_listener import CommitListener, CommitNews
 from app_framework.database.commits.commit_queue import CommitQueue, InlineCommitQueue
-from app_framework.database.commits.integrity import ReferenceCheck, check_rows, renew_proofs
+from app_framework.database.commits.history_check import HistoryCheck
+from app_framework.database.commits.integrity import ReferenceCheck, check_rows
 from app_framework.database.commits.key_index import KeyIndexes
 from app_framework.database.commits.request import CommitRequest, RejectsRecorder, check_few_rows
 from app_framework.database.commits.writer import Writer
@@ -40,7 +41,8 @@ from app_framework.database.errors import (
 from app_framework.database.expressions.parser import ExpressionParser
 from app_framework.database.feeding.source_status import FollowedTables, SourceStatuses
 from app_framework.database.files.settings import RECOGNISED, FileSettings
-from app_framework.database.loading.table_loader import TableLoader
+from app_framework.database.loading.start import start_tables
+from app_framework.database.loading.widening import Widening
 from app_framework.database.model.changes import Change, Commit, Insert, OnError
 from app_framework.database.model.model_constraint import ModelConstraint
 from app_framework.database.model.rejected_rows import Rejects
@@ -50,7 +52,6 @@ from app_framework.database.reading.file_rows import read_rows
 from app_framework.database.reading.small_file import plain_rows
 from app_framework.database.versions.branches import MASTER
 from app_framework.database.versions.database_copy import DatabaseCopy, write_copy
-from app_framework.database.versions.file_format import migrate
 from app_framework.database.versions.history import UNCHANGED, DataView, LastChanges
 from app_framework.database.versions.receipt import Receipt, Receipts
 from app_framework.database.versions.snapshot import Snapshots
@@ -133,6 +134,7 @@ class Database:
         self._engine = engine
         self._clock = clock
         self._reports: list[str] = []
+        self._widenings: list[Widening] = []  # the cubes of this start must not compare these columns
         self._snapshots = Snapshots(versions, branches, self.tables, clock)
         self._scratch = Scratch()
         builder = pool(engine, threads=1, queue_size=BACKGROUND_JOBS_MAX, name="key index")
@@ -195,7 +197,7 @@ class Database:
             clock: the time of commits.
             rejects: the folder for rows that commits reject.
             inline: whether every job runs immediately in the calling thread, which tests in virtual time need.
-            provisional: whether the next start loads the same tables again, unless `confirm` is called.
+            provisional: whether the next start undoes the changes of this one, unless `confirm` is called.
             copies: the folder for copies of the database; None if there are none, see `copy_to`.
 
         Raises:
@@ -220,21 +222,21 @@ class Database:
 
         def open_on(engine: Engine) -> Database:
             try:
-                reports: list[str] = []
                 opened_ms = milliseconds(clock)
                 ledger = PostponedStatements(engine) if is_light else None
                 is_provisional = provisional and not engine.is_new  # tables in memory never see a next start
-                loaded, (found_version, written) = _load(
-                    engine, tables, references, clock, limits.versions_kept, reports, ledger, provisional=is_provisional
+                start = start_tables(
+                    engine, tables, references, clock, limits.versions_kept, ledger, provisional=is_provisional
                 )
+                loaded = start.tables, start.references, start.versions, start.branches
                 engine.seal()
                 pool = InlinePool if inline else QueryPool
                 database = cls(engine, *loaded, limits, clock, Path(rejects) if rejects else None, pool)
                 if ledger is not None:
                     database._snapshots.prepare_ledger = ledger.run
                 database._writer.opened_ms = opened_ms
-                database._reports = reports
-                database._found_version, database._written = found_version, written
+                database._reports, database._widenings = start.reports, start.widenings
+                database._found_version, database._written = start.found_version, start.written
                 database._writer.is_provisional = is_provisional
                 if not provisional:
                     database._log_loads()
@@ -266,7 +268,7 @@ class Database:
         opened = _StoppedClock(clock.now(), clock.monotonic_s())
 
         def prepare(engine: Engine) -> None:
-            _load(engine, (), (), opened, limits.versions_kept, [], provisional=False)
+            start_tables(engine, (), (), opened, limits.versions_kept, provisional=False)
             engine.seal()
 
         folder = Path(copies) if copies is not None else None
@@ -672,6 +674,13 @@ class Database:
             checked = check.read([*self.references, *references])
             if problems := [*check.problems, *check_rows(cursor, self.tables, (), check.references)]:
                 raise ModelError(problems)
+            history = HistoryCheck(cursor, self.tables, (), check.references[len(self.references) :])
+            if problems := [*history.check_branches(self.branches.values())]:
+                raise ModelError(problems)
+            last, reason = history.find_last_violation(self.versions)
+            if last:
+                self._writer.drop_versions(cursor, last)
+                _logger.info("the versions up to %d are no longer kept, because %s", last, reason)
             self.references = self._writer.references = checked
 
         return self._commit_job(add)
@@ -726,6 +735,7 @@ class Database:
     def _confirm(self, cursor: Cursor) -> None:
         if not self._engine.is_new:
             self._writer.confirm_loads(cursor)
+        self._widenings = []
 
     def _log_loads(self) -> None:
         """Log how the files of the tables were read. If the start fails, only its reason is logged."""
@@ -794,46 +804,6 @@ def _take_spare_engine(
     from app_framework.database.engine.engine_pool import take_spare_engine  # only tests need it
 
     return take_spare_engine(tables, limits, copies, inline=inline)
-
-
-_Loaded = tuple[Mapping[str, TableSchema], tuple[Reference, ...], tuple[int, ...], Mapping[str, Branch]]
-
-
-def _load(
-    engine: Engine,
-    tables: Sequence[Table],
-    references: Sequence[str | Reference],
-    clock: Clock,
-    keep: int,
-    reports: list[str],
-    postponed: PostponedStatements | None = None,
-    *,
-    provisional: bool,
-) -> tuple[_Loaded, tuple[int, set[str]]]:
-    cursor = engine.cursor()
-    if not engine.is_new:
-        with cursor.transaction():
-            migrate(cursor, engine.path)
-    loader = TableLoader(engine, cursor, clock, fresh=engine.is_new, provisional=provisional, postponed=postponed)
-    try:
-        with cursor.transaction():
-            stored = loader.find_stored()
-            loaded = loader.load(tables)
-            reports += loader.reports
-            check = ReferenceCheck(loaded, [table.name for table in tables])
-            checked = check.read(references)
-            problems = [*loader.problems, *check.problems]
-            proved = set() if engine.is_new or problems else renew_proofs(cursor, loaded, checked, loader.unchanged)
-            held = {name: loaded[name] for name in (loader.held() & loaded.keys()) - loader.empty - proved}
-            problems += check_rows(cursor, held, tables, check.references)
-            if problems:
-                raise ModelError(problems)
-            versions = loader.versions(keep, loaded)
-            branches = loader.branches()
-        return (loaded, checked, versions, branches), stored
-    finally:
-        loader.close()
-        cursor.close()
 
 
 def _make_folder(path: Path) -> None:

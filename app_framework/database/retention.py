@@ -13,6 +13,7 @@ import logging
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import UTC, date, datetime, timedelta
+from zlib import crc32
 
 from typing_extensions import override
 
@@ -52,11 +53,20 @@ class Retention(ABC):
         self.problem = ""
         self._name = name
         self._period = parse_kept_period(period)
+        self._setting = period
         self._database = database
         self._clock = database._clock
         self._confirmed = confirmed
         self._source = f"retention of {name}"
         self._tasks = BackgroundTasks(self._source)
+
+    async def could_spoil_start(self) -> bool:
+        """Return whether a run could remove data that the previous configuration needs if this start fails."""
+        database = self._database
+        if not (database._writer.is_provisional and database._found_version):
+            return False
+        runs = await database.receipts(self._source).wait()  # a reload has removed those of its table
+        return not runs or runs[-1].size != crc32(self._setting.encode())
 
     async def start(self) -> None:
         """Run once, and then in the background."""
@@ -93,7 +103,8 @@ class Retention(ABC):
                     f" {first}, restart with --database.confirm-date={now.date()}"
                 )
             else:
-                await self._delete_before(first, Receipt(self._source, "last run", now.isoformat(), replaces=True))
+                run = Receipt(self._source, "last run", now.isoformat(), crc32(self._setting.encode()), replaces=True)
+                await self._delete_before(first, run)
                 self.problem = ""
         except Exception as error:
             self._report(plain_words(error), None if isinstance(error, OSError | UserError | FrameworkError) else error)
@@ -124,6 +135,7 @@ class RowRetention(Retention):
         super().__init__(f"table {table}", period, database, confirmed)
         self._table = table
         self._column = quote(column)
+        self._setting = f"{column}: {period}"
 
     @override
     async def _find_latest_day(self, today: date) -> date | None:

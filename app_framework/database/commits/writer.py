@@ -15,6 +15,7 @@ from app_framework._internal.clock import Clock
 from app_framework.database.commits.checkpoints import Checkpoints
 from app_framework.database.commits.commit_listener import CommitFeed, CommitNews
 from app_framework.database.commits.constraints import Constraints
+from app_framework.database.commits.history_check import is_guaranteed
 from app_framework.database.commits.key_index import KeyIndexes
 from app_framework.database.commits.request import CheckedRows, CommitRequest
 from app_framework.database.commits.staging import find_unique_references
@@ -35,6 +36,7 @@ from app_framework.database.model.schema import Reference, TableSchema
 from app_framework.database.versions.branches import MASTER, Overlay, Trunk, is_branch_name
 from app_framework.database.versions.history import HIDDEN_ROW_BYTES, Effect, compact, tables_with_history
 from app_framework.database.versions.receipt import Receipts
+from app_framework.database.versions.savepoint import Savepoint
 from app_framework.database.versions.snapshot import Snapshots
 from app_framework.database.versions.version import Branch, Ledger, LedgerEntries
 from app_framework.errors import near_matches
@@ -133,7 +135,7 @@ class Writer:
         self.read_only: Mapping[str, str] = ChainMap(placed, cast("dict[str, str]", followed))
         """The tables that only their source changes in master, each with the reason and the cure."""
         self.is_provisional = False
-        """Whether the next start would load the tables again."""
+        """Whether the next start would undo the changes of this one."""
 
     def check(self, changes: Sequence[Change], on_error: OnError) -> None:
         """Refuse changes with mistakes that can be found without reading rows.
@@ -163,8 +165,17 @@ class Writer:
     def confirm_loads(self, cursor: Cursor) -> None:
         """Record that the application has started with the loaded tables."""
         with cursor.transaction():
-            Ledger(cursor, self._clock).confirm_loads()
+            Savepoint(cursor).release()
         self.is_provisional = False
+
+    def drop_versions(self, cursor: Cursor, last: int) -> None:
+        """Stop keeping the versions up to one that is not the newest."""
+
+        def drop(ledger: Ledger, _: set[str]) -> tuple[None, TransactionResult]:
+            ledger.drop_versions(last)
+            return None, TransactionResult((CommitNews(MASTER, ledger.version()),))
+
+        self._transact(cursor, drop)
 
     def can_share(self, request: CommitRequest) -> bool:
         """Return whether a commit can share a transaction: it is quick, and can be repeated if another one fails."""
@@ -185,8 +196,6 @@ class Writer:
             InvalidRowsError: rows have problems; nothing was changed.
             NoSuchBranchError: there is no such branch.
         """
-        if self.is_provisional:  # otherwise the next start would replace the rows committed now
-            self.confirm_loads(cursor)
         with self._rowids_lock:
             self._indexes.await_builds(cursor, [change.table for each in requests for change in each.changes])
         written: list[Path] = []
@@ -388,8 +397,8 @@ class Writer:
     def _check_followable(self, branch: str, tables: set[str]) -> None:
         """Refuse rows beside which master could add a second target of a reference, so that facts would count twice."""
         for reference in (each for each in self.references if each.target in tables):
-            key, columns = self._tables[reference.target].key, reference.target_columns
-            if not key or not {*key} <= {*columns}:
+            columns = reference.target_columns
+            if not is_guaranteed(reference, self._tables[reference.target]):
                 raise BranchConflictError(
                     branch,
                     f"it follows master, which could add a second row for `{reference}`. Make ({', '.join(columns)})"
@@ -415,6 +424,8 @@ class Writer:
                 cursor.rollback()
                 self._state = state
                 return result
+            for each in outcome.news if self.is_provisional else ():
+                Savepoint(cursor).note_commit(each.tables)
             kept, branches = ledger.kept(), ledger.branches()
             bases = frozenset(branch.base for branch in branches.values()) - {*kept}
             leaving = _versions_with_removals(state, outcome, kept[-1])

@@ -1,10 +1,9 @@
 """Migration of a stored table to its declared columns: new columns are added, and types are widened.
 
 The rows of all versions and branches change together, in the transaction of the start. No value changes, so there is no
-new version, and a branch can still be fast-forwarded.
+new version, and a branch can still be fast-forwarded. A column may return to a former type while all values fit it, so
+that a deployment can be rolled back.
 """
-
-# ruff: noqa: S608 - names are quoted
 
 from __future__ import annotations
 
@@ -13,17 +12,26 @@ from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING
 
 from app_framework.database.errors import ModelProblem
+from app_framework.database.loading.widening import Widening, explain_new_meaning
 from app_framework.database.model.datatype import VARCHAR, DataType
-from app_framework.database.model.quoting import names, quote
+from app_framework.database.model.quoting import quote
 from app_framework.database.model.schema import Table, TableSchema
-from app_framework.database.versions.branches import list_branch_rows
-from app_framework.database.versions.history import create_history, has_hidden_columns, present_rows, removed_rows
+from app_framework.database.versions.history import create_history, has_hidden_columns
+from app_framework.database.versions.receipt import Receipt, Receipts
+from app_framework.database.versions.savepoint import (
+    Savepoint,
+    converts_exactly,
+    has_values,
+    list_row_tables,
+    replace_view,
+)
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
 
 _logger = logging.getLogger("app_framework.database.table_loader")
 
+_FORMER_TYPES = "#former types of {}"
 _EXACT_BITS = {"FLOAT": 24, "DOUBLE": 53}
 """The number of bits up to which a floating-point type has every integer."""
 _BY_PRECISION = ("DATE", "TIMESTAMP_S", "TIMESTAMP_MS", "TIMESTAMP", "TIMESTAMP_NS")
@@ -36,13 +44,13 @@ class ColumnMigration:
         cursor: the cursor of the transaction that opens the database.
         table: the declared table.
         types: its declared types.
-        has_history: whether commits have changed the table.
+        has_commits: whether commits have changed the table since its last load.
     """
 
-    def __init__(self, cursor: Cursor, table: Table, types: Mapping[str, DataType], *, has_history: bool) -> None:
+    def __init__(self, cursor: Cursor, table: Table, types: Mapping[str, DataType], *, has_commits: bool) -> None:
         self._cursor = cursor
         self._table = table
-        self._has_history = has_history
+        self._has_commits = has_commits
         self._stored = TableSchema(table.name, {column.name: column for column in cursor.columns_of(table.name)})
         by_folded = {name.casefold(): column for name, column in self._stored.columns.items()}
         held = {name: by_folded[name.casefold()] for name in types if name.casefold() in by_folded}
@@ -57,7 +65,7 @@ class ColumnMigration:
         source = self._table.source
         reload = " Or replace all rows with those of the files: start once with `reload: on-start`." if source else ""
         for name, (old, new) in self._retyped.items():
-            if not is_widening(old, new) and self._has_values(name):
+            if not is_widening(old, new) and self._has_values(name) and not self._can_return(name, old, new):
                 yield self._refuse(
                     name,
                     f"with {name!r} as {_spell(old)}, and {_spell(new)} could lose or change its values. To keep the"
@@ -65,7 +73,7 @@ class ColumnMigration:
                     f" it, with `cast(… as {_spell(new)})`, or add a column with another name for new values.{reload}",
                 )
         for name in self._added:
-            if source is not None and (source.reload != "never" or not self._has_history):
+            if source is not None and (source.reload != "never" or not self._has_commits):
                 yield self._refuse(
                     name,
                     f"without column {name!r}. To keep the rows and add an empty column, remove `source` and declare"
@@ -80,6 +88,13 @@ class ColumnMigration:
                     " Cubes can read both with `coalesce`.",
                 )
 
+    def list_widenings(self) -> Iterator[Widening]:
+        """Yield the columns whose values will compare differently. Call this before `apply`."""
+        spellings = {name.casefold(): name for name in self._stored.columns}
+        for name, (old, new) in self._retyped.items():
+            if reason := explain_new_meaning(self._cursor, self._list_row_tables(), name, old, new):
+                yield Widening(self._table, spellings[name.casefold()], old, reason)
+
     def apply(self) -> list[str]:
         """Change the table, and return a description of each change. Call this only if there are no problems."""
         table = self._table.name
@@ -87,39 +102,43 @@ class ColumnMigration:
             _logger.warning("table %s keeps column %r, although `columns` does not declare it", table, name)
         if not self._added and not self._retyped:
             return []
+        Savepoint(self._cursor).save_columns(self._stored)
+        for name, (old, new) in self._retyped.items():
+            if is_widening(old, new):
+                Receipts(self._cursor).record(self._name_former_type(name, old), [table], 0)
         order = [*self._stored.columns, *self._added]
         if self._added and self._table.source is None:
             order = [*self._declared, *self._undeclared]  # as on a new node. Only the view has this order.
-            if not self._has_history:
+            if not has_hidden_columns(self._cursor, table):
                 create_history(self._cursor, self._stored)
-                self._has_history = True
         for rows in self._list_row_tables():
             for name, (old, new) in self._retyped.items():
-                value = f"CAST({quote(name) if is_widening(old, new) else 'NULL'} AS {new.sql})"
+                value = f"{'CAST' if is_widening(old, new) else 'TRY_CAST'}({quote(name)} AS {new.sql})"
                 self._cursor.execute(f"ALTER TABLE {rows} ALTER COLUMN {quote(name)} TYPE {new.sql} USING {value}")
             for name, kind in self._added.items():
                 self._cursor.execute(f"ALTER TABLE {rows} ADD COLUMN {quote(name)} {kind.sql}")
         if has_hidden_columns(self._cursor, table):
-            select = f"SELECT {names(order)} FROM {present_rows(self._stored)}"
-            self._cursor.execute(f"CREATE OR REPLACE VIEW {quote(table)} AS {select}")
+            replace_view(self._cursor, table, order)
         return [
             *(f"added column {name!r} as {_spell(kind)}" for name, kind in self._added.items()),
             *(f"changed {name!r} from {_spell(old)} to {_spell(new)}" for name, (old, new) in self._retyped.items()),
         ]
 
     def _list_row_tables(self) -> list[str]:
-        """Return the tables with the rows of all versions and branches, as SQL."""
-        if not self._has_history:
-            is_view = has_hidden_columns(self._cursor, self._table.name)
-            return [present_rows(self._stored) if is_view else quote(self._table.name)]
-        return [present_rows(self._stored), removed_rows(self._stored), *list_branch_rows(self._cursor, self._stored)]
+        return list_row_tables(self._cursor, self._table.name)
+
+    def _can_return(self, column: str, held: DataType, former: DataType) -> bool:
+        """Return whether a column was widened from a type that still fits all its values."""
+        if Receipts(self._cursor).version(self._name_former_type(column, former)) is None:
+            return False
+        return converts_exactly(self._cursor, self._list_row_tables(), column, held.sql, former.sql)
+
+    def _name_former_type(self, column: str, kind: DataType) -> Receipt:
+        return Receipt(_FORMER_TYPES.format(self._table.name), column.casefold(), kind.sql)
 
     def _has_values(self, column: str) -> bool:
         """Return whether any row has a value. Until then, a mistake in the name or type of a column can be undone."""
-        return any(
-            self._cursor.rows(f"SELECT 1 FROM {rows} WHERE {quote(column)} IS NOT NULL LIMIT 1")
-            for rows in self._list_row_tables()
-        )
+        return has_values(self._cursor, self._list_row_tables(), column)
 
     def _refuse(self, column: str, difference: str) -> ModelProblem:
         text = f"the database holds table {self._table.name!r} {difference}"

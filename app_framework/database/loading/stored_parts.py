@@ -37,10 +37,8 @@ class StoredParts:
         """Return whether a stored table was placed, has another placement, or is no longer placed."""
         return bool(self._records.get(table.name, {}).get("parts") != _describe(table.parts))
 
-    def find_losses(self, table: Table, branches: Collection[str], *, has_history: bool) -> Iterator[ModelProblem]:
+    def find_losses(self, table: Table, branches: Collection[str], *, has_commits: bool) -> Iterator[ModelProblem]:
         """Yield a problem if loading a stored table again would drop something that its source does not have."""
-        if table.source is not None and table.source.reload == "on-start":
-            return
         text = f"the placement of table {table.name!r} has changed, so it must be loaded again. This would drop"
         if branches:
             yield ModelProblem(
@@ -50,7 +48,8 @@ class StoredParts:
                 " their rows with a drillthrough, and delete the branches.",
                 of_key=True,
             )
-        if has_history and table.name not in self._records and self._was_written(table):
+        is_asked = table.source is not None and table.source.reload == "on-start"
+        if has_commits and not is_asked and table.name not in self._records and self._was_written(table):
             last = "start once with `reload: on-start`" if table.source else "delete them from the table"
             yield ModelProblem(
                 table.path,

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 
 from app_framework._internal.clock import Clock
 from app_framework._internal.progress import progress
+from app_framework.database.commits.history_check import HistoryCheck
 from app_framework.database.errors import DatabaseError, ExpressionError, ModelProblem
 from app_framework.database.expressions.parser import ExpressionParser, Name, UnresolvedNameError
 from app_framework.database.files.errors import FileRefusedError
@@ -28,6 +29,8 @@ from app_framework.database.lakes.snapshot import LakeSnapshot, open_snapshot
 from app_framework.database.loading.column_migration import ColumnMigration
 from app_framework.database.loading.setting_checks import check_source, missing_file
 from app_framework.database.loading.stored_parts import StoredParts, check_hashed_columns, hash_files
+from app_framework.database.loading.table_reload import TableReload, list_written
+from app_framework.database.loading.widening import Widening
 from app_framework.database.model.datatype import DataType, UnknownTypeError
 from app_framework.database.model.parts import PART
 from app_framework.database.model.quoting import quote
@@ -35,18 +38,17 @@ from app_framework.database.model.schema import Column, Table, TableSchema
 from app_framework.database.model.source import MissingFileError, Source, fingerprint
 from app_framework.database.reading.load_progress import LoadProgress
 from app_framework.database.reading.parquet_query import SourceQuery, convert_columns, parquet_query
-from app_framework.database.versions.branches import Overlay
 from app_framework.database.versions.history import (
     HIDDEN,
     PREFIX,
-    drop_table,
     load_rows,
     tables_of,
     tables_with_history,
 )
 from app_framework.database.versions.load_record import READER, LoadRecord
 from app_framework.database.versions.receipt import Receipts
-from app_framework.database.versions.version import META, NOTHING, Branch, Ledger
+from app_framework.database.versions.savepoint import Savepoint
+from app_framework.database.versions.version import META, NOTHING, Branch, Ledger, milliseconds
 from app_framework.errors import near_matches
 
 if TYPE_CHECKING:
@@ -72,13 +74,13 @@ class TableLoader:
         cursor: the cursor of the transaction.
         clock: the time of versions.
         fresh: whether the database is new, so that nothing has to be looked up.
-        provisional: whether the next start loads the same tables again, unless this load is confirmed.
+        keep: the number of versions that can be read.
         postponed: receives the statements for the ledger and the receipts of a new database.
 
     Attributes:
         problems: all problems so far. The caller commits only if there are none.
         changed: whether any table was created or replaced.
-        replaced: whether existing rows were replaced.
+        widenings: the columns whose values compare differently now.
         empty: the names of the tables that were created without rows.
         reports: for each loaded table, a description of how its files were read or its columns were changed.
     """
@@ -90,25 +92,29 @@ class TableLoader:
         clock: Clock,
         *,
         fresh: bool = False,
-        provisional: bool = False,
+        keep: int,
         postponed: PostponedStatements | None = None,
     ) -> None:
         self.problems: list[ModelProblem] = []
         self.changed = False
-        self.replaced = False
+        self.widenings: list[Widening] = []
         self.empty: set[str] = set()
         self.reports: list[str] = []
         self._engine = engine
         self._cursor = cursor
         self._fresh = fresh
-        self._provisional = provisional
+        self._keep = keep
+        self._savepoint = Savepoint(cursor)
+        self._dropped = 0, ""  # the newest version that cannot be kept, and the reason
         self._ledger = Ledger(cursor, clock, NOTHING if fresh else None, postponed)
         self._ledger.prepare()
+        if not fresh:  # fixes the number of the next version
+            self._ledger.entries = self._ledger.read(opened_ms=milliseconds(clock))
         self._receipts = Receipts(cursor, postponed)
         self._receipts.prepare()
         self._parts = StoredParts(cursor, self._receipts, is_new=fresh)
         self._present = frozenset() if fresh else tables_of(cursor)
-        self._with_history = frozenset() if fresh else tables_with_history(cursor)
+        self._written = frozenset() if fresh else list_written(cursor, tables_with_history(cursor))
         self._loaded: frozenset[str] = frozenset()
         self._reloaded: set[str] = set()
         self._files: FileReader | None = None
@@ -147,7 +153,7 @@ class TableLoader:
 
     def find_stored(self) -> tuple[int, set[str]]:
         """Return the newest version before any load, and the tables with commits that no source has."""
-        return self._ledger.version(), {name for name in self._with_history if not self._receipts.is_following(name)}
+        return self._ledger.version(), {name for name in self._written if not self._receipts.is_following(name)}
 
     @property
     def unchanged(self) -> frozenset[str]:
@@ -158,21 +164,38 @@ class TableLoader:
         """Return the tables that can be queried. A failed load has rolled back the tables loaded before it."""
         return self._loaded if self._fresh and not self.problems else tables_of(self._cursor)
 
-    def versions(self, keep: int, tables: Mapping[str, TableSchema]) -> tuple[int, ...]:
-        """Return the versions that can be read, including a new one if tables were loaded.
+    def check_history(self, history: HistoryCheck) -> list[ModelProblem]:
+        """Return the problems of branches, and give up the versions that violate a key or a reference."""
+        self._drop_versions(*history.find_last_violation(self._ledger.kept()))
+        return [*history.check_branches(self.branches().values())]
 
-        If rows were replaced, older versions and branches cannot be read any more, and are dropped.
-        """
-        if self.replaced or not self._ledger.version():
-            for branch in self._ledger.branches().values():
-                Overlay(self._cursor, branch, tables).remove()
-                self._ledger.remove_branch(branch.name)
-            return self._ledger.advance()
-        return self._ledger.advance(keep) if self.changed else self._ledger.kept()
+    def advance_version(self) -> None:
+        """Add a version if tables were loaded."""
+        if self.changed or not self._ledger.version():
+            self._save_versions()
+            self._ledger.advance(self._keep)
+
+    def finish(self) -> tuple[int, ...]:
+        """Return the versions that can be read."""
+        last, reason = self._dropped
+        if last >= self._ledger.kept()[0]:
+            self._save_versions()
+            self._ledger.drop_versions(last)
+            self.reports.append(f"the versions up to {last} are no longer kept, because {reason}")
+        if not self._fresh:
+            self._ledger.confirm_loads()
+        return self._ledger.kept()
 
     def branches(self) -> dict[str, Branch]:
-        """Return the remaining branches."""
+        """Return the branches."""
         return self._ledger.branches()
+
+    def _save_versions(self) -> None:
+        if not self._fresh:
+            self._savepoint.save_versions()
+
+    def _drop_versions(self, last: int, reason: str) -> None:
+        self._dropped = max(self._dropped, (last, reason))
 
     def _named(self, tables: Iterable[Table]) -> list[Table]:
         """Return the tables with valid names, which must differ in more than case."""
@@ -193,11 +216,19 @@ class TableLoader:
         if types is None:
             return
         if table.name in self._present and self._parts.has_moved(table):
-            has_history = table.name in self._with_history
-            if losses := [*self._parts.find_losses(table, self.branches(), has_history=has_history)]:
+            has_commits = table.name in self._written
+            if losses := [*self._parts.find_losses(table, self.branches(), has_commits=has_commits)]:
                 self.problems += losses
                 return
-            self._drop(table)
+            self._drop(table.name, "placement")
+        elif table.name not in self._present and not self._fresh:
+            if stored := next((name for name in self._present if name.lower() == table.name.lower()), None):
+                if stored in self._written or self.branches():
+                    text = f"the database holds this table as {stored!r}, and it cannot be renamed. Spell it that way."
+                    self._add(table.path, "TABLE_DIFFERS", text, of_key=True)
+                    return
+                self._drop(stored, "spelling")
+            self._savepoint.note_new_table(table.name)
         if table.source is None:
             self._create_empty(table, types)
             return
@@ -206,24 +237,25 @@ class TableLoader:
         else:
             self._reload(table, table.source, types)
 
-    def _drop(self, table: Table) -> None:
+    def _drop(self, name: str, changed: str) -> None:
         """Remove a stored table, so that it is loaded like a new one."""
-        drop_table(self._cursor, table.name)
-        self._receipts.forget(table.name)
-        self._present -= {table.name}
-        self._with_history -= {table.name}
-        self.replaced = True
-        self.reports.append(f"table {table.name} is loaded again, because its placement has changed")
+        self._savepoint.save_records(name)
+        self._savepoint.save_rows(name)
+        self._receipts.forget(name)
+        self._present -= {name}
+        self._drop_versions(self._ledger.version(), f"the {changed} of table {name} has changed")
+        self.reports.append(f"table {name} is loaded again, because its {changed} has changed")
 
     def _migrate(self, table: Table) -> None:
         """Give the declared columns to a table that keeps its rows."""
         if not (types := self._types(table)):
             return
-        migration = ColumnMigration(self._cursor, table, types, has_history=table.name in self._with_history)
+        migration = ColumnMigration(self._cursor, table, types, has_commits=table.name in self._written)
         if problems := list(migration.find_problems()):
             self.problems += problems
             return
         try:
+            self.widenings += migration.list_widenings()
             changes = migration.apply()
         except DatabaseError as error:
             text = f"the columns of table {table.name!r} cannot be changed: {error.reason.splitlines()[0].rstrip('.')}."
@@ -281,7 +313,6 @@ class TableLoader:
             columns = ", ".join(f"CAST(NULL AS {kind.sql}) AS {quote(name)}" for name, kind in types.items())
             self._replace(table, f"(SELECT {columns} LIMIT 0)")
             self._parts.record(table)
-            self.changed = True
 
     def _reload(self, table: Table, source: Source, types: Mapping[str, DataType]) -> None:
         """Load a table if it is new, or if its source requires it."""
@@ -305,7 +336,7 @@ class TableLoader:
             if is_due:
                 self.problems.append(missing_file(table, source, error))
             return
-        now = LoadRecord(fingerprint(files, source, table.settings), is_confirmed=not self._provisional)
+        now = LoadRecord(fingerprint(files, source, table.settings))
         is_same = last is not None and last.is_confirmed and last.files == now.files
         if not is_due or (is_same and source.reload == "if-changed"):
             if last is not None:
@@ -322,7 +353,6 @@ class TableLoader:
                     if table.parts is not None:
                         self._parts.record(table, hash_files(local, source.settings.over(table.settings)))
                     self._ledger.set_load(table.name, now, is_first=self._fresh)
-                    self.changed = True
         except FileRefusedError as error:
             self._refuse_file(table, source, error)
         except PermissionError as error:
@@ -334,8 +364,8 @@ class TableLoader:
         """Load the current snapshot of a lake table, unless the table keeps its rows or has these already."""
         snapshot = open_snapshot(source)
         receipt = snapshot.make_receipt(table.name)
-        now = LoadRecord(f"{fingerprint((), source)} {snapshot.identity}", is_confirmed=not self._provisional)
-        is_same = last == replace(now, is_confirmed=True) and self._receipts.version(receipt) is not None
+        now = LoadRecord(f"{fingerprint((), source)} {snapshot.identity}")
+        is_same = last == now and self._receipts.version(receipt) is not None
         if not is_due or (is_same and source.reload == "if-changed"):
             if last is not None:
                 self._warn_if_outdated(table, source, last, is_same=is_same)
@@ -349,7 +379,6 @@ class TableLoader:
                 self._ledger.set_load(table.name, now, is_first=self._fresh)
                 self._receipts.record(receipt, [table.name], 0)
                 self._parts.record(table, " ".join(snapshot.position))
-                self.changed = True
         self._cursor.execute("RESET preserve_insertion_order")
 
     def _warn_if_outdated(self, table: Table, source: Source, last: LoadRecord, *, is_same: bool) -> None:
@@ -417,13 +446,40 @@ class TableLoader:
 
     def _replace(self, table: Table, rows: str) -> int:
         """Replace the rows of a table, and return their number."""
-        self.replaced |= table.name in self._present
         self._reloaded.add(table.name)
+        self.changed |= table.name not in self._present
         if self._fresh:  # in memory, hidden columns would take 16 bytes for each row of a table that may never change
             return self._cursor.count(f"CREATE OR REPLACE TABLE {quote(table.name)} AS FROM {rows}")
+        if table.name not in self._present:
+            self._receipts.forget(table.name)
+            return load_rows(self._cursor, table.name, rows)
+        self._savepoint.save_records(table.name)
         self._receipts.forget(table.name)
-        drop_table(self._cursor, table.name)
-        return load_rows(self._cursor, table.name, rows)
+        reload, version = TableReload(self._cursor, table, rows), self._ledger.version()
+        if not reload.changes_nothing():
+            self.changed, version = True, self._ledger.next_version()
+            self._commit_reload(table, reload, version)
+        reload.close(version)
+        return reload.count
+
+    def _commit_reload(self, table: Table, reload: TableReload, version: int) -> None:
+        branches, newest = self.branches().values(), self._ledger.version()
+        if not (misfit := reload.explain_misfit()):
+            oldest = (*self._ledger.kept(), version)[-self._keep :][0]
+            if oldest < newest and reload.has_long_history(oldest):
+                self._drop_versions(newest - 1, f"they need too many rows of table {table.name}")
+                oldest = newest
+            reload.commit(version, oldest, {branch.base for branch in branches if not branch.follows})
+        elif dependent := reload.list_dependent(branches):
+            text = (
+                f"table {table.name!r} cannot be loaded again: {misfit}, which does not fit the rows of the branches"
+                f" {', '.join(map(repr, dependent))}. Declare the old type in `columns`. Or start once"
+                f" {'with `reload: never`' if table.source else 'without this table'}, and delete these branches."
+            )
+            self._add(table.path, "TABLE_DIFFERS", text, of_key=True)
+        else:
+            reload.replace()
+            self._drop_versions(newest, f"in table {table.name}, {misfit}")
 
     def _unknown(self, table: Table, found: Sequence[str]) -> bool:
         """Report declared columns that the files do not have, and return whether there are any."""

@@ -20,6 +20,7 @@ if TYPE_CHECKING:
 FORMAT = 3
 NUMBER = f"{META}.format"
 PROVED_KEYS = f"{META}.proved_keys"
+SAVEPOINT = f"{META}.savepoint"
 
 
 def migrate(cursor: Cursor, path: str) -> None:
@@ -49,13 +50,14 @@ def _add_number(cursor: Cursor) -> None:
     cursor.execute(f"CREATE TABLE {NUMBER} AS SELECT {FORMAT}::BIGINT AS version")
 
 
-def _add_proved_keys(cursor: Cursor) -> None:
-    """Create the record of proved keys. It is empty, so the start checks all keys once more.
+def _add_start_records(cursor: Cursor) -> None:
+    """Create the savepoint and the record of proved keys. That is empty, so the start checks all keys once more.
 
     Format 3 also allows loaded rows without an id beside a branch, and hidden columns in tables without a history.
     """
     cursor.execute(f"CREATE TABLE {PROVED_KEYS} (table_name VARCHAR, rules VARCHAR)")
+    cursor.execute(f"CREATE TABLE {SAVEPOINT} (kind VARCHAR, table_name VARCHAR, detail VARCHAR)")
 
 
-MIGRATIONS: Mapping[int, Callable[[Cursor], None]] = MappingProxyType({1: _add_number, 2: _add_proved_keys})
+MIGRATIONS: Mapping[int, Callable[[Cursor], None]] = MappingProxyType({1: _add_number, 2: _add_start_records})
 """For each format, the function that migrates it to the next one."""

@@ -24,7 +24,7 @@ class LoadRecord:
 
     files: str  # the fingerprint of the loaded files
     reader: int = READER  # the version of the file reader; 0 for version 1 if no warning was logged yet
-    # Whether the application has started with the table. Otherwise the next start loads it again.
+    # False if a release up to 0.5 has loaded the table and then failed to start. The next start loads it again.
     is_confirmed: bool = True
 
     @classmethod

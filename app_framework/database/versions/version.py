@@ -191,6 +191,12 @@ class Ledger:
             self.entries = replace(self.entries, kept=kept)
         return kept
 
+    def drop_versions(self, last: int) -> None:
+        """Stop keeping the versions up to one that is not the newest."""
+        self._write(f"DELETE FROM {META}.versions WHERE version <= ?", [last])
+        if self.entries is not None:
+            self.entries = replace(self.entries, kept=tuple(each for each in self.entries.kept if each > last))
+
     def advance_branch(self) -> int:
         """Return the version for a commit to a branch. The number is not used for other data."""
         version = self._next(self.kept())
@@ -221,7 +227,7 @@ class Ledger:
         self._write(f"INSERT INTO {META}.sources (table_name, fingerprint) VALUES (?, ?)", [table, str(load)])
 
     def confirm_loads(self) -> None:
-        """Record that the application has started with the loaded tables."""
+        """Remove the marks that a failed start of an earlier release has left on its loads."""
         confirmed = rf"regexp_replace(fingerprint, '{UNCONFIRMED}', '\1:')"
         self._write(
             f"UPDATE {META}.sources SET fingerprint = {confirmed} WHERE regexp_matches(fingerprint, '{UNCONFIRMED}')"

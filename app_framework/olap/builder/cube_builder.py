@@ -180,6 +180,10 @@ class _CubeBuilder:
             self._dimensions.measured = OriginFinder(cube, self._draft, self.reader).found()
         self._check_calendars()
         model = self._model()
+        if self.database._widenings:
+            from app_framework.olap.builder.widened_columns import check_widened_columns  # few starts widen a column
+
+            self.reader.problems += check_widened_columns(model, self.database._widenings)
         return replace(model, keeping=self._materialization_policy(model), definition=cube)
 
     def _check_calendars(self) -> None:

@@ -119,7 +119,7 @@ def test_a_file_keeps_rows_versions_and_never_repeats_a_number(tmp_path: Path) -
         assert database.commit([Insert("orders", [{"id": 2}])]).version > max(made)
 
 
-def test_a_source_that_is_loaded_anew_takes_the_place_of_rows_and_versions(tmp_path: Path) -> None:
+def test_a_source_that_is_loaded_anew_replaces_the_rows_in_a_new_version(tmp_path: Path) -> None:
     file, csv = tmp_path / "d.duckdb", tmp_path / "t.csv"
     csv.write_text("id\n1\n")
     table = Table("t", Source.of(csv=csv, reload="on-start"), key=["id"])
@@ -128,7 +128,7 @@ def test_a_source_that_is_loaded_anew_takes_the_place_of_rows_and_versions(tmp_p
         assert rows_at(database, table="t") == [(1,), (2,)]
     with Database.open(file, tables=[table]) as database:
         assert rows_at(database, table="t") == [(1,)]
-        assert len(database.versions) == 1
+        assert rows_at(database, database.versions[-2], table="t") == [(1,), (2,)]
 
 
 def test_select_star_and_the_schema_show_no_column_of_ours(database: Database) -> None:

@@ -10,7 +10,7 @@ import pytest
 from app_framework.database import Database, DatabaseError, Insert, ModelError, Source, Table
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.database.loading import table_loader
-from app_framework.database.versions.version import Ledger
+from app_framework.database.versions.savepoint import Savepoint
 from app_framework.olap.autoconfigure import OlapAutoConfiguration
 from app_framework.testing import ContextRunner
 
@@ -55,12 +55,12 @@ def test_a_commit_fails_if_the_next_start_would_replace_its_rows(
     (tmp_path / "sales.csv").write_text("id\n1\n")
     tables = [Table("sales", Source.of(csv=tmp_path / "sales.csv"))]
 
-    def refuse(_: Ledger) -> None:
+    def refuse(*_: object) -> None:
         raise DatabaseError("shop.duckdb", "the disk is full")
 
     with Database.open(tmp_path / "shop.duckdb", tables=tables, provisional=True) as database:
         with monkeypatch.context() as full:
-            full.setattr(Ledger, "confirm_loads", refuse)
+            full.setattr(Savepoint, "note_commit", refuse)
             with pytest.raises(DatabaseError, match="full"):
                 database.commit([Insert("sales", [{"id": 2}])])
         database.commit([Insert("sales", [{"id": 3}])])

@@ -71,6 +71,11 @@ def test_placing_a_table_never_drops_written_rows(orders, tmp_path, branch):
         assert database.version == version
 
     reloaded = replace(orders, source=replace(orders.source, reload="on-start"), parts=place("a"))
+    if branch != "master":
+        with pytest.raises(ModelError, match="the branches 'plan'"):
+            Database.open(tmp_path / "db", tables=[reloaded])
+        with Database.open(tmp_path / "db") as database:
+            database.delete_branch(branch).result()
     with Database.open(tmp_path / "db", tables=[reloaded]) as database:
         assert "parts 1, 3 of 3" in repr(database.tables["orders"])
         with pytest.raises(ReadOnlyTableError, match="Write to its source: its CSV files"):

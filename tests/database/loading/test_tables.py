@@ -225,7 +225,8 @@ def test_versions_grow_and_never_come_back(tmp_path: Path) -> None:
     clock, path = FixedClock(), tmp_path / "t.duckdb"
     table = Table("t", Source.of(csv=write(tmp_path / "a.csv", "x\n1\n"), reload="on-start"))
     versions = []
-    for _ in range(2):
+    for x in range(2):
+        write(tmp_path / "a.csv", f"x\n{x}\n")
         with Database.open(path, tables=[table], clock=clock) as database:
             versions.append(database.version)
     path.unlink()

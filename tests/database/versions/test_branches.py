@@ -166,7 +166,7 @@ def test_wrong_names_and_too_many_branches_are_refused() -> None:
 
 
 @pytest.mark.slow
-def test_a_table_that_is_loaded_anew_ends_branches_and_a_new_table_does_not(tmp_path: Path) -> None:
+def test_branches_outlast_a_new_table_and_a_reload(tmp_path: Path) -> None:
     file, csv = tmp_path / "d.duckdb", tmp_path / "t.csv"
     csv.write_text("n\n1\n")
     with opened(file) as database:
@@ -175,7 +175,7 @@ def test_a_table_that_is_loaded_anew_ends_branches_and_a_new_table_does_not(tmp_
     with Database.open(file, tables=[STOCK, LOG, Table("t", Source.of(csv=csv))]) as database:
         assert rows(database, "b", "log") == [(1,)]
     with Database.open(file, tables=[STOCK, LOG, Table("t", Source.of(csv=csv, reload="on-start"))]) as database:
-        assert (dict(database.branches), len(database.versions)) == ({}, 1)
+        assert rows(database, "b", "log") == [(1,)]
 
 
 NAMES = st.sampled_from(["a", "b", "master"])

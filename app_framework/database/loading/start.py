@@ -1,0 +1,83 @@
+"""The start of a database: one commit that migrates, loads and checks its tables."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from contextlib import closing
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from app_framework._internal.clock import Clock
+from app_framework.database.commits.history_check import HistoryCheck
+from app_framework.database.commits.integrity import ReferenceCheck, check_rows, renew_proofs
+from app_framework.database.errors import ModelError
+from app_framework.database.loading.table_loader import TableLoader
+from app_framework.database.loading.widening import Widening, check_widenings
+from app_framework.database.model.schema import Reference, Table, TableSchema
+from app_framework.database.versions.file_format import migrate
+from app_framework.database.versions.savepoint import Savepoint
+from app_framework.database.versions.version import Branch, Ledger
+
+if TYPE_CHECKING:
+    from app_framework.database.engine.duckdb import Engine
+    from app_framework.database.engine.postponed import PostponedStatements
+
+
+@dataclass(frozen=True, slots=True)
+class Start:
+    """The state of a database after its tables were loaded."""
+
+    tables: Mapping[str, TableSchema]
+    references: tuple[Reference, ...]
+    versions: tuple[int, ...]
+    branches: Mapping[str, Branch]
+    found_version: int  # the newest version before the start
+    written: set[str]  # the tables with commits that no source has
+    widenings: list[Widening]
+    reports: list[str]
+
+
+def start_tables(
+    engine: Engine,
+    tables: Sequence[Table],
+    references: Sequence[str | Reference],
+    clock: Clock,
+    keep: int,
+    postponed: PostponedStatements | None = None,
+    *,
+    provisional: bool,
+) -> Start:
+    """Undo an unconfirmed start, and make the stored tables fit the declared ones. See `Database.open`."""
+    with closing(engine.cursor()) as cursor:
+        reports = []
+        if not engine.is_new:
+            with cursor.transaction():
+                migrate(cursor, engine.path)
+                if Savepoint(cursor).roll_back(Ledger(cursor, clock)):
+                    reports.append("the last start did not succeed, so its changes to the tables were undone")
+        loader = TableLoader(engine, cursor, clock, fresh=engine.is_new, keep=keep, postponed=postponed)
+        with closing(loader), cursor.transaction():
+            stored = loader.find_stored()
+            loaded = loader.load(tables)
+            check = ReferenceCheck(loaded, [table.name for table in tables])
+            checked = check.read(references)
+            problems = [*loader.problems, *check.problems]
+            is_stored = not (engine.is_new or problems)
+            # The history of a table still satisfies the old rules after a reload.
+            proved = renew_proofs(cursor, loaded, checked, loaded.keys()) if is_stored else set()
+            unproved = (loader.held() & loaded.keys()) - loader.empty - (proved & loader.unchanged)
+            problems += check_rows(cursor, {name: loaded[name] for name in unproved}, tables, check.references)
+            if problems:
+                raise ModelError(problems)
+            loader.advance_version()
+            if is_stored:
+                changed = {name: table for name, table in loaded.items() if name not in proved}
+                problems += check_widenings(cursor, loader.widenings, loaded, checked)
+                problems += loader.check_history(HistoryCheck(cursor, changed, tables, check.references))
+            if problems:
+                raise ModelError(problems)
+            versions = loader.finish()
+        if is_stored and not provisional:
+            with cursor.transaction():
+                Savepoint(cursor).release()
+    return Start(loaded, checked, versions, loader.branches(), *stored, loader.widenings, reports + loader.reports)
