@@ -4,13 +4,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Literal
 
 from app_framework.database.model.changes import Condition
 from app_framework.database.model.quoting import names, quote
+from app_framework.database.model.rows import Row
 from app_framework.database.model.schema import TableSchema
 from app_framework.database.model.values import Bound
+from app_framework.database.versions.hidden_keys import IDS_MAX, HiddenKeys
 from app_framework.database.versions.history import (
     FROM,
     ID,
@@ -18,12 +21,13 @@ from app_framework.database.versions.history import (
     DataView,
     Effect,
     create_history,
+    list_meta_tables,
     number_rows,
     present_rows,
     remove_rows,
     removed_rows,
     rows_at,
-    tables_with_history,
+    select_histories,
 )
 from app_framework.database.versions.version import META, Branch
 
@@ -36,6 +40,33 @@ MASTER = "master"
 _ADDED, _LEFT_OUT = "+", "~"
 _FOLLOWS = ">"
 """Precedes the name of a following branch in the names of its tables, which have other columns."""
+
+
+@dataclass(frozen=True, slots=True)
+class OwnRows:
+    """The changes of a branch to one table, as SQL."""
+
+    added: str
+    hidden: str  # has the values of `columns` in the rows of master that the branch leaves out
+    columns: Sequence[str]
+
+    def subtract(self, rows: str) -> str:
+        """Return those of master's rows that the branch keeps. They must have their ids."""
+        return _match(rows, "ANTI", self.hidden, self.columns)
+
+    def intersect(self, rows: str) -> str:
+        """Return those of master's rows that the branch leaves out. They must have their ids."""
+        return _match(rows, "SEMI", self.hidden, self.columns)
+
+
+@dataclass(frozen=True, slots=True)
+class BranchView:
+    """The differences between a branch and master, for readers that reuse what they know about master."""
+
+    state: Branch
+    newest: int  # the newest version of master that the reader sees
+    changed: Mapping[str, int]  # for each table with a history, a version from which on master has not changed it
+    own: Mapping[str, OwnRows]  # for each table to which the branch has written
 
 
 class Overlay:
@@ -62,33 +93,41 @@ class Overlay:
         self._label = _FOLLOWS + branch.name if branch.follows else branch.name
         self._cursor = cursor
         self._tables = tables
-        self._with_history = tables_with_history
-        rows = cursor.rows(
-            "SELECT table_name FROM duckdb_tables() "
-            "WHERE database_name = current_database() AND schema_name = ? AND starts_with(table_name, ?)",
-            [META, f"{_ADDED}{self._label}{_ADDED}"],
-        )
-        self._written = {str(row[0]).removeprefix(f"{_ADDED}{self._label}{_ADDED}") for row in rows}
+        stored, prefix = list_meta_tables(cursor), f"{_ADDED}{self._label}{_ADDED}"
+        self._written = {name.removeprefix(prefix) for name in stored if name.startswith(prefix)}
+        self._with_history = set(select_histories(stored)) if tables_with_history is None else tables_with_history
 
-    def view(self) -> DataView:
-        """Return the tables as seen by a reader of the branch."""
-        changed = tables_with_history(self._cursor) & self._tables.keys()
-        return DataView(self.branch.version, {name: self.source(self._tables[name]) for name in changed})
+    def view(self, newest: int, find_change: Callable[[str], int], keys: HiddenKeys | None) -> DataView:
+        """Return the tables as seen by a reader of the branch.
+
+        Args:
+            newest: the newest version of master in the reader's transaction.
+            find_change: returns a version from which on a table of master is unchanged.
+            keys: the earlier findings for this branch.
+        """
+        with_history = self._with_history & self._tables.keys()
+        base, changed = self.branch.base, {name: min(find_change(name), newest) for name in with_history}
+        sources, own = {}, {}
+        for name, version in changed.items():
+            table = self._tables[name]
+            if name in self._written:
+                own[name] = self._find_own_rows(table, version, keys)
+                rows = present_rows(table) if version <= base else rows_at(table, base, ID)
+                sources[name] = self._add_own_rows(table, own[name].subtract(rows))
+            else:
+                sources[name] = quote(name) if version <= base else rows_at(table, base)
+        return DataView(self.branch.version, sources, BranchView(self.branch, newest, changed, own))
 
     def source(self, table: TableSchema) -> str:
         """Return the rows of a table with a history, as SQL."""
         if table.name not in self._written:
             return rows_at(table, self.branch.base)
-        columns = names(table.columns)
-        return (
-            f"(SELECT {columns} FROM {self._kept(table)} AS kept UNION ALL SELECT {columns} FROM {self._added(table)})"
-        )
+        return self._add_own_rows(table, self._kept(table))
 
     def prepare(self, table: TableSchema) -> int:
         """Create the history of a table and the branch's own tables for it, unless they exist. See `create_history`."""
-        known = set(tables_with_history(self._cursor)) if self._with_history is None else self._with_history
-        widened = 0 if table.name in known else create_history(self._cursor, table)
-        known.add(table.name)
+        widened = 0 if table.name in self._with_history else create_history(self._cursor, table)
+        self._with_history.add(table.name)
         if table.name not in self._written:
             columns = names(table.columns)
             self._cursor.execute(
@@ -116,7 +155,7 @@ class Overlay:
         hide, columns = f"INSERT INTO {self._left_out(table)} BY NAME", self._list_left_out_columns(table)
         left_out = self._cursor.count(f"{hide} SELECT {columns} FROM {kept} {where}", bound)
         if self.branch.follows and table.key:  # master may have these keys by now, or get them later
-            own = _subtract(self._added(table), self._left_out(table), table.key)
+            own = _match(self._added(table), "ANTI", self._left_out(table), table.key)
             self._cursor.execute(f"{hide} SELECT * FROM {own} {where}", bound)
         return left_out + self._cursor.count(f"DELETE FROM {self._added(table)} {where}", bound)
 
@@ -160,12 +199,35 @@ class Overlay:
 
     def _kept(self, table: TableSchema, present: str = "") -> str:
         """Return the rows of the base version that the branch has not removed, with their ids, as SQL."""
-        base = rows_at(table, self.branch.base, ID, present=present)
+        return self._describe_own_rows(table).subtract(rows_at(table, self.branch.base, ID, present=present))
+
+    def _add_own_rows(self, table: TableSchema, kept: str) -> str:
+        columns = names(table.columns)
+        return f"(SELECT {columns} FROM {kept} AS kept UNION ALL SELECT {columns} FROM {self._added(table)})"
+
+    def _describe_own_rows(self, table: TableSchema) -> OwnRows:
+        added, left_out, key = self._added(table), self._left_out(table), names(table.key)
         if not (self.branch.follows and table.key):
-            return _subtract(base, self._left_out(table), [ID])
-        key = names(table.key)
-        hidden = f"(SELECT {key} FROM {self._left_out(table)} UNION ALL SELECT {key} FROM {self._added(table)})"
-        return _subtract(base, hidden, table.key)
+            return OwnRows(added, left_out, [ID])
+        return OwnRows(added, f"(SELECT {key} FROM {left_out} UNION ALL SELECT {key} FROM {added})", table.key)
+
+    def _find_own_rows(self, table: TableSchema, changed: int, keys: HiddenKeys | None) -> OwnRows:
+        """Return the changes to a table in the form that is fastest to read, which hides rows by their ids."""
+        own, hidden = self._describe_own_rows(table), self._left_out(table)
+        if keys is None or ID in own.columns:
+            return own
+
+        def read(since: int | None) -> list[Row]:
+            rows = present_rows(table) if changed <= self.branch.base else rows_at(table, self.branch.base, ID, FROM)
+            rows = rows if since is None else f"(FROM {rows} WHERE {quote(FROM)} > {since})"
+            further = _match(own.intersect(rows), "ANTI", self._left_out(table), [ID])
+            return self._cursor.rows(f"SELECT {quote(ID)} FROM {further} LIMIT {IDS_MAX + 1}")
+
+        if (ids := keys.find_ids(self.branch, table.name, changed, read)) is None:
+            return own
+        if ids:
+            hidden = f"(SELECT {quote(ID)} FROM {hidden} UNION ALL SELECT unnest(CAST('{sorted(ids)}' AS BIGINT[])))"
+        return OwnRows(own.added, hidden, [ID])
 
     def _list_left_out_columns(self, table: TableSchema) -> str:
         return names([ID, *table.columns] if self.branch.follows else [ID])
@@ -223,10 +285,10 @@ class Trunk:
         self._cursor.append(present_rows(table), [*table.columns, FROM], [row + version for row in rows])
 
 
-def _subtract(rows: str, hidden: str, columns: Sequence[str]) -> str:
-    """Return the rows that no hidden row equals in some columns, as SQL."""
+def _match(rows: str, join: Literal["SEMI", "ANTI"], hidden: str, columns: Sequence[str]) -> str:
+    """Return the rows that equal a hidden row in some columns, or the others, as SQL."""
     same = " AND ".join(f"left_out.{quote(each)} = base.{quote(each)}" for each in columns)
-    return f"(FROM {rows} AS base ANTI JOIN {hidden} AS left_out ON {same})"
+    return f"(FROM {rows} AS base {join} JOIN {hidden} AS left_out ON {same})"
 
 
 def _select_stored(table: TableSchema, batch: str) -> str:

@@ -9,7 +9,7 @@ them takes time and memory for each row. Other tables are plain until their firs
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Hashable, Mapping, Sequence
 from dataclasses import dataclass, field
 from types import MappingProxyType
 from typing import TYPE_CHECKING
@@ -22,6 +22,7 @@ from app_framework.database.versions.version import META
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
+    from app_framework.database.versions.branches import BranchView
 
 FROM, TO = "#from", "#to"
 """The versions that have a row: from the first number, null for loaded rows, until just before the second."""
@@ -44,6 +45,12 @@ class DataView:
     version: int  # the number of the version
     # The SQL after FROM for tables that were different in this version. Other tables are read by their name.
     sources: Mapping[str, str] = field(default_factory=lambda: MappingProxyType({}))
+    _branch: BranchView | None = field(default=None, repr=False, compare=False)
+
+    @property
+    def _state(self) -> Hashable:
+        """A value that identifies the rows. A following branch shares the numbers of its versions with master."""
+        return self._branch.state if self._branch else self.version
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,11 +117,18 @@ def tables_of(cursor: Cursor, database: str | None = None) -> frozenset[str]:
 
 def tables_with_history(cursor: Cursor) -> frozenset[str]:
     """Return the names of the tables with a history, which are those that commits have changed."""
-    rows = cursor.rows(
-        "SELECT table_name FROM duckdb_tables() WHERE database_name = current_database()"  # not those of a copy
-        f" AND schema_name = '{META}' AND starts_with(table_name, '{PREFIX}')"
-    )
-    return frozenset(str(row[0]).removeprefix(PREFIX) for row in rows)
+    return select_histories(list_meta_tables(cursor))
+
+
+def list_meta_tables(cursor: Cursor) -> list[str]:
+    """Return the names of the framework's own tables, without those of an attached copy."""
+    inside = f"database_name = current_database() AND schema_name = '{META}'"
+    return [str(name) for (name,) in cursor.rows(f"SELECT table_name FROM duckdb_tables() WHERE {inside}")]
+
+
+def select_histories(meta_tables: Sequence[str]) -> frozenset[str]:
+    """Return the names of the tables whose removed rows are among the framework's own tables."""
+    return frozenset(name.removeprefix(PREFIX) for name in meta_tables if name.startswith(PREFIX))
 
 
 def has_hidden_columns(cursor: Cursor, name: str) -> bool:

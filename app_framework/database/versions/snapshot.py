@@ -8,9 +8,11 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING, TypeVar
 
 from app_framework._internal.clock import Clock
+from app_framework._internal.recent import RecentValues
 from app_framework.database.errors import VersionGoneError
 from app_framework.database.model.schema import TableSchema
 from app_framework.database.versions.branches import MASTER, Overlay
+from app_framework.database.versions.hidden_keys import HiddenKeys
 from app_framework.database.versions.history import (
     UNCHANGED,
     DataView,
@@ -28,6 +30,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 WANTED_MAX = 10_000
+BRANCH_VIEWS_MAX = 64
 QUIET_S = 1.0
 """The time after a commit in which another one is likely. Reads then use a transaction, to avoid running twice."""
 
@@ -72,6 +75,9 @@ class Snapshots:
         self._begun = 0
         self._ended = 0
         self._wanted: list[int] = []  # the first version of each block of `keeping`
+        self._opened = kept[-1]
+        self._hidden_keys = {name: HiddenKeys(each, is_new=False) for name, each in branches.items()}
+        self._branch_views = RecentValues[tuple[Branch, int], DataView](BRANCH_VIEWS_MAX)
 
     @property
     def newest(self) -> int:
@@ -157,6 +163,10 @@ class Snapshots:
         try:
             yield
             self.kept, self.branches = kept, branches
+            known = self._hidden_keys
+            self._hidden_keys = {
+                name: known.get(name) or HiddenKeys(each, is_new=True) for name, each in branches.items()
+            }
         except BaseException:
             self.changes = before
             raise
@@ -180,18 +190,32 @@ class Snapshots:
             VersionGoneError: the version is not kept.
             NoSuchBranchError: there is no such branch.
         """
-        ledger = Ledger(cursor, self._clock)
         if branch != MASTER:
-            known = ledger.branch(branch)
-            if version not in (None, known.version):
-                earlier = known._list_states(ledger.kept()).get(version or 0)
-                if earlier is None:
-                    raise VersionGoneError(version or 0, known.version)
-                known = earlier
-            return Overlay(cursor, known, self._tables).view()
-        kept = ledger.kept()
+            return self._view_branch(cursor, version, branch)
+        kept = Ledger(cursor, self._clock).kept()
         if version is None or version == kept[-1]:
             return DataView(kept[-1])
         if version not in kept:
             raise VersionGoneError(version, kept[-1])
         return view_at(cursor, self._tables, version)
+
+    def _view_branch(self, cursor: Cursor, version: int | None, name: str) -> DataView:
+        ledger, ended = Ledger(cursor, self._clock), self._ended
+        branch, kept = self.branches.get(name), ledger.kept()
+        is_settled = ended == self._begun  # otherwise, the transaction may have begun on either side of a commit
+        if branch is None or not is_settled:
+            branch = ledger.branch(name)
+        if version not in (None, branch.version):
+            earlier = branch._list_states(kept).get(version or 0)
+            if earlier is None:
+                raise VersionGoneError(version or 0, branch.version)
+            branch = earlier
+        if not is_settled or (view := self._branch_views.get((branch, ended))) is None:
+            view = Overlay(cursor, branch, self._tables).view(kept[-1], self._find_change, self._hidden_keys.get(name))
+            if is_settled:
+                self._branch_views.keep((branch, ended), view)
+        return view
+
+    def _find_change(self, table: str) -> int:
+        """Return a version from which on a table of master is unchanged."""
+        return self.changes.get(table, UNCHANGED).last or self._opened

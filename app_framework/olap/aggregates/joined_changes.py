@@ -8,10 +8,11 @@ customer does not make anybody read all orders.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from app_framework._internal.recent import RecentValues
 from app_framework.database.model.quoting import quote
 
 if TYPE_CHECKING:
@@ -20,6 +21,7 @@ if TYPE_CHECKING:
     from app_framework.olap.optimizer.statistics import Run
 
 KEYS_MAX = 10_000
+CHECKS_MAX = 64
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,36 +38,44 @@ class JoinedChanges:
     Args:
         tree: the tables of the cube.
         paths: the joins that the result reads.
+        columns: the columns that it reads of each table; by default all.
 
     Attributes:
         tables: the names of the joined tables and of the base table.
     """
 
-    def __init__(self, tree: JoinTree, paths: Iterable[Path]) -> None:
+    def __init__(
+        self, tree: JoinTree, paths: Iterable[Path], columns: Mapping[str, Sequence[str]] | None = None
+    ) -> None:
+        self._columns = columns
         self._tree = tree
         self._joins = tree.needed(paths)
         self.tables = frozenset({tree.base.name, *(join.table.name for join in self._joins)})
         self._unmatched: dict[Path, _UnmatchedKeys] = {}
-        self._last_check: tuple[object, bool] = None, False
+        self._checks = RecentValues[Hashable, bool](CHECKS_MAX)
 
     def allow_correction(self, changed: ChangedRows, run: Run) -> bool:
         """Return whether a result can be corrected by reading only the added and removed rows of the base table."""
-        if changed.since > changed.view.version or not all(map(changed.are_known, self.tables)):
+        if not changed.is_readable or not all(map(changed.are_known, self.tables)):
             return False
         joins = [join for join in self._joins if changed.may_differ(join.table.name)]
         if not joins:
             return True
-        changes, version = changed.database.changes, changed.view.version
-        state = changed.since, [min(changes(join.table.name).last, version) for join in self._joins]
-        checked, is_allowed = self._last_check
-        if checked != state:
+        changes, branch = changed.database.changes, changed.view._branch
+        version = branch.state.base if branch else changed.view.version
+        lasts = tuple(min(changes(join.table.name).last, version) for join in self._joins)
+        own = branch and (branch.state._changed if branch.state.follows and version >= changed.since else branch.state)
+        if (is_allowed := self._checks.get(state := (changed.since, lasts, own))) is None:
             is_allowed = not any(self._is_joined(join, changed, run) for join in joins)
-            if self._is_undisturbed(changed) and all(changes(join.table.name).last <= version for join in joins):
-                self._last_check = state, is_allowed
+            is_settled = branch or all(changes(join.table.name).last <= version for join in joins)
+            if is_settled and self._is_undisturbed(changed):
+                self._checks.keep(state, is_allowed)
         return is_allowed
 
     def _is_undisturbed(self, changed: ChangedRows) -> bool:
         """Return whether statements saw the earlier version, even if they ran beside a commit without a transaction."""
+        if changed.view._branch:  # it is always read in a transaction
+            return True
         changes = changed.database.changes
         return all(changed.are_known(name) and changes(name).first <= changed.view.version for name in self.tables)
 
@@ -76,7 +86,7 @@ class JoinedChanges:
             return False
         name, parent = join.table.name, self._tree.joins[join.path[:-1]]
         earlier = self._tree.at({table: changed.write_earlier(table) for table in self.tables})
-        rows = f"{changed.write_added(name)} UNION ALL {changed.write_removed(name)}"
+        rows = " UNION ALL ".join(self._write_changes(join, changed, run))
         if join.flat is not None:  # a node also changes the rows of its relatives
             old, new = (join.flat.write_rows(each.source(name)) for each in (earlier, earlier.at(changed.view.sources)))
             rows = f"(FROM {old} EXCEPT FROM {new}) UNION ALL (FROM {new} EXCEPT FROM {old})"
@@ -84,16 +94,25 @@ class JoinedChanges:
         same = join.reference.matches(parent.table, parent.alias, join.table, "#changed")
         return bool(run(f'SELECT 1 FROM {facts} SEMI JOIN ({rows}) AS "#changed" ON {same} LIMIT 1', ()))
 
+    def _write_changes(self, join: Join, changed: ChangedRows, run: Run) -> tuple[str, str]:
+        """Return the SQL of the added and the removed rows that matter to the result."""
+        name = join.table.name
+        if self._columns is None:
+            return changed.write_added(name), changed.write_removed(name)
+        return changed.write_net_changes(name, self._columns[name], run)
+
     def _has_only_unused_keys(self, join: Join, changed: ChangedRows, run: Run) -> bool:
         """Return whether it is certain, without reading the facts again, that they use none of the changed rows."""
         assert join.reference is not None
-        name, reference, parent = join.table.name, join.reference, self._tree.joins[join.path[:-1]].table
+        reference, parent = join.reference, self._tree.joins[join.path[:-1]].table
         pairs = zip(reference.source_columns, reference.target_columns, strict=True)
         types = [(parent.columns[source].type, join.table.columns[target].type) for source, target in pairs]
+        added, removed = self._write_changes(join, changed, run)
+        hashes = f"SELECT {_write_hash('target', reference.target_columns)} FROM {added} AS target"
+        if not (keys := run(f"{hashes} UNION SELECT NULL FROM {removed} LIMIT {KEYS_MAX + 1}", ())):
+            return True
         if join.flat or reference.latest or not all(a.family == b.family in _HASHED_FAMILIES for a, b in types):
             return False
-        added = f"SELECT {_write_hash('target', reference.target_columns)} FROM {changed.write_added(name)} AS target"
-        keys = run(f"{added} UNION SELECT NULL FROM {changed.write_removed(name)} LIMIT {KEYS_MAX + 1}", ())
         if len(keys) > KEYS_MAX or (None,) in keys:
             return False
         unmatched = self._read_unmatched(join, changed, run)

@@ -48,7 +48,7 @@ class LocalReader(CubeReader):
         self._trees = KeptTrees(cube.database)
         self._calendars = KeptCalendars(cube.database)
         rows_min = BITMAPS_FROM if cube._bitmaps_from is None else cube._bitmaps_from
-        self._bitmaps = DistinctBitmaps(rows_min, cube.database.limits)
+        self._bitmaps = DistinctBitmaps(rows_min, cube.database)
 
     @override
     def share_memory(self, whole: CubeReader) -> None:
@@ -115,12 +115,12 @@ class LocalReader(CubeReader):
             return None
 
     def route(
-        self, plan: QueryPlan, view: DataView, branch: str, run: Run, among: Sequence[Aggregate] | None = None
+        self, plan: QueryPlan, view: DataView, run: Run, among: Sequence[Aggregate] | None = None
     ) -> AbstractContextManager[QueryPlan]:
         """Return the plan over the rows of a view, or over aggregates that cover it."""
         plan = plan.at(view.sources)
         # Aggregates group by the calendar of UTC.
-        if branch == MASTER and not plan.time_zone and (aggregates := self._cube._answering) is not None:
+        if not plan.time_zone and (aggregates := self._cube._answering) is not None:
             return aggregates.routed(plan, view, run, among)
         return nullcontext(plan)
 
@@ -144,10 +144,10 @@ class LocalReader(CubeReader):
 
         if plan.calculations is not None and plan.calculations.calendars and not plan.measured:
             among = [*(self._cube._answering or ())] if attempt.among is None else attempt.among
-            route = partial(self.route, view=view, branch=branch, run=cursor.rows, among=among)
+            route = partial(self.route, view=view, run=cursor.rows, among=among)
             plain = use(CalendarReader(self._calendars, cursor, view, branch, route), plan.at(view.sources))
         else:
-            plain = inputs.enter_context(self.route(plan, view, branch, cursor.rows, attempt.among))
+            plain = inputs.enter_context(self.route(plan, view, cursor.rows, attempt.among))
         if not attempt.may_rewrite:
             return plain, caches
 
@@ -160,8 +160,8 @@ class LocalReader(CubeReader):
             has_tree = plan.of_rows and any(join.flat for join in plan.joins)
             if has_tree and branch == MASTER and applies("kept-trees", pays=is_large()):
                 plan = use(TreeReader(self._trees, cursor, view.version), plan)
-            if not view.sources and plan.of_rows and any(each.aggregation.counts_distinct for each in plan.aggregates):
-                plan = self._bitmaps.chosen(plan, cursor, view.version)
+            if plan.of_rows and any(each.aggregation.counts_distinct for each in plan.aggregates):
+                plan = self._bitmaps.chosen(plan, cursor, view)
             plan = self.optimizer.rewrite_plan(plan, cursor.rows, view)
         attempt.has_rewritten = plan is not plain
         return plan, caches

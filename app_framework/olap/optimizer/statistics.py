@@ -23,6 +23,7 @@ from app_framework.olap.model.dimension import Join, JoinTree, Level, place_of
 if TYPE_CHECKING:
     from app_framework.database import Database
     from app_framework.database.model.rows import Row
+    from app_framework.database.versions.branches import BranchView
 
 Run = Callable[[str, Sequence[object]], "list[Row]"]
 """Runs a statement with its bound values in the version that a query reads, and returns its rows."""
@@ -122,7 +123,11 @@ class CubeStatistics:
     def is_complete(self, run: Run, view: DataView, join: Join) -> bool:
         """Return whether it is certain that each row that could refer to the table of a join has a row in it."""
         reference = join.reference
-        if reference is None or reference.latest or join.flat or view.sources:
+        if reference is None or reference.latest or join.flat:
+            return False
+        if view._branch:
+            return self._is_complete_in_branch(run, view._branch, join)
+        if view.sources:
             return False
         changes, version = self._database.changes, view.version
         source, target = changes(reference.source), changes(reference.target)
@@ -138,18 +143,29 @@ class CubeStatistics:
             if source.added <= known.version or known.version == version:
                 return True
             since = known.version if reference.source in self._with_history else None
-        unmatched = self._count_unmatched(run, join, since)
+        parent = self._database.tables[reference.source]
+        unmatched = self._count_unmatched(run, join, quote(parent.name) if since is None else rows_since(parent, since))
         # Outside a transaction, the statement may have seen a later commit. Further rows in the source do no harm.
         if max(changes(reference.source).removed, changes(reference.target).last) > version:
             return False
         self._unmatched[reference] = _Finding(version, unmatched)
         return not unmatched
 
-    def _count_unmatched(self, run: Run, join: Join, since: int | None) -> int:
-        """Count the rows without a match, of all rows or of those added after a version."""
+    def _is_complete_in_branch(self, run: Run, branch: BranchView, join: Join) -> bool:
+        """Extend the proof for master to a branch that has added only referring rows to it."""
+        assert join.reference is not None
+        source, target = join.reference.source, join.reference.target
+        if target in branch.own or any(branch.changed.get(name, 0) > branch.state.base for name in (source, target)):
+            return False
+        own = branch.own.get(source)
+        return self.is_complete(run, DataView(branch.newest), join) and not (
+            own and self._count_unmatched(run, join, own.added)
+        )
+
+    def _count_unmatched(self, run: Run, join: Join, rows: str) -> int:
+        """Count those of some referring rows that have no match."""
         assert join.reference is not None
         parent = self._tree.joins[join.path[:-1]].table
-        rows = quote(parent.name) if since is None else rows_since(parent, since)
         same = join.reference.matches(parent, "source", join.table, "target")
         # A row has at most one match. This is ten times as fast as an anti join.
         matched = f"SELECT count(*) FROM {rows} AS source JOIN {quote(join.table.name)} AS target ON {same}"

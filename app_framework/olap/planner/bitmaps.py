@@ -9,16 +9,19 @@ and is repeated without bitmaps.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from collections.abc import Hashable, Mapping, Sequence
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
+from app_framework._internal.recent import RecentValues
 from app_framework._internal.system.machine import data_memory_bytes, processors
-from app_framework.database import DatabaseLimits, EngineError, ResultTooLargeError
+from app_framework.database import Database, EngineError, ResultTooLargeError
 from app_framework.database.model.datatype import BIGINT
+from app_framework.database.versions.changed_rows import ChangedRows
+from app_framework.database.versions.history import DataView
 from app_framework.olap.model.aggregation import COUNTED_BITS, MERGED_BITS, Argument, PartialState, StatePart
 from app_framework.olap.model.cube_model import AggregateMeasure
-from app_framework.olap.model.dimension import Level, Path, place_of
+from app_framework.olap.model.dimension import JoinTree, Level, Path, place_of
 from app_framework.olap.planner.cuboids import Cuboid
 from app_framework.olap.planner.plan import QueryPlan
 from app_framework.olap.planner.requirements import CuboidNeeds
@@ -33,22 +36,37 @@ BYTES_MAX = 256 * 1024 * 1024
 """The memory for the bitmaps of one statement, which needs one per measure, cell and thread. If the database has little
 memory, it is a quarter of that."""
 
+CHANGED_SHARE_MAX = 0.01
+"""The share of changed rows from which all rows are read again, because ranges and counts may have become too large."""
+FINDINGS_MAX = 1_000
+
 
 @dataclass(frozen=True, slots=True)
-class _Statistics:
-    """Statistics of one version of the base table.
+class _Statistic:
+    """A number that is read from the rows: an end of a range, or a count of rows or members."""
 
-    Args:
-        version: the version.
-        rows: the number of rows.
-        ranges: the smallest and the largest value of each argument.
-        members: the number of combinations of members, by the SQL of the levels of a hierarchy.
-    """
+    function: str
+    argument: str
+    joins: frozenset[Path] = frozenset()
+
+    def widen(self, known: int | None, of_added: int | None) -> int | None:
+        """Return a bound of the number after rows were added. A range that is too wide does no harm."""
+        if known is None or of_added is None:
+            return of_added if known is None else known
+        return {"min": min(known, of_added), "max": max(known, of_added)}.get(self.function, known + of_added)
+
+
+_ROWS = _Statistic("count", "*")
+_Values = dict[_Statistic, int | None]
+
+
+@dataclass(frozen=True, slots=True)
+class _Finding:
+    """The value of a statistic over all rows of a version of master."""
 
     version: int
-    rows: int = 0
-    ranges: Mapping[str, tuple[int, int] | None] = field(default_factory=dict)
-    members: Mapping[str, int] = field(default_factory=dict)
+    value: int | None
+    changes_max: float  # the count of the base table's changed rows up to which it is widened
 
 
 class DistinctBitmaps:
@@ -56,76 +74,89 @@ class DistinctBitmaps:
 
     Args:
         rows_min: the smallest base table, in rows, for which bitmaps are used.
-        limits: the limits of the database. Each of its threads has bitmaps of its own.
+        database: has the rows. Each of its threads has bitmaps of its own.
     """
 
-    def __init__(self, rows_min: int, limits: DatabaseLimits) -> None:
+    def __init__(self, rows_min: int, database: Database) -> None:
+        limits = database.limits
+        self._database = database
         self._rows_min = rows_min
         self._bytes_max = min(BYTES_MAX, (limits.memory_limit or data_memory_bytes()) // 4)
         self._threads = limits.threads or processors()
-        self._known = _Statistics(-1)
+        self._findings = RecentValues[_Statistic, _Finding](FINDINGS_MAX)
+        self._recent = RecentValues[Hashable, _Values](FINDINGS_MAX)
 
-    def chosen(self, plan: QueryPlan, cursor: Cursor, version: int) -> QueryPlan:
+    def chosen(self, plan: QueryPlan, cursor: Cursor, view: DataView) -> QueryPlan:
         """Return the plan with bitmaps for its distinct counts, or the same plan if none of them can use bitmaps.
 
-        The range of the values and the number of members of the levels are read once per version.
+        The range of the values and the number of members of the levels are read once, and widened by later rows.
         """
-        spans = self.spans(plan, cursor, version)
+        spans = self.spans(plan, cursor, view)
         merged = {name for needs in _cuboids(plan).values() for _, name in needs.merged} - spans.keys()
         if numbered := {m.name: _numbered(m, plan) for m in plan.aggregates if m.name in merged and _counts(m)}:
-            spans = self.spans(plan.measuring(numbered), cursor, version) or spans
+            spans = self.spans(plan.measuring(numbered), cursor, view) or spans
         measures = [numbered.get(measure.name, measure) for measure in plan.aggregates if measure.name in spans]
         return plan.measuring({m.name: _bitmap(m, *spans[m.name]) for m in measures}) if measures else plan
 
-    def spans(self, plan: QueryPlan, cursor: Cursor, version: int, times: int = 1) -> Mapping[str, tuple[int, int]]:
+    def spans(self, plan: QueryPlan, cursor: Cursor, view: DataView, times: int = 1) -> Mapping[str, tuple[int, int]]:
         """Return the distinct counts of a plan that can use bitmaps, each with its smallest and largest value.
 
         Args:
             plan: the plan of the query.
             cursor: reads the ranges.
-            version: the version of the data.
+            view: the version of the data.
             times: the largest number of times that one is counted in a cell.
         """
         measures = [measure for measure in plan.aggregates if _dense(measure)]
-        statistics = self._look(plan, measures, cursor, version) if measures else None
-        if statistics is None or statistics.rows < self._rows_min:
+        ends = {m.name: [_Statistic(end, m.arguments[0].sql, m.joins) for end in ("min", "max")] for m in measures}
+        members = [_Statistic("approx_count_distinct", f"hash({sql})", joins) for sql, joins in _members(plan).items()]
+        if not ends:
             return {}
-        spans = {m.name: span for m in measures if (span := statistics.ranges[m.arguments[0].sql])}
-        return spans if spans and times * self._bytes(plan, statistics, spans) <= self._bytes_max else {}
+        wanted = (_ROWS, *members, *(end for pair in ends.values() for end in pair))
+        if (values := self._recent.get((view._state, wanted))) is None:
+            try:
+                values = self._recent.keep((view._state, wanted), self._look(plan.tree, wanted, cursor, view))
+            except EngineError as error:
+                if error.kind != "value":
+                    raise
+                return {}  # the statement itself reports what cannot be computed
+        if (rows := values[_ROWS] or 0) < self._rows_min:
+            return {}
+        spans = {name: span for name, (low, high) in ends.items() if (span := _range(values[low], values[high]))}
+        taken = self._bytes(plan, rows, [values[each] or 0 for each in members], spans)
+        return spans if times * taken <= self._bytes_max else {}
 
-    def _look(
-        self, plan: QueryPlan, measures: Sequence[AggregateMeasure], cursor: Cursor, version: int
-    ) -> _Statistics | None:
-        """Return the statistics of a version, extended for these measures and levels; None if they cannot be read."""
-        statistics = self._known if self._known.version == version else _Statistics(version)
-        arguments = {m.arguments[0].sql: m.joins for m in measures if m.arguments[0].sql not in statistics.ranges}
-        levels = {sql: joins for sql, joins in _members(plan).items() if sql not in statistics.members}
-        if not arguments and (not levels or statistics.rows < self._rows_min):
-            return statistics
-        columns = ["count(*)"]
-        columns += [f"{function}({sql})" for sql in arguments for function in ("min", "max")]
-        columns += [f"approx_count_distinct(hash({sql}))" for sql in levels]
-        paths = frozenset(path for joins in (*arguments.values(), *levels.values()) for path in joins)
-        try:
-            source = plan.tree.from_clause(plan.tree.needed(paths))
-            rows, *values = (_int(value) for value in cursor.rows(f"SELECT {', '.join(columns)}\nFROM {source}")[0])
-        except EngineError as error:
-            if error.kind != "value":
-                raise
-            return None  # the statement itself reports what cannot be computed
-        ranges = {sql: _range(values[2 * i], values[2 * i + 1]) for i, sql in enumerate(arguments)}
-        members = dict(zip(levels, (value or 0 for value in values[2 * len(arguments) :]), strict=True))
-        self._known = _Statistics(
-            version, rows or 0, {**statistics.ranges, **ranges}, {**statistics.members, **members}
-        )
-        return self._known
+    def _look(self, tree: JoinTree, wanted: Sequence[_Statistic], cursor: Cursor, view: DataView) -> _Values:
+        """Return some statistics of a view. Those that are known for master need only the added rows."""
+        base, values = tree.base.name, _Values()
+        changes = (last := self._database.changes(base)).rows_added + last.rows_removed
+        by_version: dict[int, _Values] = {}
+        for each in wanted:
+            if (found := self._findings.get(each)) and changes <= found.changes_max:
+                changed = ChangedRows(self._database, found.version, view)
+                joined = {*tree.base_tables, *(join.table.name for join in tree.needed(each.joins))} - {base}
+                if changed.is_readable and not any(map(changed.may_differ, joined)):
+                    by_version.setdefault(found.version, {})[each] = found.value
+        for version, known in by_version.items():
+            changed, added = ChangedRows(self._database, version, view), _Values()
+            if changed.may_differ(base):
+                added = _read(cursor, tree.at({**view.sources, base: changed.write_added(base)}), [*known])
+            values |= {each: each.widen(value, added.get(each)) for each, value in known.items()}
+        if missing := [each for each in wanted if each not in values]:
+            values |= _read(cursor, tree, missing)
+            changes_max = changes + CHANGED_SHARE_MAX * (values[_ROWS] or 0)
+            for each in missing:
+                is_numbered = each.argument.startswith("(SELECT ")  # a new value changes the numbers of others
+                if not (view.sources or view._branch or is_numbered):
+                    self._findings.keep(each, _Finding(view.version, values[each], changes_max))
+        return values
 
-    def _bytes(self, plan: QueryPlan, statistics: _Statistics, spans: Mapping[str, tuple[int, int]]) -> int:
+    def _bytes(self, plan: QueryPlan, rows: int, members: Sequence[int], spans: Mapping[str, tuple[int, int]]) -> int:
         """Return the largest size of the bitmaps, as if every combination of members existed."""
         cells = 1
-        for sql in _members(plan):
-            cells *= statistics.members[sql] * 11 // 10 + 2  # an estimate with an error of a few percent
-        cells = min(cells, statistics.rows) * (1 if plan.totals == "none" else 2)
+        for count in members:
+            cells *= count * 11 // 10 + 2  # an estimate with an error of a few percent
+        cells = min(cells, rows) * (1 if plan.totals == "none" else 2)
         names = [name for needs in _cuboids(plan).values() for _, name in needs.aggregates] or [*spans]
         taken = sum((spans[name][1] - spans[name][0]) // 8 + 32 for name in names if name in spans)
         return cells * self._threads * taken
@@ -137,6 +168,12 @@ class DistinctBitmaps:
 def hindered_by(error: EngineError | ResultTooLargeError) -> bool:
     """Return whether bitmaps may have caused an error: a commit added values outside their range, or memory ran out."""
     return error.kind == "value" if isinstance(error, EngineError) else error.limit is None
+
+
+def _read(cursor: Cursor, tree: JoinTree, statistics: Sequence[_Statistic]) -> _Values:
+    columns = ", ".join(f"{each.function}({each.argument})" for each in statistics)
+    source = tree.from_clause(tree.needed(path for each in statistics for path in each.joins))
+    return dict(zip(statistics, map(_int, cursor.rows(f"SELECT {columns}\nFROM {source}")[0]), strict=True))
 
 
 def _counts(measure: AggregateMeasure) -> bool:

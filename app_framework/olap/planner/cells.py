@@ -254,6 +254,8 @@ class ConditionWriter:
         possible, sql = _possible(level.type, members), self._facts.level(level)
         if among := self._facts.among(level, possible):
             listed = f"NOT {among}"
+        elif len(possible) == 1:  # unlike NOT IN, the engine tests this while it scans
+            listed = f"{sql} <> {self._list(level.type, possible)}"
         else:
             listed = f"{sql} NOT IN ({self._list(level.type, possible)})" if possible else "true"
         if None in members:

@@ -74,6 +74,13 @@ class LiveShop:
         self._copy.execute(f"DELETE FROM {table} WHERE {where}")
         return Delete(table, Condition(where))
 
+    def replace_rows(self, tables: dict[str, list[dict[str, object]]]) -> None:
+        """Forget the changes so far, and go on with other rows."""
+        for name, rows in tables.items():
+            self._copy.execute(f"DELETE FROM {name}")
+            if rows:
+                self._insert(name, rows)
+
     def record(self, version: int) -> None:
         """Remember the present rows as those of a version."""
         joined = "sales LEFT JOIN shops ON shop = shops.id LEFT JOIN cities ON city = cities.id"

@@ -355,7 +355,7 @@ def test_what_cannot_be_made_any_more_is_let_go_of(sales: Database) -> None:
     assert (len(cube.aggregates), cube.aggregates.refused) == (1, {}), "it can be made again"
 
 
-def test_a_version_before_the_aggregate_and_a_branch_are_read_from_rows(sales: Database) -> None:
+def test_a_version_before_the_aggregate_is_read_from_rows_unlike_a_branch(sales: Database) -> None:
     cube = aggregated(sales, ["item"])
     version = sales.version
     sales.create_branch("what-if").result()
@@ -363,7 +363,7 @@ def test_a_version_before_the_aggregate_and_a_branch_are_read_from_rows(sales: D
     sales.commit([Insert("sales", [sale(1, "other")])])
     cube.aggregates.advance().result()
     assert scan(cube, "total", version=version) == "Scan sales"
-    assert scan(cube, "total", branch="what-if") == "Scan sales"
+    assert scan(cube, "total", branch="what-if").startswith("Scan aggregate")
     sales.delete_branch("what-if").result()
 
 

@@ -153,3 +153,52 @@ def test_rows_of_trees_and_latest_rows_rebuild_only_if_they_matter(
         assert scan(cube, "n", levels=levels).startswith("Scan aggregate")
         database.commit([Insert("other", [{**used, "name": "new"}])])
         assert ("new", 1) in read(cube, "n", levels=levels)
+
+
+@pytest.mark.parametrize("follow", [True, False])
+def test_a_branch_corrects_the_aggregate_of_master(cube: Cube, follow: bool) -> None:
+    cube.database.create_branch("plan", follow=follow).result()
+    cube.database.commit([Insert("sales", [{"id": 99, "n": 11}])], branch="plan")
+    cube.database.commit([Insert("sales", [{"id": 99, "n": 500, "w": 200}, {"id": 100, "n": 1_000}])])
+    for _ in ("an aggregate from before the branch", "a later one"):
+        assert scan(cube, "units", branch="plan").endswith("and removals")
+        assert read(cube, "units", branch="plan") == [(1_110 if follow else 110,)]
+        assert read(cube, "heaviest", branch="plan") == [(98.5,)]
+        assert scan(cube, "heaviest").startswith("Scan aggregate")
+        cube.aggregates.advance().result()
+
+
+@pytest.mark.slow
+def test_columns_that_no_aggregate_uses_rebuild_none(monkeypatch: pytest.MonkeyPatch) -> None:
+    tables = [Table(name, columns=dict.fromkeys(["id", "n", "note"], "int"), key="id") for name in ("sales", "shops")]
+    model = {"dimensions": {"Note": ["shops.note"]}, "measures": {"spread": {"variance": "n"}}}
+    with Database.open(tables=tables, references=["sales.id -> shops.id"]) as database:
+        database.commit([Insert(each.name, [{"id": i, "n": i, "note": 0} for i in (1, 3)]) for each in tables])
+        cube = Cube.of(CubeDefinition.of("sales", base="sales", aggregates=[["note"]], **model), database)
+        built, statements = built_version(cube), list[str]()
+        database.commit([Insert("shops", [{"id": 1, "n": 7, "note": 0}]), Insert("sales", [{"id": 1, "n": 1}])])
+        assert scan(cube, "spread", levels=["note"]).startswith("Scan aggregate")
+        assert (read(cube, "spread", levels=["note"]), built_version(cube)) == ([(0, 2)], built)
+        monkeypatch.setattr(database._engine, "_notice", statements.append)
+        cube.aggregates.advance().result()
+        assert built_version(cube) > built
+        assert statements
+        assert not [sql for sql in statements if 'FROM "sales"' in sql]
+        database.commit([Insert("shops", [{"id": 1, "n": 7, "note": 1}])])
+        assert read(cube, "spread", levels=["note"]) == [(0, None), (1, None)]
+
+
+@pytest.mark.parametrize("is_built", [True, False])
+def test_a_declared_aggregate_returns_once_its_bad_row_is_gone(monkeypatch: pytest.MonkeyPatch, is_built: bool) -> None:
+    monkeypatch.setattr(store, "REST", 0)
+    model = {"dimensions": {"Shop": ["shop"]}, "measures": {"codes": {"sum": "cast(item as int)"}}}
+    with Database.open(tables=TABLES) as database:
+        database.commit([Insert("sales", [{"id": 1, "item": "7"}, {"id": 2, "item": "1" if is_built else "x"}])])
+        cube = Cube.of(CubeDefinition.of("sales", base="sales", aggregates=[["shop"]], **model), database)
+        cube.aggregates.advance().result()
+        database.commit([Insert("sales", [{"id": 2, "item": "x"}])])
+        cube.aggregates.advance().result()
+        assert (len(cube.aggregates), len(cube.aggregates.refused)) == (0, 1)
+        delete(cube, 2)
+        assert read(cube, "codes") == [(7,)]
+        assert (built_version(cube), cube.aggregates.refused) == (database.version, {})

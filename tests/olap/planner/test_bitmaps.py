@@ -7,12 +7,14 @@ import random
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 from hypothesis import given, settings, strategies as st
 
 from app_framework.database import Condition, Database, DatabaseLimits, Delete, Insert, Source, Table
 from app_framework.database.engine.duckdb import Cursor
+from app_framework.database.versions.history import DataView
 from app_framework.olap import Cube, CubeDefinition, CubeQuery
 from app_framework.olap.planner.bitmaps import DistinctBitmaps
 from app_framework.olap.planner.plan import QueryPlan
@@ -99,6 +101,22 @@ def test_values_that_a_commit_brings_are_counted(database: Database) -> None:
     assert cube.query_sync(CubeQuery(measures=["small"], version=older)).rows == [(2,)]
 
 
+@pytest.mark.parametrize("branch", ["master", "plan"])
+def test_only_new_rows_are_read_to_widen_the_range(monkeypatch: pytest.MonkeyPatch, branch: str) -> None:
+    with Database.open(tables=[Table("t", columns=COLUMNS)]) as database:
+        fill(database, [{"small": number % 3} for number in range(200)])
+        database.create_branch("plan").result()
+        cube, statements = in_bitmaps(Cube.of(CUBE, database), database), list[str]()
+        cube.query_sync(CubeQuery(measures=["small"]))
+        database.commit([Insert("t", [{"small": 900}])], branch=branch)
+        monkeypatch.setattr(database._engine, "_notice", statements.append)
+        assert cube.query_sync(CubeQuery(measures=["small"], branch=branch)).rows == [(4,)]
+        [look] = [sql for sql in statements if "max(" in sql]
+        assert not look.endswith('FROM "t"')
+        assert "ANTI JOIN" not in look
+        assert any(", 0, 900)" in sql for sql in statements)
+
+
 def test_values_that_come_between_the_look_and_the_count_are_counted_too(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -107,8 +125,8 @@ def test_values_that_come_between_the_look_and_the_count_are_counted_too(
     look = DistinctBitmaps.chosen
     with Database.open(tables=[Table("t", Source.of(csv=tmp_path / "t.csv"), columns=COLUMNS)]) as database:
 
-        def and_commit(self: DistinctBitmaps, plan: QueryPlan, cursor: Cursor, version: int) -> QueryPlan:
-            chosen = look(self, plan, cursor, version)
+        def and_commit(self: DistinctBitmaps, plan: QueryPlan, cursor: Cursor, view: DataView) -> QueryPlan:
+            chosen = look(self, plan, cursor, view)
             database.commit([Insert("t", [{"small": 500}])])
             return chosen
 
@@ -134,8 +152,9 @@ def test_bitmaps_are_only_made_where_they_fit(
     """What is bounded is their number times their width: cells, threads, and the range of the values."""
     fill(database, rows)
     plan = Cube.of(CUBE, database).plan(CubeQuery(measures=["big"], levels=levels))
-    chooser = DistinctBitmaps(0, DatabaseLimits(threads=threads, memory_limit=25_000_000))
-    chosen = database.submit_job(lambda cursor: chooser.chosen(plan, cursor, database.version)).result()
+    with patch.object(database, "limits", DatabaseLimits(threads=threads, memory_limit=25_000_000)):
+        chooser = DistinctBitmaps(0, database)
+    chosen = database.submit_job(lambda cursor: chooser.chosen(plan, cursor, DataView(database.version))).result()
     assert (chosen is not plan) == bitmaps
 
 

@@ -18,8 +18,8 @@ WITH cells AS (
   FROM "flights"
   LEFT JOIN "airlines" ON "flights"."carrier" = "airlines"."carrier"
   WHERE ("flights"."origin" IN (?, ?) OR "flights"."origin" IS NULL)
-    AND ("flights"."carrier" NOT IN (?) OR "flights"."carrier" IS NULL)
-    AND ("airlines"."name" NOT IN (?) AND "airlines"."name" IS NOT NULL)
+    AND ("flights"."carrier" <> ? OR "flights"."carrier" IS NULL)
+    AND ("airlines"."name" <> ? AND "airlines"."name" IS NOT NULL)
     AND ("flights"."month" >= ? AND "flights"."month" <= ?)
     AND starts_with("flights"."dest", ?)
     AND "flights"."tailnum" IS NULL
