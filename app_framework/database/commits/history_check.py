@@ -92,8 +92,7 @@ class HistoryCheck:
 
     def _explain_violation(self, rule: _Rule, overlay: Overlay) -> str:
         table, shown = rule.table, ", ".join(rule.columns)
-        is_open = rule.reference and overlay.branch.follows and table.name in overlay._written
-        if is_open and self._cursor.rows(f"FROM {overlay._added(table)} LIMIT 1"):
+        if rule.reference and overlay.branch.follows and overlay.has_own_rows(table):
             return f"master could add a second row beside one of the branch, because ({shown}) is not the key"
         rows = rule.write_suspects(overlay.source(table), [removed_rows(table), *list_branch_rows(self._cursor, table)])
         values = ", ".join(f"coalesce(CAST({quote(column)} AS VARCHAR), 'null')" for column in rule.columns)

@@ -124,6 +124,10 @@ class Overlay:
             return rows_at(table, self.branch.base)
         return self._add_own_rows(table, self._kept(table))
 
+    def has_own_rows(self, table: TableSchema) -> bool:
+        """Return whether the branch has added rows to a table."""
+        return table.name in self._written and bool(self._cursor.rows(f"SELECT 1 FROM {self._added(table)} LIMIT 1"))
+
     def prepare(self, table: TableSchema) -> int:
         """Create the history of a table and the branch's own tables for it, unless they exist. See `create_history`."""
         widened = 0 if table.name in self._with_history else create_history(self._cursor, table)
