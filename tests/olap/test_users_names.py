@@ -211,7 +211,7 @@ def test_a_table_of_any_name_can_be_verified(name: str) -> None:
     with Database.open(tables=[Table(name, columns={"city": "text", "n": "int"})]) as database:
         database.commit([Insert(name, [{"city": "ab"[n % 2], "n": n} for n in range(9)])])
         model = CubeDefinition.of("c", base=name, dimensions={"City": ["city"]}, measures={"total": {"sum": "n"}})
-        verify(Cube.of(model, database), count=6)
+        verify(Cube.of(model, database), questions_max=6)
 
 
 def test_tables_may_be_called_like_temporary_ones() -> None:
