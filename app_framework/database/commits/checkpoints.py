@@ -53,9 +53,14 @@ class Checkpoints:
         """Take note of memory that only a checkpoint frees."""
         self._held_bytes += held_bytes
 
+    @property
+    def is_urgent(self) -> bool:
+        """Whether commits may run out of memory without a checkpoint."""
+        return self._held_bytes > HELD_SHARE_MAX * self._engine.memory_limit
+
     def is_due(self, *, is_idle: bool) -> bool:
         """Return whether a checkpoint should be made. An idle writer makes it earlier."""
-        if self._held_bytes > HELD_SHARE_MAX * self._engine.memory_limit:
+        if self.is_urgent:
             return True
         if self._prevented:  # each attempt delays commits, so they become rarer while a long read goes on
             return is_idle or self._transactions >= min(RETRY_TRANSACTIONS_MIN**self._prevented, TRANSACTIONS_MAX)

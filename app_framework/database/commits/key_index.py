@@ -43,6 +43,8 @@ LOOKUPS_BEFORE_BUILD = 2
 LOOKUPS_AFTER_FAILURE = 1_000
 SCANS_WORTH_WAITING = 10
 """A lookup waits for a missing index as long as this many scans would take."""
+SORTED_ROW_BYTES = 64
+"""A generous estimate of the memory that a build takes for each row, if the limit allows it."""
 BUILD_TIMEOUT_S = 3_600.0
 BLOCK_ROWS = 16_384
 """The number of rowids that share a checksum, which shows whether a checkpoint has moved one of their rows."""
@@ -102,6 +104,13 @@ class KeyIndexes:
                 while time.monotonic() < until_s and wait([index.build.future], 0.01).not_done:
                     cursor.check_wanted()
                 index.finish_build(cursor)
+
+    def await_memory(self, cursor: Cursor) -> None:
+        """Wait for a build that may fill the memory. It can use the disk, but the deletions of a commit cannot."""
+        for index in self._indexes.values():
+            if index.build is not None and SORTED_ROW_BYTES * index.planned_rows > self._engine.memory_limit:
+                while wait([index.build.future], 0.01).not_done:
+                    cursor.check_wanted()
 
     @contextmanager
     def moving_rows(self) -> Iterator[None]:
@@ -190,6 +199,7 @@ class KeyIndex:
         self.has_history = False  # the transaction that creates the history may be rolled back
         self.unindexed = SCANNED_ROWS_MAX  # the rows that were added or moved since a build was last considered
         self.stale = 0  # the largest number of entries whose rows were removed or moved
+        self.planned_rows = 0  # the rows of the last build
         self.scan_s = 0.0  # the time of the last scan for keys
         self._lookups_needed = LOOKUPS_BEFORE_BUILD
         self._columns = columns
@@ -226,8 +236,10 @@ class KeyIndex:
             self._replace_runs(cursor, [])
             return None
         self._lookups_needed = 1
+        self.planned_rows = rows
         if start and rows < RECENT_ROWS_MAX:
             return start
+        self.planned_rows += start
         self.stale = 0
         return 0
 

@@ -197,6 +197,8 @@ class Writer:
             NoSuchBranchError: there is no such branch.
         """
         with self._rowids_lock:
+            if not all(isinstance(change, CheckedRows) for each in requests for change in each.changes):
+                self._indexes.await_memory(cursor)
             self._indexes.await_builds(cursor, [change.table for each in requests for change in each.changes])
         written: list[Path] = []
         branch, receipt = requests[0].branch, requests[0].receipt
@@ -330,7 +332,7 @@ class Writer:
         """Make a checkpoint and renew indexes if that is due. Return whether work remains for an idle moment."""
         with self._rowids_lock:
             if self._checkpoints.is_due(is_idle=is_idle):
-                if self._indexes.is_building:  # the checkpoint would make commits wait for it
+                if self._indexes.is_building and not self._checkpoints.is_urgent:  # commits would wait for both
                     return True
                 self._checkpoints.make()
             is_building = cursor.is_clean and self._indexes.maintain(cursor)  # a failed checkpoint ends all sessions

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 import shutil
 from pathlib import Path
 
@@ -62,3 +63,17 @@ def test_a_log_that_needs_more_than_the_limit_is_replayed(tmp_path: Path, table:
 def test_a_start_without_enough_memory_names_the_cure(tmp_path: Path, table: Table) -> None:
     with pytest.raises(ResultTooLargeError, match=r"The start needs more memory.*Raise the limit"):
         Database.open(tmp_path / "a.duckdb", tables=[table], limits=DatabaseLimits(threads=1, memory_limit=1_000_000))
+
+
+@pytest.mark.acceptance
+def test_no_batch_is_refused_while_the_keys_are_indexed(tmp_path: Path) -> None:
+    """The index alone is larger than the limit."""
+    rows, file = 16_000_000, str(tmp_path / "t.parquet")
+    with duckdb.connect() as connection:
+        connection.sql(f"SELECT range AS id, hash(range) % 99999 AS n FROM range({rows})").write_parquet(file)
+    keyed, limits = Table("t", Source.of(parquet=file), key="id"), DatabaseLimits(threads=2, memory_limit=100_000_000)
+    with Database.open(tmp_path / "a.duckdb", tables=[keyed], limits=limits) as database:
+        keys = iter(random.Random(1).sample(range(rows), 20_000))
+        for size in (1, 1, *[2_000, 1_400] * 4):
+            database.commit([Insert("t", [{"id": next(keys)} for _ in range(size)])])
+        assert database.query("SELECT count(*), count(n) FROM t") == [(rows, rows - 13_602)]
