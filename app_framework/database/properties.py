@@ -379,7 +379,8 @@ class DatabaseProperties(ConfigProperties, prefix="database"):
     )
     memory_limit: DataSize | None = Field(
         default=None,
-        description="Memory for queries. Beyond it, they use the disk. Default: 80 % of the memory of the machine or "
+        description="Memory for queries and commits. Beyond it, most use the disk, but exact medians and large "
+        "scattered deletions are refused. Default: 80 % of the memory of the machine or "
         "container, after 256 MB for the rest of the node.",
     )
     pool_size: int | None = Field(
