@@ -21,7 +21,7 @@ from app_framework.database.errors import InvalidRowsError
 from app_framework.database.feeding.row_copy import RowCopy
 from app_framework.database.model.quoting import quote
 from app_framework.database.versions.history import HIDDEN
-from app_framework.olap import Cube, CubeDefinition, CubeQuery, Drillthrough, delete_where
+from app_framework.olap import Cube, CubeDefinition, CubeQuery, Drillthrough, ModelError, delete_where
 from app_framework.olap.restricted_cube import ReadableCube
 from app_framework.security.cube_rules import ReadablePart
 from app_framework.testing import DistributionTestHelper, verify
@@ -37,6 +37,7 @@ TABLES = {
 }
 COLUMNS = [*dict.fromkeys(name for columns in TABLES.values() for name in columns)]
 PARTS = 40
+OF_TREES = ["#sign", "#signs", "#member 1", "#member 2", "#order 1", "#order 2"]
 
 
 @dataclass
@@ -208,9 +209,11 @@ def test_further_columns_change_no_answer(history: History) -> None:
 
 @pytest.mark.parametrize("name", ["rows", "arrived"])
 def test_a_table_of_any_name_can_be_verified(name: str) -> None:
-    with Database.open(tables=[Table(name, columns={"city": "text", "n": "int"})]) as database:
-        database.commit([Insert(name, [{"city": "ab"[n % 2], "n": n} for n in range(9)])])
-        model = CubeDefinition.of("c", base=name, dimensions={"City": ["city"]}, measures={"total": {"sum": "n"}})
+    with Database.open(tables=[Table(name, columns={"city": "text", "n": "int", "sold": "timestamptz"})]) as database:
+        database.commit([Insert(name, [{"city": "ab"[n % 2], "n": n, "sold": "2025-01-01"} for n in range(9)])])
+        model = CubeDefinition.of(
+            "c", base=name, dimensions={"City": ["city", "sold"]}, measures={"total": {"sum": "n"}}
+        )
         verify(Cube.of(model, database), questions_max=6)
 
 
@@ -229,4 +232,10 @@ def test_renamed_tables_change_no_answer(history: History, part: int) -> None:
 @pytest.mark.soak
 @pytest.mark.parametrize("part", range(PARTS))
 def test_renamed_columns_change_no_answer(history: History, part: int) -> None:
-    assert not find_differences(history, COLUMNS, record(history)[2], part)
+    assert not find_differences(history, COLUMNS, [each for each in record(history)[2] if each not in OF_TREES], part)
+
+
+@pytest.mark.parametrize("name", OF_TREES)
+def test_a_tree_refuses_a_key_with_the_name_of_its_own_columns(name: str) -> None:
+    with pytest.raises(ModelError, match="needs that name"):
+        next(run_on_one_node(Shop({"Key": name})))

@@ -86,6 +86,11 @@ class TreeBuilder:
             len(self.hierarchy.levels), table.reference.target_columns, key.sql, as_key,
             name.sql if name else "", place, sign.sql if sign else "", by_member=descending and not order,
         )  # fmt: skip
+        own = {write(depth + 1) for depth in range(flat.depth) for write in (name_member, name_order)}
+        if taken := [each for each in flat.joined if each.casefold() in (own | {SIGN, SIGNS} if sign else own)]:
+            text = f"a tree cannot be referenced by a column {taken[0]!r}, because it needs that name. Rename it."
+            self.reader.add((*self.hierarchy.path, "tree"), "INVALID_NAME", text)
+            return None
         constraint = flat.make_constraint(table.table.name, self.hierarchy.name)
         self.reader.check_constraint(constraint, (*self.hierarchy.path, "tree"), "INVALID_TREE")
         # The rows refer to the flattened table directly, which saves the join with the table itself.
