@@ -14,6 +14,7 @@ from pathlib import Path
 from app_framework._internal.system.durability import sync, sync_descriptor
 from app_framework._internal.system.files import rename_over
 from app_framework._internal.system.locks import CAN_LOCK_FOLDERS, lock_shared, try_lock
+from app_framework.errors import UserError
 
 MEGABYTE = 1 << 20
 RESERVE_BYTES_MAX = 16 * MEGABYTE
@@ -24,6 +25,15 @@ TEMPORARY = "tmp"
 KEEP_EVERY_S = 10.0
 SETTLED_S = 1.0
 """The time that a start has after it is complete, for example to write its ready file."""
+
+
+class LostFileError(UserError):
+    """Raised when a node would begin empty in place of a file that is missing or damaged."""
+
+    def __init__(self, description: str, action: str) -> None:
+        self.description = description
+        self.action = action
+        super().__init__(f"{description}\n{action}")
 
 
 class DiskReserve:

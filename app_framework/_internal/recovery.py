@@ -18,6 +18,14 @@ class PendingRestore(ABC):
     async def restore_database(self, path: str | Path) -> str | Path:
         """Restore the analytic database, given ``database.path``, and return the path to open."""
 
+    @abstractmethod
+    async def restore_file(self, kind: str, path: Path) -> str:
+        """Restore a file of this node unless it exists, and return the id that it had; empty if it was not restored."""
+
+    @abstractmethod
+    def note_gap(self, gap: str) -> None:
+        """Record something that the restore lacks, in a sentence."""
+
 
 class ClusterInstallation(ABC):
     """The record by which the nodes of a cluster agree on their installation."""

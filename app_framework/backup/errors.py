@@ -12,6 +12,7 @@ UserError
 └── DamagedBackupError     a file of a backup is missing, or has other bytes than it had
 
 ServiceUnavailableError
+├── DamagedSourceError     the copy of a file is damaged
 └── NoSpaceError           the disk of a node has no space for a backup on its way
 """
 
@@ -104,6 +105,15 @@ class DamagedBackupError(UserError):
     def __init__(self, backup: str, reason: str) -> None:
         self.fact = f"the backup {backup} is damaged: {reason}"
         super().__init__(f"{self.fact}. Restore an earlier one with --at")
+
+
+class DamagedSourceError(ServiceUnavailableError):
+    """Raised when the copy of a file is damaged, so that it does not become a backup."""
+
+    code = "UNAVAILABLE"
+
+    def __init__(self, file: str, damage: str) -> None:
+        super().__init__(f"the copy of {file} {damage}. Earlier backups are kept: check the disks, and restore one")
 
 
 class NodeWithoutBackupsError(ServiceUnavailableError):

@@ -7,7 +7,7 @@ from app_framework.boot import Health, HealthIndicator
 
 
 class BackupHealth(HealthIndicator):
-    """DOWN while something has no backup since it was due."""
+    """DOWN while something has no backup since it was due, and UNKNOWN while backups of a lost file are kept."""
 
     reveals_data = True
 
@@ -24,4 +24,7 @@ class BackupHealth(HealthIndicator):
         if overdue := self._schedule.overdue():
             reasons = "; ".join(f"{name}: {why}" for name, why in sorted(overdue.items()))
             return Health.down(f"backups are overdue: {reasons}", **details)
+        if former := [each for kept in self._schedule.former_files.copy().values() for each in kept]:
+            advice = "Such a backup never expires. When you no longer need it, delete its folder and the earlier ones"
+            return Health.unknown(reason=". ".join([*former[-10:], advice]), **details)
         return Health.up(**details)

@@ -33,6 +33,8 @@ class Label:
     number: int = 0  # counts the labelled backups of the item
     after: str = ""  # the id of the newest unlabelled backup before it
     is_damaged: bool = False  # whether its manifest or its label cannot be read
+    file_id: str = ""  # the id of the file, database or table, from the manifest; empty if it has none
+    is_disposable: bool = False  # whether it has no data, or only what sources hold
 
     @property
     def time(self) -> datetime:
@@ -44,9 +46,10 @@ class Label:
         """The key that sorts backups as they were made."""
         return self.after if self.number else self.id, self.number, self.id
 
-    def to_bytes(self) -> bytes:
-        """Return the content of the label's file."""
-        return json.dumps({name: getattr(self, name) for name in _STORED}, indent=1).encode()
+    def to_bytes(self, contents: Sequence[tuple[str, str]] | None = None) -> bytes:
+        """Return the content of the label's file, with the items that the nodes of the installation share."""
+        listed = {} if contents is None else {"contents": ["/".join(item) for item in contents]}
+        return json.dumps({name: getattr(self, name) for name in _STORED} | listed, indent=1).encode()
 
     def with_file(self, data: bytes) -> Label:
         """Return this label with the content of its file."""

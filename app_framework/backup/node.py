@@ -20,6 +20,7 @@ from app_framework.backup.errors import (
     blame_backup,
 )
 from app_framework.backup.installation import NodeInstallation
+from app_framework.backup.local_key import require_proof
 from app_framework.backup.source import KIND, BackupContent, BackupSource
 from app_framework.backup.storage import UNFINISHED
 from app_framework.errors import FrameworkError, UserError
@@ -57,7 +58,7 @@ class NodeBackups:
         self.address = address
         self.sources: dict[str, BackupSource] = {}
         self._folder = folder
-        for source in sources:
+        for source in (each for each in sources if not each._is_unused):
             kind, name = getattr(source, "kind", ""), type(source).__name__
             if not KIND.fullmatch(kind):
                 raise UserError(f"{name}.kind is {kind!r}. Set it to a word in lower case, such as 'notes'")
@@ -95,6 +96,10 @@ class NodeBackups:
         """
         for source in self.sources.values():
             await source._check_majority()
+
+    def require_local_proof(self, proof: str) -> None:
+        """Raise `LocalKeyError` unless a client has shown that it can read the data folder."""
+        require_proof(self._folder.parent, proof)
 
     def find_source(self, kind: str, name: str) -> BackupSource:
         """Return the source of an item.

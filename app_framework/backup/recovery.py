@@ -1,7 +1,7 @@
 """Recovery from total loss: a node with an empty data folder restores its data during the start.
 
 1. Before anything is stored, the node chooses the backups, and notes that in ``restore.json``.
-2. The file of the analytic database is written before the database opens.
+2. The files of the analytic database and of SQLite databases are written before they are opened.
 3. The founder of the cluster restores the shared data. The cluster is founded with a record that says so, on which
    the other nodes wait. A cluster that was founded in another way has no such record, and gets nothing.
 4. ``restore.json`` is removed. Until then, every start continues the restore.
@@ -26,10 +26,11 @@ from app_framework._internal.system.durability import sync
 from app_framework.backup.choice import choose_installation
 from app_framework.backup.deletions import explain_deletion
 from app_framework.backup.errors import RecoveryError
+from app_framework.backup.history import find_gaps
 from app_framework.backup.installation import Installation, create_id
 from app_framework.backup.node import NodeBackups
 from app_framework.backup.repository import NODES, REPLICATED, Backup, BackupRepository, total, write_file
-from app_framework.backup.source import INSTALLATION_FILE, RESTORE_FILE
+from app_framework.backup.source import INSTALLATION_FILE, RESTORE_FILE, is_file_kind
 from app_framework.backup.storage import check_reachable, open_storage
 from app_framework.errors import ServiceUnavailableError, UserError
 
@@ -86,7 +87,7 @@ def prepare_recovery(folder: Path, node: str, address: str, installation: str) -
             _logger.warning("%s", deletion)
         else:
             names.append(item)
-    backups = [repository.find(kind, name) for kind, name in names if kind != NODES or name == node]
+    backups = [repository.find(kind, name) for kind, name in names if not is_file_kind(kind) or name == node]
     nodes = [name for kind, name in names if kind == NODES]
     verb = "continuing to restore" if state else "restoring"
     _logger.info("%s installation %s from %s", verb, chosen.id, repository.storage.address)
@@ -113,7 +114,9 @@ class Recovery(PendingRestore):
         self._file = file
         self._state = state
         self._repository = repository
-        self._database = next((each for each in backups if each.kind == NODES), None)
+        self._files = {each.kind: each for each in backups if is_file_kind(each.kind)}  # those that nobody has opened
+        self._restoring_file = asyncio.Lock()  # databases open at the same time, and share the file with the state
+        self._gaps: list[str] = []
         self._installation = Installation(state.target, state.fingerprint)
         self._temporary = ExitStack()
 
@@ -133,28 +136,34 @@ class Recovery(PendingRestore):
 
     @override
     async def restore_database(self, path: str | Path) -> str | Path:
-        backup, self._database = self._database, None
-        if backup is None or (path == ":memory:" and not backup.facts.get("tables")):
-            return path
         if path == ":memory:":
+            if NODES not in self._files or not self._files[NODES].facts.get("tables"):
+                self._files.pop(NODES, None)
+                return path
             _logger.warning("without database.path, the restored analytic database lasts only until the node stops")
             path = Path(self._temporary.enter_context(tempfile.TemporaryDirectory()), "restored.duckdb")
-        if await asyncio.to_thread(self._begin_file, backup, Path(path)):
-            async with _logging_progress(f"restoring {backup.path} into {path}"):
-                await asyncio.to_thread(write_file, self._repository, backup, Path(path))
+        await self.restore_file(NODES, Path(path))
         return path
 
-    def _begin_file(self, backup: Backup, path: Path) -> bool:
-        """Prepare the restore of the analytic database, and return whether its file has to be written."""
-        if path.exists():
-            if not self._has_begun(backup):
-                _logger.warning("%s is not restored, because %s exists, and is never overwritten", backup.path, path)
-            return False
-        if (log := Path(f"{path}.wal")).exists():
-            raise RecoveryError(f"{log} has commits of another database than the backup.", "Move this file away.")
-        path.parent.mkdir(parents=True, exist_ok=True)
-        self._note_begin(backup)
-        return True
+    @override
+    async def restore_file(self, kind: str, path: Path) -> str:
+        backup = self._files.pop(kind, None)
+        if backup is None:
+            self.note_gap(f"{path} is not restored, because this node has no backup of the kind {kind!r}")
+            return ""
+        async with self._restoring_file:
+            if not await asyncio.to_thread(path.exists):
+                await asyncio.to_thread(self._note_begin, backup)
+                async with _logging_progress(f"restoring {backup.path} into {path}"):
+                    await asyncio.to_thread(write_file, self._repository, backup, path)
+            elif not self._has_begun(backup):
+                self.note_gap(f"{backup.path} is not restored, because {path} exists, and is never overwritten")
+                return ""
+        return str(backup.position.get("id", ""))
+
+    @override
+    def note_gap(self, gap: str) -> None:
+        self._gaps.append(gap)
 
     async def run(self, node: NodeBackups, cluster: ClusterInstallation | None, report: Callable[[str], None]) -> None:
         """Restore everything but the analytic database, or wait until the founder has done so.
@@ -164,8 +173,10 @@ class Recovery(PendingRestore):
             cluster: the record of the cluster; None on a node without one.
             report: receives the progress, in words that anybody may read.
         """
-        if self._database is not None:
-            _logger.warning("%s is not restored, because this node does not open database.path", self._database.path)
+        for kind, backup in self._files.items():
+            setting = "database.path" if kind == NODES else "such a SQLite database"
+            self.note_gap(f"{backup.path} is not restored, because this node does not open {setting}")
+        self._gaps += await asyncio.to_thread(find_gaps, self._repository)
         if cluster is not None:
             await _wait_until(lambda: cluster.is_joined, "waiting for the cluster, to restore its data", report)
         is_founder = cluster is None or cluster.read() == self.founding_record
@@ -184,10 +195,13 @@ class Recovery(PendingRestore):
         if is_founder and cluster is not None:
             await cluster.write(self._installation.to_bytes())
         await asyncio.to_thread(self._finish)
-        _logger.info("the restore is complete")
+        if self._gaps:
+            _logger.warning("the restore has ended, but is incomplete: %s", "; ".join(self._gaps))
+        else:
+            _logger.info("the restore is complete")
 
     def _is_wanted(self, backup: Backup, node: NodeBackups, *, is_founder: bool) -> bool:
-        if backup.kind == NODES:
+        if is_file_kind(backup.kind):
             return False
         if (source := node.sources.get(backup.kind)) is not None:
             return backup.name == node.node if source.is_per_node else is_founder
@@ -197,7 +211,7 @@ class Recovery(PendingRestore):
                 "Install the starter `documents` on this node, and start it again.",
             )
         if is_founder:
-            _logger.warning("%s is not restored, because no starter of this node stores it", backup.path)
+            self.note_gap(f"{backup.path} is not restored, because no starter of this node stores it")
         return False
 
     async def _restore_with_retries(self, backup: Backup, node: NodeBackups, *, is_in_cluster: bool) -> None:
@@ -223,13 +237,15 @@ class Recovery(PendingRestore):
             chain = await asyncio.to_thread(self._repository.chain, backup)
             with node.spool(2 * total(chain)) as folder:
                 files = await asyncio.to_thread(self._repository._copy_files, chain, folder)
-                notes = await node.restore(kind, name, files, backup.facts)
+                facts = {**backup.facts, "isRecovery": True} if kind in REPLICATED else backup.facts
+                notes = await node.restore(kind, name, files, facts)
         elif self._has_begun(backup):  # an earlier start has restored it
             notes = []
         elif kind in REPLICATED:
             raise RecoveryError(f"{kind}/{name} was written before it was restored.", _BEGIN_AGAIN)
         else:  # a starter may keep its data outside of the data folder
-            notes = [f"{backup.path} is not restored, because {kind}/{name} has content"]
+            self.note_gap(f"{backup.path} is not restored, because {kind}/{name} has content")
+            notes = []
         if is_in_cluster:
             notes = await node.sources[kind]._expect_nodes(name, backup.facts, notes)
         for note in notes:

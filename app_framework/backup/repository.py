@@ -22,12 +22,13 @@ from pathlib import Path, PurePosixPath
 from typing import Any
 
 from app_framework._internal.data_files import Evidence, delete_data
+from app_framework._internal.disk import size_of
 from app_framework._internal.system.durability import sync
-from app_framework.backup.errors import BackupAddressError, DamagedBackupError, UnknownBackupError
+from app_framework.backup.errors import BackupAddressError, DamagedBackupError, RecoveryError, UnknownBackupError
 from app_framework.backup.installation import Installation
 from app_framework.backup.labels import ID, LABEL, TIME, UNLABELLED, Label, select_until, time_of
 from app_framework.backup.retention import find_unneeded
-from app_framework.backup.source import KIND, BackupContent
+from app_framework.backup.source import KIND, BackupContent, is_file_kind
 from app_framework.backup.storage import MANIFEST, UNFINISHED, BucketStorage, Storage
 from app_framework.errors import near_matches, plain_words
 
@@ -43,6 +44,8 @@ ADOPTED_BY = "adopted-by"
 CLOCK_TOLERANCE = timedelta(seconds=5)
 """The usual difference between the clocks of two machines."""
 BUCKET_READERS = 16
+CONTENTS_MAX = 100
+"""The longest list of all items that every backup has. A longer one is only in those of analytic databases."""
 
 BackupItem = tuple[str, str]
 
@@ -114,6 +117,7 @@ class BackupRepository:
         self.storage = storage
         self._lineage: Sequence[str] | None = None
         self._writer: Installation | None = None
+        self._contents: Sequence[BackupItem] | None = None  # the shared items of the writer, if it knows them
         self._labels: dict[BackupItem, dict[str, Label]] = {}  # those that were read, which never change
 
     def _select(self, lineage: Sequence[str]) -> BackupRepository:
@@ -175,10 +179,20 @@ class BackupRepository:
             if (backup := self.read(kind, name, id_)) is None:
                 return None
             label = Label(id_, backup.base)
+            if kind in REPLICATED or is_file_kind(kind):  # the positions of other starters may have any fields
+                is_disposable = bool(backup.position.get("isDerived")) or backup.facts.get("tables") == 0
+                label = replace(label, file_id=str(backup.position.get("id", "")), is_disposable=is_disposable)
         except DamagedBackupError:
             label = Label(id_, is_damaged=True)
         data = self.storage.read(f"{kind}/{name}/{id_}/{LABEL}")
         return label if data is None else label.with_file(data)
+
+    def _read_contents(self, backup: Backup) -> list[BackupItem] | None:
+        """Return the shared items that the installation had at the time of a backup; None if it does not tell."""
+        with suppress(ValueError, TypeError, KeyError, AttributeError):
+            listed = json.loads(self.storage.read(f"{backup.path}/{LABEL}") or b"")["contents"]
+            return [each.partition("/")[::2] for each in listed]
+        return None
 
     def _find_adopter(self) -> str | None:
         return next(iter(self.storage.folders(ADOPTED_BY)), None)
@@ -298,11 +312,20 @@ class BackupRepository:
                 time = max(time, taken + timedelta(milliseconds=1))
         folder = self.storage.working_folder(f"{kind}/{name}")
         try:
-            yield NewBackup(kind, name, time, newest if incremental else None, folder)
+            yield NewBackup(
+                kind, name, time, newest if incremental and newest and self._has_files(newest) else None, folder
+            )
         except OSError as error:
             raise BackupAddressError(self.storage.address, plain_words(error)) from None
         finally:
             shutil.rmtree(folder, ignore_errors=True)
+
+    def _has_files(self, backup: Backup) -> bool:
+        """Return whether a backup and its full one still have files of the right size, so that another can follow."""
+        full = self._read_undamaged(backup.kind, backup.name, backup.full or backup.id)
+        return full is not None and all(
+            self.storage.size(each.file) == each.size for each in (full, backup) if each.size
+        )
 
     def finish(self, new: NewBackup, content: BackupContent, *, by: str = "") -> Backup:
         """Make a written file a backup, and return it.
@@ -335,7 +358,8 @@ class BackupRepository:
             json.dumps(manifest, ensure_ascii=False, indent=1), encoding="utf-8", newline="\n"
         )
         if self._writer is not None:
-            (new.folder / LABEL).write_bytes(self._create_label(self._writer, backup).to_bytes())
+            contents = self._contents if new.kind == NODES or len(self._contents or ()) <= CONTENTS_MAX else None
+            (new.folder / LABEL).write_bytes(self._create_label(self._writer, backup).to_bytes(contents))
             if new.kind in REPLICATED and (item_id := content.position.get("id")):
                 self._adopt_unlabelled(self._writer, new.kind, new.name, item_id)
         self.storage.commit(new.folder, backup.path)
@@ -376,6 +400,7 @@ class BackupRepository:
             ids = [each.id for each in labels if each.installation == installation]
             needed = self._select([installation]).newest(kind, name, until=before)
             kept.update(ids[ids.index(needed.id) :] if needed else ids)
+        kept.update({(each.installation, each.file_id): each.id for each in labels if not each.is_damaged}.values())
         return self._remove_expired(kind, name, find_unneeded(labels, kept))
 
     def _remove_expired(self, kind: str, name: str, expired: Sequence[Label]) -> list[str]:
@@ -390,9 +415,11 @@ class BackupRepository:
 def write_file(repository: BackupRepository, backup: Backup, path: Path) -> None:
     """Write the content of a full backup into a new file, whole and durable, or not at all."""
     content = repository.chain(backup)[0]
+    for log in filter(size_of, (Path(f"{path}{suffix}") for suffix in (".wal", "-wal", "-journal"))):
+        raise RecoveryError(f"{log} has commits of another database than the backup.", "Move this file away.")
     spool = path.with_name(f"{path.name}{UNFINISHED}")  # the same for each attempt, which removes what a kill has left
     shutil.rmtree(spool, ignore_errors=True)
-    spool.mkdir()
+    spool.mkdir(parents=True)
     try:
         with repository.open(content, spool) as found:
             shutil.copyfile(found, spool / path.name)

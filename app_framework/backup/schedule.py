@@ -18,6 +18,8 @@ from typing import Protocol
 
 from app_framework._internal.clock import Clock
 from app_framework.backup.deletions import mark_deleted
+from app_framework.backup.history import describe_former_files, find_fault, group_former_files, spare_last_backups
+from app_framework.backup.labels import Label
 from app_framework.backup.node import NodeBackups
 from app_framework.backup.repository import CLOCK_TOLERANCE, Backup, BackupItem as BackupItem, BackupRepository
 from app_framework.backup.retention import Retention
@@ -94,6 +96,9 @@ class BackupSchedule:
         """The newest known backup of each item."""
         self.failures: dict[BackupItem, str] = {}
         """The reason why the last attempt failed."""
+        self.former_files: dict[BackupItem, list[str]] = {}
+        """The backups of each item that never expire, because their file was replaced, in words."""
+        self._contents: list[BackupItem] | None = None
         self._backups = backups
         self._repository = repository
         self._full = full
@@ -160,12 +165,15 @@ class BackupSchedule:
         installation = await self._backups.installation.find()
         if installation.is_restoring:
             raise ServiceUnavailableError("the cluster is still being restored")
-        return self._repository._open_for(installation)
+        repository = self._repository._open_for(installation)
+        repository._contents = self._contents
+        return repository
 
     async def items(self) -> list[BackupItem]:
         """Return what this node backs up, alone or in turn with others."""
         backups = self._backups
-        shared = [(kind, name) for kind, name in await backups.contents() if backups.sources[kind].is_available(name)]
+        self._contents = await backups.contents()
+        shared = [(kind, name) for kind, name in self._contents if backups.sources[kind].is_available(name)]
         return [*shared, *backups.own_items]
 
     async def _back_up_all(self, due: datetime, *, incremental: bool) -> None:
@@ -223,6 +231,7 @@ class BackupSchedule:
     def _forget(self, item: BackupItem) -> None:
         self.failures.pop(item, None)
         self.newest.pop(item, None)
+        self.former_files.pop(item, None)
         self._missing_since.pop(item, None)
 
     async def _attempt(self, item: BackupItem, due: datetime, claimed: datetime | None, *, incremental: bool) -> bool:
@@ -268,6 +277,8 @@ class BackupSchedule:
         is_done = newest is not None and newest.time >= due
         if is_done:
             self.failures.pop(item, None)
+            if newest is not None and newest.by != self._backups.node:  # that node reports them now
+                self.former_files.pop(item, None)
         return is_done
 
     @asynccontextmanager
@@ -310,6 +321,17 @@ class BackupSchedule:
         _logger.info("%s was backed up to %s", backup.path, repository.storage.address)
         labels = await asyncio.to_thread(repository._list_labels, kind, name)
         expired = await asyncio.to_thread(self._retention.find_expired, labels, self._find_due_after)
+        deleted = await source._list_deleted_ids() if group_former_files(labels) else set()
+        self.former_files[kind, name] = await asyncio.to_thread(
+            describe_former_files, repository, (kind, name), deleted
+        )
+        expired = await asyncio.to_thread(spare_last_backups, repository, (kind, name), expired, deleted)
+        if expired and (fault := await asyncio.to_thread(find_fault, repository, (kind, name), backup.id)):
+            if not backup.base:
+                await asyncio.to_thread(repository._remove_expired, kind, name, [Label(backup.id)])
+                raise FrameworkError(f"{fault}, right after it was written. Check {repository.storage.address}")
+            _logger.warning("%s; a full backup is made before any other one expires", fault)
+            return await self._back_up(kind, name, incremental=False)
         for removed in await asyncio.to_thread(repository._remove_expired, kind, name, expired):
             _logger.debug("the backup %s/%s/%s was removed", kind, name, removed)
         return backup

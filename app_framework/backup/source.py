@@ -10,6 +10,10 @@ from pathlib import Path
 from typing import Any, ClassVar
 
 KIND = re.compile(r"[a-z][a-z0-9_-]{0,62}")
+SQLITE = "sql-main"
+"""The kind of the SQLite database of ``sql.url``."""
+UPGRADED = "u"
+"""The beginning of the id of an analytic database that a release without ids has created."""
 INSTALLATION_FILE = "installation.json"
 RESTORE_FILE = "restore.json"
 """The file that a data folder has from the beginning to the end of a restore at the start."""
@@ -46,6 +50,8 @@ class BackupSource(ABC):
 
     kind: ClassVar[str]
     is_per_node: ClassVar[bool] = False
+    _is_private: ClassVar[bool] = False  # whether no other route of the node serves its data
+    _is_unused = False  # whether it has turned out to have nothing to back up
 
     async def list_names(self) -> Sequence[str]:
         """Return the names of the items that the nodes share. By default, there is one with the name of the kind."""
@@ -106,6 +112,22 @@ class BackupSource(ABC):
     async def _expect_nodes(self, name: str, facts: Mapping[str, Any], notes: list[str]) -> list[str]:
         """Prepare a restored item for the nodes that have yet to join a new cluster, and return the valid notes."""
         return notes
+
+
+def choose_sql_kind(database: str) -> str:
+    """Return the kind of the backups of a SQLite database, given its name in the section ``sql``.
+
+    >>> [choose_sql_kind(name) for name in ("sql", "crm", "CRM")]
+    ['sql-main', 'sql-db-crm', 'sql-id-43524d']
+    """
+    if database == "sql":
+        return SQLITE
+    return kind if KIND.fullmatch(kind := f"sql-db-{database}") else f"sql-id-{database.encode().hex()[-56:]}"
+
+
+def is_file_kind(kind: str) -> bool:
+    """Return whether the backups of a kind are files of one node, which are restored before the node opens them."""
+    return kind in ("nodes", SQLITE) or kind.startswith(("sql-db-", "sql-id-"))
 
 
 def compare_counts(facts: Mapping[str, Any], found: Mapping[str, int]) -> list[str]:

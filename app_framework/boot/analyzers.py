@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
-from app_framework._internal.disk import is_full, with_free_space
+import errno
+import os
+from pathlib import Path
+
+from app_framework._internal.disk import LostFileError, advise_on_disk, is_full, with_free_space
 from app_framework.boot.assembly import UnknownExclusionError
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.boot.config.environment import Environment
@@ -89,6 +93,22 @@ def full_disk_failure(error: Exception, environment: Environment) -> FailureAnal
     )
 
 
+def read_only_failure(error: OSError) -> FailureAnalysis | None:
+    """Explain a file or folder that cannot be written, because of its disk or its permissions."""
+    if error.errno not in (errno.EROFS, errno.EACCES) or not isinstance(error.filename, str | Path):
+        return None
+    path = Path(error.filename)
+    is_unreadable = os.access(path, os.F_OK) and not os.access(path, os.R_OK)
+    if is_unreadable or not (advice := advise_on_disk(path)):
+        return None
+    return FailureAnalysis(f"{path} cannot be opened: {error.strerror}.", f"{advice}. The data is unchanged.")
+
+
+def lost_file_failure(error: LostFileError) -> FailureAnalysis:
+    """Explain how to restore a lost file, or to begin without it."""
+    return FailureAnalysis(error.description, error.action)
+
+
 def invalid_source_failure(error: InvalidSourceError) -> FailureAnalysis:
     """Explain a source of an application that is of an unsupported kind."""
     return FailureAnalysis(f"{error}.", f"Change it at {locate(error.source)}, or in Application(sources=[…]).")
@@ -122,6 +142,8 @@ CORE_ANALYZERS: tuple[Analyzer, ...] = (
     exclusion_failure,
     start_timeout_failure,
     full_disk_failure,
+    read_only_failure,
+    lost_file_failure,
     invalid_source_failure,
     no_such_component_failure,
     node_only_failure,

@@ -14,9 +14,10 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
 from app_framework.backup.errors import blame_backup
+from app_framework.backup.local_key import find_proof
 from app_framework.backup.repository import Backup, BackupRepository, hash_of, write_file as write_file
-from app_framework.backup.source import BackupContent, BackupSource
-from app_framework.client.errors import problem_error
+from app_framework.backup.source import SQLITE, BackupContent, BackupSource, is_file_kind
+from app_framework.client.errors import ProblemError, problem_error
 from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError
 
 if TYPE_CHECKING:
@@ -30,6 +31,7 @@ _OWN_SOURCES = {
     "tables": ("app_framework.tables.backup.source:TableBackups", "sqlite3"),
     "cluster": ("app_framework.distribution.backup.source:CubeBackups", "sqlite3"),
     "nodes": ("app_framework.database.backup:DatabaseBackups", "duckdb"),
+    SQLITE: ("app_framework.sql.backup:SqliteBackups", "sqlalchemy"),
 }
 """The sources that no start imports, each with the library that it needs."""
 
@@ -61,8 +63,20 @@ def back_up(client: Client, repository: BackupRepository, kind: str, name: str, 
         name: its name.
         incremental: whether to write only what has changed since the newest backup, if there is one.
     """
+    try:
+        return _receive(client, repository, kind, name, {}, incremental=incremental)
+    except ProblemError as error:
+        if not (proof := find_proof(error.detail)):
+            raise
+    return _receive(client, repository, kind, name, {"proof": proof}, incremental=incremental)
+
+
+def _receive(
+    client: Client, repository: BackupRepository, kind: str, name: str, request: dict[str, Any], *, incremental: bool
+) -> Backup:
     with repository.writing(kind, name, incremental=incremental, now=datetime.now(UTC)) as new:
-        request = {"position": new.base.position} if new.base is not None else {}
+        if new.base is not None:
+            request["position"] = new.base.position
         with client.stream("POST", _path(kind, name), json.dumps(request).encode()) as parts:
             found, rest = _result(client, parts)
             read = len(rest)
@@ -142,8 +156,8 @@ def find_source_class(kind: str) -> type[BackupSource] | None:
     """Return the class that can check the backups of a kind; None if no installed starter has it."""
     from app_framework.boot.starters import discover_starters, with_included
 
-    if kind in _OWN_SOURCES:
-        place, library = _OWN_SOURCES[kind]
+    if kind in _OWN_SOURCES or is_file_kind(kind):
+        place, library = _OWN_SOURCES.get(kind, _OWN_SOURCES[SQLITE])
         return resolve_name(place) if find_spec(library) else None
     with_included(discover_starters().auto_configurations)  # which imports their sources
     classes = BackupSource.__subclasses__()

@@ -9,13 +9,16 @@ from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 from app_framework._internal.clock import Clock
+from app_framework._internal.disk import advise_on_disk
 from app_framework._internal.recovery import PendingRestore
 from app_framework.backup.autoconfigure import COPIES, UNSCHEDULED
 from app_framework.backup.source import BackupSource
 from app_framework.boot import (
+    ApplicationContext,
     Availability,
     ConditionContext,
     ConfigProblem,
@@ -39,6 +42,7 @@ from app_framework.boot.lifecycle import uncounted_time
 from app_framework.boot.management.builtin_health import DiskSpaceHealth
 from app_framework.database.database import Database
 from app_framework.database.errors import (
+    DamagedDatabaseError,
     DatabaseError,
     DatabaseLockedError,
     DiskFullError,
@@ -172,6 +176,7 @@ class DatabaseAutoConfiguration:
         clock: Clock,
         environment: Environment,
         availability: Availability,
+        context: ApplicationContext,
         queries: list[TableQueries],
         table_beans: list[Table],
         reference_beans: list[Reference],
@@ -190,18 +195,23 @@ class DatabaseAutoConfiguration:
         folder = environment.bind(AppProperties).data_dir
         with uncounted_time():  # large files take long, and the log says how long
             path = await restore.restore_database(properties.path) if restore else properties.path
-            database = await _opened(
-                lambda: Database.open(
-                    path,
-                    tables=tables,
-                    references=[*properties.references, *reference_beans],
-                    limits=properties.limits(),
-                    clock=clock,
-                    rejects=folder / "rejects",
-                    copies=folder / COPIES,
-                    provisional=True,
-                )
+            open_database = partial(
+                Database.open,
+                path,
+                tables=tables,
+                references=[*properties.references, *reference_beans],
+                limits=properties.limits(),
+                clock=clock,
+                rejects=folder / "rejects",
+                copies=folder / COPIES,
+                provisional=True,
             )
+            if str(properties.path) != ":memory:":
+                from app_framework.database.stored_file import open_listed
+
+                inventory = environment.bind(AppProperties)._open_inventory()
+                open_database = partial(open_listed, open_database, Path(path), inventory, context.node_name)
+            database = await _opened(open_database)
         database.when_lost(lambda reason: availability.liveness.fail(reason, owner="database"))
         try:
             yield database
@@ -376,11 +386,13 @@ def _cure(error: DatabaseError, *, configured: bool) -> str:
         return "Start it with the version of app-framework that wrote it, or a newer one. The file was not changed."
     if isinstance(error, DiskFullError):
         return f"Free up space on the disk of {error.folder} and restart; the data is unchanged."
-    if any(word in error.reason for word in ("Corrupt", "corrupt", "replaying")):
+    if advice := advise_on_disk(Path(error.path)):
+        return f"{advice}. The data is unchanged."
+    if isinstance(error, DamagedDatabaseError) or "orrupt" in error.reason:
         return "Keep the file and the .wal file beside it, and start with a copy of your last backup."
     if not configured:
         return f"Correct that, or use another file than {Path(error.path).name}."
-    return "Correct database.path. It names a database file, which is created if it does not exist."
+    return "Correct database.path. It names a database file, which the first start creates."
 
 
 async def _opened(open_database: Callable[[], Database]) -> Database:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -9,10 +10,14 @@ from typing import Any
 from typing_extensions import override
 
 from app_framework._internal.disk import measure_with_logs
+from app_framework._internal.inventory import create_file_id
 from app_framework.backup.source import BackupContent, BackupSource, compare_counts
 from app_framework.database.database import Database
 from app_framework.database.versions.database_copy import read_copy
 from app_framework.errors import UserError
+
+VERIFY_BYTES = 512 << 20
+"""The memory with which a new copy is read back, beside that of the database."""
 
 
 class DatabaseBackups(BackupSource):
@@ -23,17 +28,21 @@ class DatabaseBackups(BackupSource):
 
     def __init__(self, database: Database) -> None:
         self._database = database
+        self._memory_id = create_file_id() if database.path == ":memory:" else ""  # it is new after each start
 
     @override
     async def write(self, name: str, position: Mapping[str, Any] | None, path: Path) -> BackupContent:
         database = self._database
         branches = {name: branch.version for name, branch in sorted(database.branches.items())}
-        state = {"version": database.version, "branches": branches}
+        file: dict[str, object] = {"id": database._file_id or self._memory_id, "isDerived": database._is_derived}
+        state = {**file, "version": database.version, "branches": branches}
         if position == state:
             return BackupContent(state, is_incremental=True, is_empty=True)
         copy = await database.copy_to(path).wait()
+        await asyncio.to_thread(read_copy, path, memory_limit=VERIFY_BYTES)
+        file["isDerived"] = database._is_derived  # a commit may have come before the copy
         facts = {"rows": copy.rows, "tables": copy.tables}
-        return BackupContent({"version": copy.version, "branches": copy.branches}, facts)
+        return BackupContent({**file, "version": copy.version, "branches": copy.branches}, facts)
 
     @override
     async def can_restore(self, name: str) -> bool:

@@ -168,6 +168,9 @@ class Database:
         self._reopened: list[Callable[[], None]] = []
         self._found_version = 0  # the newest version of the file before it was opened
         self._written: set[str] = set()  # the tables with commits that no source has
+        self._file_id = ""  # the id in the inventory of the node, if it is listed there
+        self._is_derived = True  # whether sources hold all rows, also those of branches
+        self._before_commit: Callable[[], None] | None = None  # called before commits that no source has
         self.published: set[str] = set()
         """The tables of data cubes, whose cells other nodes can query."""
         engine.reopening = self._reopening
@@ -237,12 +240,15 @@ class Database:
                 database._writer.opened_ms = opened_ms
                 database._reports, database._widenings = start.reports, start.widenings
                 database._found_version, database._written = start.found_version, start.written
+                database._is_derived = not (start.written or database.branches)
                 database._writer.is_provisional = is_provisional
                 if not provisional:
                     database._log_loads()
                 return database
             except BaseException as error:
                 engine.close()
+                if engine.damage is not None and isinstance(error, ModelError):  # which would blame the source
+                    raise engine.damage from None
                 if isinstance(error, ResultTooLargeError):
                     raise MemoryLimitError(None, "start") from error
                 raise
@@ -519,6 +525,9 @@ class Database:
         changes = tuple(changes)
         self._writer.check_writable((change.table for change in changes), branch)
         self._written.update({change.table for change in changes} & self.tables.keys() - self._writer.read_only.keys())
+        self._is_derived = False
+        if (notify := self._before_commit) is not None:
+            notify()
         return self._submit_copy(
             changes, branch=branch, on_error=on_error, timeout_s=timeout_s, receipt=receipt, new_version=new_version
         )

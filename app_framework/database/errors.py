@@ -380,6 +380,19 @@ class NewerFormatError(DatabaseError):
         self.known = known
 
 
+class DamagedDatabaseError(DatabaseError):
+    """Raised when the database file is truncated, or has other bytes than were written."""
+
+    code = "UNAVAILABLE"
+    retryable = False
+
+    def __str__(self) -> str:
+        return (
+            f"the database file {self.path} is truncated or damaged ({self.reason}). Stop the node, and move the file "
+            "away with its .wal file. The next start rebuilds it from its sources, or says how to restore it"
+        )
+
+
 class DiskFullError(DatabaseError):
     """Raised when a disk is full. Nothing was changed, and the database works again when there is space.
 

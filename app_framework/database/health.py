@@ -26,6 +26,8 @@ class DatabaseHealth(HealthIndicator):
 
     def health(self) -> Health:
         """Run an empty query, and return some facts about the database."""
+        if damage := self._database._engine.damage:
+            return Health.down(str(damage))
         self._database.ping()
         running, capacity = self._database.load
         details = {

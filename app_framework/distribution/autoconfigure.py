@@ -228,7 +228,9 @@ class DistributionAutoConfiguration:
         problems += unruled_data_cubes(data_cubes, query_cubes, rules or CubeRules())
         if problems:
             raise ModelError(problems)
-        store = decision_store(node, environment.bind(AppProperties).data_dir / STORE_FILE)
+        app = environment.bind(AppProperties)
+        path, inventory = app.data_dir / STORE_FILE, app._open_inventory()
+        store = inventory.guard_store(path, lambda: decision_store(node, path), is_in_cluster=node is not None)()
         try:
             distribution = Distribution(
                 data_cubes,

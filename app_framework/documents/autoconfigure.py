@@ -7,10 +7,12 @@ import functools
 import logging
 from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from dataclasses import dataclass, replace
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol
 
 from app_framework._internal.background import BackgroundTasks, begin_again
 from app_framework._internal.clock import Clock
+from app_framework._internal.disk import advise_on_disk
 from app_framework._internal.features import Feature
 from app_framework._internal.lazy_exports import lazy_exports
 from app_framework._internal.system.machine import raise_file_limit
@@ -283,6 +285,11 @@ def unused(context: ConditionContext) -> Outcome:
             return Outcome(False, f"found the section {section}", environment.origin(section))
         if (folder / section).exists():
             return Outcome(False, f"found stored data in {folder / section}")
+    if (folder / "inventory.json").exists():
+        inventory = environment.bind(AppProperties)._open_inventory()
+        for role in (f"documents/{DECISIONS}", f"tables/{DECISIONS}"):
+            if inventory.find(role, folder / role):
+                return Outcome(False, f"found {role} in the inventory")
     if (followed := follows_documents(context)).matched:
         return replace(followed, matched=False)
     return Outcome(True, "found neither data, settings nor a cluster: it begins when it is first used")
@@ -321,11 +328,13 @@ class DocumentsAutoConfiguration:
         """The document databases of this node."""
         from app_framework.documents.databases import DocumentDatabases
 
-        folder = environment.bind(AppProperties).data_dir / "documents"
+        app = environment.bind(AppProperties)
+        folder = app.data_dir / "documents"
+        open_store = functools.partial(decision_store, node, folder / DECISIONS, is_exclusive=True)
         return DocumentDatabases(
             node.name if node else context.node_name,
             folder,
-            lambda: decision_store(node, folder / DECISIONS, is_exclusive=True),
+            app._open_inventory().guard_store(folder / DECISIONS, open_store, is_in_cluster=node is not None),
             messenger=messengers.default if messengers else None,
             limits=properties.document_limits,
             resolvers=resolvers,
@@ -496,7 +505,7 @@ class DocumentsAutoConfiguration:
         """Explain which file of a database cannot be used."""
         return FailureAnalysis(
             f"The database file {error.path} cannot be used: {error.reason}.",
-            "Restore it from a backup. If another node has a copy, move the file away: this node copies it again.",
+            f"{advise_on_disk(Path(error.path)) or 'Correct that, and start again'}. The file is unchanged.",
         )
 
 

@@ -61,8 +61,6 @@ from app_framework.storage.deletion import delete_entries, write_new
 
 WRITERS_MAX = 16
 """The number of databases of a node that write at the same time."""
-RESTORED_ENTRIES = ("documents.transactions", "documents.values", "documents.subscriptions")
-"""The part of `ENTRIES` that a restored database gets. Tasks would send documents to their former destinations."""
 RESTORING = ".restoring"
 """The ending of the folder of a database that is being restored. What a killed node leaves of it is removed."""
 UNCLEAR_S = 300.0
@@ -299,7 +297,7 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
             entries = await asyncio.to_thread(make_file, unfinished / f"{log}.db", log)
             for prefix, value in entries.items():
                 first, _, rest = prefix.partition("/")
-                if first in RESTORED_ENTRIES:
+                if first in ENTRIES:
                     await self.store.create(".".join(filter(None, (first, id_, rest))), value)
             unfinished.replace(folder)
             await self.registry.save_now()  # this also writes the new name of the folder to the disk
@@ -338,7 +336,7 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
         id_, read = self.record(name).id, self.registry.known_entries if is_stale else self.store.entries
         return {
             f"{prefix}/{entry.key.removeprefix(f'{prefix}.{id_}').removeprefix('.')}": entry.value
-            for prefix in RESTORED_ENTRIES
+            for prefix in ENTRIES
             for entry in await read(f"{prefix}.{id_}")
         }
 

@@ -7,6 +7,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, cast
 
 from app_framework._internal.lazy_exports import lazy_exports
+from app_framework._internal.recovery import PendingRestore
+from app_framework.backup.autoconfigure import UNSCHEDULED
+from app_framework.backup.source import BackupSource
 from app_framework.boot import (
     ApplicationContext,
     Condition,
@@ -23,8 +26,10 @@ from app_framework.boot import (
     on_component,
     on_condition,
 )
+from app_framework.boot.config.app_properties import AppProperties
 from app_framework.boot.container import CURRENT_REQUEST
 from app_framework.boot.failure import raised_at
+from app_framework.boot.lifecycle import uncounted_time
 from app_framework.database.properties import DatabaseProperties, SourceProperties
 from app_framework.errors import RepeatRequestError, ServiceUnavailableError
 from app_framework.sql.properties import MAIN, SECTION, SqlProperties, section_of
@@ -36,6 +41,7 @@ if TYPE_CHECKING:
     from sqlalchemy.orm import Session, sessionmaker
 
     from app_framework.database.database import Database
+    from app_framework.sql.backup import ListedFile
     from app_framework.sql.database import SqlDatabase
     from app_framework.sql.errors import MigrationError, MissingMigrationsError
     from app_framework.sql.health import SqlHealth, SqlTablesEndpoint, SqlTablesHealth
@@ -72,6 +78,18 @@ def _copied(environment: Environment) -> dict[str, SourceProperties]:
 def database_names(environment: Environment) -> Iterable[str]:
     """Return the names of all databases."""
     return environment.bind(SqlProperties).by_name
+
+
+def sqlite_databases(environment: Environment) -> Iterable[str]:
+    """Return the names of the databases in SQLite files."""
+    return [
+        name for name, each in environment.bind(SqlProperties).by_name.items() if str(each.url).startswith("sqlite")
+    ]
+
+
+def is_shared_with_scripts(context: ConditionContext) -> Outcome:
+    """Never match, so that scripts, jobs and commands get a database, but no restore."""
+    return Outcome(False, "several processes can use a relational database")
 
 
 def async_databases(main: str) -> Callable[[Environment], Iterable[str]]:
@@ -113,30 +131,55 @@ _NO_MODEL_SESSION = without_own("sqlmodel:Session")
 @auto_configuration(
     on_condition(has_address, late=False),
     properties=[SqlProperties],
-    includes=["app_framework.outbox.schedules.autoconfigure:SchedulesAutoConfiguration"],
+    includes=[
+        "app_framework.outbox.schedules.autoconfigure:SchedulesAutoConfiguration",
+        "app_framework.backup.autoconfigure:BackupAutoConfiguration",
+    ],
     after=["database"],
     before=["web"],
 )
 class SqlAutoConfiguration:
     """Connects to relational databases, with SQLAlchemy."""
 
-    @bean(each=database_names)
+    @bean(each=database_names, node_only=on_condition(is_shared_with_scripts))
     async def database(
-        self, name: str, properties: SqlProperties, context: ApplicationContext, models: list[MetaData]
+        self,
+        name: str,
+        properties: SqlProperties,
+        context: ApplicationContext,
+        models: list[MetaData],
+        restore: PendingRestore | None = None,
     ) -> AsyncIterator[SqlDatabase]:
         """A database with its engines and sessions. Its migrations run before any component can use it."""
         migrate = properties.by_name[name].migrate
         is_source = any((each.database or MAIN) == name for each in _copied(context.environment).values())
         is_own = migrate == "on-start" and bool(_models_of(name, models) or _folder_of(name, context).is_dir())
+        file = find_own_file(name, context, models)
+        if restore is not None and file is None:
+            restore.note_gap(f"{section_of(name)}.url is not in the backups; restore it with the tools of its database")
+        elif restore is not None and file is not None:
+            with uncounted_time():
+                file.record(await restore.restore_file(file.kind, file.path))
+        if file is not None:
+            file.check(context.node_name)
         database = open_database(name, context.environment, creates_file=is_own or not is_source)
         if migrate == "on-start" and not context._is_node:  # a script must not change the tables below a running node
             migrate = "check"
         try:
             if migrate != "never" or (models and database.settings.url.get_backend_name() == "sqlite"):
                 await migrations_of(name, database, context, models)._prepare(migrate)
+            if file is not None and context._is_node and not file.record():
+                database._after_use = file.record  # SQLite creates the file when it is first used
             yield database
         finally:
             await database.close()
+
+    @bean(each=sqlite_databases, late=UNSCHEDULED)
+    def backups(self, name: str, context: ApplicationContext, models: list[MetaData]) -> BackupSource:
+        """Adds a SQLite database to the backups of the node."""
+        from app_framework.sql.backup import SqliteBackups
+
+        return SqliteBackups(name, find_own_file(name, context, models))
 
     @bean(each=database_names)
     def migrations(
@@ -285,6 +328,18 @@ class SqlAutoConfiguration:
             f"A relational database of `{SECTION}` ({origin}) could not be used: {reason}.",
             f"Check that the server runs, and that {SECTION}.url and {SECTION}.password are right.",
         )
+
+
+def find_own_file(name: str, context: ApplicationContext, models: Iterable[MetaData]) -> ListedFile | None:
+    """Return the SQLite file of a database; None for a server, and for another program's file that tables only copy."""
+    from app_framework.sql.backup import ListedFile, find_sqlite_file
+
+    environment = context.environment
+    path = find_sqlite_file(dict(_urls(environment))[name])
+    is_source = any((each.database or MAIN) == name for each in _copied(environment).values())
+    if path is None or (is_source and not _models_of(name, models) and not _folder_of(name, context).is_dir()):
+        return None
+    return ListedFile(name, path, environment.bind(AppProperties)._open_inventory())
 
 
 def open_database(name: str, environment: Environment, *, creates_file: bool = True) -> SqlDatabase:

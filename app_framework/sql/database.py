@@ -123,6 +123,7 @@ class SqlDatabase:
             AsyncSession, SharedSession(AsyncSession, self._open_async, lambda: self.async_engine)
         )
         self.session = cast(Session, SharedSession(Session, self._open, lambda: self.engine))
+        self._after_use: Callable[[], object] | None = None  # called when a connection returns, until it succeeds
         self._is_sqlite = settings.url.get_backend_name() == "sqlite"
         self._file = SqliteFile(settings.section, settings.pool_timeout_s)
         self._bound_to: AsyncConnection | Connection | None = None
@@ -280,8 +281,13 @@ class SqlDatabase:
             "connect_args": arguments,
         }
 
+    def _report_use(self, *_: object) -> None:
+        if (notify := self._after_use) is not None and notify():
+            self._after_use = None
+
     def _add_listeners(self, engine: Engine) -> None:
         if self._is_sqlite:
+            event.listen(engine, "checkin", self._report_use)
             self._file.manage(engine)
             if not self.settings.creates_file:
                 require_file(engine)

@@ -92,11 +92,13 @@ class TablesAutoConfiguration:
             else:
                 context.availability.readiness.accept(owner="tables")
 
-        folder = environment.bind(AppProperties).data_dir / "tables"
+        app = environment.bind(AppProperties)
+        folder = app.data_dir / "tables"
+        open_store = functools.partial(decision_store, node, folder / DECISIONS, is_exclusive=True)
         return KeyedTables(
             node.name if node else context.node_name,
             folder,
-            lambda: decision_store(node, folder / DECISIONS, is_exclusive=True),
+            app._open_inventory().guard_store(folder / DECISIONS, open_store, is_in_cluster=node is not None),
             messenger=messengers.default if messengers else None,
             nodes=node.data_nodes if node else None,
             lacking=(lambda: node.lacking(Feature.DOCUMENTS)) if node else tuple,

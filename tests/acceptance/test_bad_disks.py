@@ -148,6 +148,7 @@ def test_a_node_starts_on_a_full_disk_again_and_again(tmp_path: Path) -> None:
                     assert refused.status_code == 503, refused.text
                     assert f"{node.folder}/data/" in refused.json()["detail"]
                     assert "0.0 MB are free. Free up disk space" in refused.json()["detail"]
+                assert all(node.get(place).json().get("value") == 1 for place in places), "reads go on after a refusal"
                 full = node.get("/actuator/health").json()["components"]["diskSpace"]
                 assert "is full; free up some space" in full["details"]["reason"]
             assert node.log().count("Until then, the node serves reads and may reject writes") == 3

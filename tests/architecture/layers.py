@@ -43,7 +43,7 @@ MAY_IMPORT: dict[str, tuple[str, ...]] = {
     "documents": ("backup", "client", "cluster", "database", "messaging", "security", "storage"),
     "tables": ("backup", "client", "cluster", "database", "documents", "messaging", "storage"),
     "distribution": ("backup", "client", "cluster", "database", "messaging", "olap", "security"),
-    "sql": ("database",),
+    "sql": ("backup", "database"),
     "outbox": ("messaging", "sql"),
     "engines": ("database", "olap"),
     "verify": ("database", "distribution", "olap", "security"),

@@ -199,9 +199,7 @@ def test_without_a_majority_the_schedule_pauses_and_says_so(tmp_path: Path) -> N
     simulate(main)
 
 
-def test_tasks_are_not_restored_and_protect_an_empty_database(tmp_path: Path) -> None:
-    """A copy for a look at the past must not send its documents to the webhooks of the present database."""
-
+def test_tasks_are_backed_up_and_protect_an_empty_database(tmp_path: Path) -> None:
     async def main() -> None:
         async with scheduled(tmp_path) as (nodes, _):
             databases = nodes.databases["a"]
@@ -209,7 +207,7 @@ def test_tasks_are_not_restored_and_protect_an_empty_database(tmp_path: Path) ->
             assert await databases.is_free("Empty")
             for prefix in ("tasks", "values"):
                 await nodes.store.create(f"documents.{prefix}.{record.id}.x", b"{}", op_id=prefix)
-            assert list(await databases.entries("Empty")) == ["documents.values/x"]
+            assert list(await databases.entries("Empty")) == ["documents.values/x", "documents.tasks/x"]
             assert not await databases.is_free("Empty")
 
     simulate(main)

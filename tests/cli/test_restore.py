@@ -5,12 +5,14 @@ from __future__ import annotations
 import contextlib
 import shutil
 from collections.abc import Iterator
+from datetime import UTC, datetime
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
+from app_framework.backup import BackupContent, BackupRepository, open_storage
 from app_framework.cli import backups
 from app_framework.cli.commands import restore
 
@@ -36,14 +38,20 @@ class Repository:
 
 
 def test_a_restore_of_everything_names_only_nodes_with_a_backup(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
+    repository = BackupRepository(open_storage(str(tmp_path)))
+    with repository.writing("databases", "Spade", incremental=False, now=datetime(2026, 1, 1, tzinfo=UTC)) as new:
+        new.file.touch()
+        repository.finish(new, BackupContent())
+    for interrupted in ("databases/Interrupted", "nodes/a"):
+        (tmp_path / interrupted).mkdir(parents=True)
     monkeypatch.setattr(backups, "is_free", lambda *_: True)
     monkeypatch.setattr(backups, "restore", lambda *_: [])
     connection: Any = SimpleNamespace(client=contextlib.nullcontext)
-    restore._restore(connection, Repository(), None, None, None)  # type: ignore[arg-type]
+    restore._restore(connection, repository, None, None, None)
     printed = capsys.readouterr()
-    assert printed.out.startswith("databases/Spade: restored from 1")
+    assert printed.out.startswith("databases/Spade: restored from 2026")
     assert printed.err == ""
 
 

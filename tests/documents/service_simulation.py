@@ -58,6 +58,10 @@ class CutStore(MortalStore):
         super().__init__(store)
         self._has_majority = has_majority
 
+    def known(self, prefix: str = "") -> Any:
+        """See `FollowedStore`. This needs no majority."""
+        return self._store.known(prefix)
+
     async def watch(self, prefix: str = "", *, after: int = 0) -> AsyncGenerator[Change, None]:
         """See `ConsensusStore`."""
         async for change in super().watch(prefix, after=after):

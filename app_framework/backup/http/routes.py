@@ -25,7 +25,7 @@ from app_framework.backup.repository import NODES, choose_file_name, hash_of
 from app_framework.backup.source import BackupContent
 from app_framework.cluster.http.forwarder import FORWARDED_BY, DatabaseForwarder
 from app_framework.errors import FrameworkError, UserError
-from app_framework.web.autowired import Autowired, Resolver
+from app_framework.web.autowired import REQUEST_CONTEXT, Autowired, Resolver
 from app_framework.web.bodies import json_response, parts_of
 from app_framework.web.encoding import dumps
 from app_framework.web.errors import InvalidBodyError
@@ -55,6 +55,7 @@ class BackupRequest(RequestBody):
     position: dict[str, Any] | None = Field(
         None, description="The position of the backup before, for an incremental one."
     )
+    proof: str = Field("", description="Sent by `af backup` for the SQLite database of a node without logins.")
 
 
 class BackupFile(RequestBody):
@@ -143,7 +144,10 @@ async def back_up(kind: OtherKind, name: str, request: Request, backups: Backups
     """
     if (kind, backups.node) in backups.own_items and (forwarded := await _forward_to_node(name, request, backups)):
         return forwarded
-    return await send_backup(backups, kind, name, await _read_request(request))
+    body = await _read_request(request)
+    if backups.find_source(kind, name)._is_private and request.scope[REQUEST_CONTEXT].principal is None:
+        backups.require_local_proof(body.proof)
+    return await send_backup(backups, kind, name, body)
 
 
 @router.put("/backups/{kind}/{name}", operation_id="restoreBackup")

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Literal
+from typing import TYPE_CHECKING, Literal
 
 from app_framework.boot.config.properties import ConfigPath, ConfigProperties, Duration, Field
+
+if TYPE_CHECKING:
+    from app_framework._internal.inventory import Inventory
 
 
 class ActivateProperties(ConfigProperties):
@@ -97,6 +100,11 @@ class AppProperties(ConfigProperties, prefix="app"):
         default_factory=lambda validated: Path(".app") / validated["name"],
         description="Folder for all data of this node. Default: `.app/<name>`.",
     )
+    begin_empty: str = Field(
+        default="",
+        description="Ids of lost files, separated by commas, without which the node may start. The refusal of a start "
+        "names the id. It has no effect on a sound file, or on the file that replaces the lost one.",
+    )
     env_file: str | list[str] = Field(
         default=[],
         description="Files with environment variables, such as .env; variables of the process take precedence. From "
@@ -106,6 +114,11 @@ class AppProperties(ConfigProperties, prefix="app"):
     config: ConfigDataProperties = Field(default=ConfigDataProperties(), description="Configuration files.")
     autoconfigure: AutoConfigureProperties = Field(default=AutoConfigureProperties(), description="Auto-configuration.")
     lifecycle: LifecycleProperties = Field(default=LifecycleProperties(), description="Start and stop.")
+
+    def _open_inventory(self) -> Inventory:
+        from app_framework._internal.inventory import Inventory  # it loads SQLite
+
+        return Inventory(self.data_dir, self.begin_empty.replace(",", " ").split())
 
 
 class RootProperties(ConfigProperties, prefix=""):

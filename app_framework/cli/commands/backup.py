@@ -52,6 +52,7 @@ def _create(
         if own := listed.get("installation"):  # nodes up to 0.4 have none
             repository = repository._open_for(Installation(own["id"], own["restoredFrom"], own["isUpgraded"]))
         contents = [(each["kind"], each["name"]) for each in listed["contents"]]
+        repository._contents = [each for each in contents if each[0] in SHARED or ("nodes", each[1]) not in contents]
         wanted = [] if names else contents
         for name in names:
             wanted += (found := of_name(contents, name))

@@ -142,7 +142,7 @@ def _with_migrations(
     from sqlalchemy import MetaData
     from sqlalchemy.exc import SQLAlchemyError
 
-    from app_framework.sql.autoconfigure import migrations_of, open_database
+    from app_framework.sql.autoconfigure import find_own_file, migrations_of, open_database
     from app_framework.sql.errors import MigrationError
     from app_framework.sql.migrations.runner import describe_failure
     from app_framework.sql.properties import MAIN, SqlProperties
@@ -152,6 +152,9 @@ def _with_migrations(
         described = f"There is no database {name!r} in sql.databases." if name else "sql.url is not set."
         raise CommandError(described, f"Use --database with one of: {', '.join(known)}" if known else "Set sql.url.")
     models: list[Any] = [each.factory() for each in context.definitions.values() if each.provides is MetaData]
+
+    if (file := find_own_file(name or MAIN, context, models)) is not None:
+        file.check(context.node_name)  # migrations would create an empty file in place of a lost one
 
     async def run() -> T:
         database = open_database(name or MAIN, context.environment)

@@ -26,11 +26,16 @@ EXAMPLE = "Example: af restore /backups/shop --database Shop --as Shop-yesterday
 @click.command("restore", epilog=EXAMPLE)
 @click.argument("address", metavar="[ADDRESS]", required=False)
 @connecting
-@click.option("--database", "wanted", metavar="NAME", help="Restore only this document database or keyed table.")
+@click.option(
+    "--database",
+    "wanted",
+    metavar="NAME",
+    help="Restore only this document database or keyed table. With --node, this SQLite database: sql for sql.url.",
+)
 @click.option("--as", "new_name", metavar="NAME", help="The name of the restored database.")
 @click.option("--at", metavar="TIME", help="Point in time to restore. Default: the latest backup.")
-@click.option("--node", metavar="NAME", help="Write the DuckDB file of this node, without calling any node.")
-@click.option("--into", metavar="FILE", type=click.Path(path_type=Path), help="The new DuckDB file, for --node.")
+@click.option("--node", metavar="NAME", help="Write a database file of this node, without calling any node.")
+@click.option("--into", metavar="FILE", type=click.Path(path_type=Path), help="The new file, for --node.")
 @INSTALLATION
 @DEBUG
 def command(
@@ -49,6 +54,7 @@ def command(
     of the former one takes part in it. After the loss of all machines, use `af run --restore-from` instead.
     ADDRESS may also be a .db file that a node has kept, which its health names.
     """
+    from app_framework.backup.source import choose_sql_kind
     from app_framework.cli.backups import of_name
 
     if new_name is not None and not re.fullmatch("[A-Za-z0-9_-]+", new_name):
@@ -64,7 +70,8 @@ def command(
     if node is not None or into is not None:
         if node is None or into is None:
             raise CommandError("The DuckDB file of a node needs both options.", "Write --node NAME --into FILE.")
-        _write_file(_choose_backups(repository, installation, [("nodes", node)], until), node, into, until)
+        item = choose_sql_kind(wanted) if wanted else "nodes", node
+        _write_file(_choose_backups(repository, installation, [item], until), item, into, until)
         return
     if new_name is not None and wanted is None:
         raise CommandError("--as requires --database.", "Add --database NAME.")
@@ -121,11 +128,13 @@ def _restore(
     is_file: bool = False,
 ) -> None:
     from app_framework.backup.deletions import explain_deletion
+    from app_framework.backup.history import describe_restore, find_gaps
+    from app_framework.backup.source import is_file_kind
     from app_framework.cli.backups import is_free, of_name, restore, target_of, things_of
     from app_framework.client import UnreachableError
 
     names = things_of(repository, until)
-    restorable = [each for each in names if each[0] != "nodes"]
+    restorable = [each for each in names if not is_file_kind(each[0])]
     chosen = restorable if wanted is None else of_name(restorable, wanted)
     if wanted is not None and not chosen:
         hint = did_you_mean(near_matches(wanted, [name for _, name in restorable]))
@@ -161,6 +170,12 @@ def _restore(
     nodes = [name for kind, name in names if kind == "nodes"]
     if wanted is None and nodes:
         say(f"The tables of {', '.join(nodes)} are restored with --node NAME --into FILE.")
+    if wanted is None:
+        for item in names:
+            if is_file_kind(item[0]) and item[0] != "nodes" and (file := repository.newest(*item, until=until)):
+                say(f"The SQLite database {'/'.join(item)} is restored with '{describe_restore(file)}'.")
+        for gap in find_gaps(repository, until):
+            say(f"The restore is incomplete: {gap}.")
     descriptions, actions = [], []
     if existing:
         name = existing[0].partition("/")[2]
@@ -174,14 +189,18 @@ def _restore(
         raise CommandError("\n".join(descriptions), "\n".join(actions))
 
 
-def _write_file(repository: BackupRepository, node: str, into: Path, until: datetime | None) -> None:
-    """Write the analytic database of a node into a new file."""
+def _write_file(repository: BackupRepository, item: tuple[str, str], into: Path, until: datetime | None) -> None:
+    """Write the analytic database or a SQLite database of a node into a new file."""
+    from app_framework.backup.history import describe_former_files
     from app_framework.cli.backups import write_file
 
     if into.exists():
         raise CommandError(f"{into} exists, and is not overwritten.", "Specify a new file.")
-    backup = repository.find("nodes", node, until=until)
+    backup = repository.find(*item, until=until)
     with progress(f"Writing {into}"):
         write_file(repository, backup, into)
     click.echo(f"{into}: restored from {backup.id}, {summary(backup)}")
-    say(f"Start the node with it: --database.path={into}")
+    for former in describe_former_files(repository, item, until=until):
+        say(f"{former}.")
+    if item[0] == "nodes":
+        say(f"Start the node with it: --database.path={into}")

@@ -24,7 +24,7 @@ from pathlib import Path
 
 from typing_extensions import override
 
-from app_framework._internal.disk import with_free_space
+from app_framework._internal.disk import advise_on_disk, with_free_space
 from app_framework._internal.system.durability import set_synchronous
 from app_framework.cluster.errors import (
     ClusterDataError,
@@ -301,11 +301,8 @@ def _opened(path: Path | None, first_revision: int) -> sqlite3.Connection:
     except sqlite3.Error as error:
         if db is not None:
             db.close()
-        raise ClusterDataError(
-            str(path),
-            f"SQLite says: {error}",
-            "Check the folder's permissions and free space; a damaged file can be recovered with 'af cluster recover'",
-        ) from error
+        advice = advise_on_disk(path or Path()) or "A damaged file can be recovered with 'af cluster recover'"
+        raise ClusterDataError(str(path), f"SQLite says: {error}", advice) from error
     return db
 
 

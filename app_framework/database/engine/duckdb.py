@@ -25,6 +25,7 @@ from app_framework._internal.system.machine import data_memory_bytes, processors
 from app_framework._internal.time_zones import write_duckdb_zone
 from app_framework.database.bounds.tokens import EXPRESSION_PARTS, BoundExceededError, check_tokens
 from app_framework.database.errors import (
+    DamagedDatabaseError,
     DatabaseError,
     DatabaseLockedError,
     DiskFullError,
@@ -81,6 +82,7 @@ class Engine:
         when_lost: called with the reason if the file cannot be opened again.
         checkpointing: a context entered around each statement that may be a checkpoint, which changes rowids.
         has_automatic_checkpoints: whether DuckDB also makes checkpoints by itself, within commits.
+        damage: the damage that a statement has found in the file; None without any.
     """
 
     def __init__(
@@ -93,6 +95,7 @@ class Engine:
         copies: Path | None = None,
     ) -> None:
         self.path = path
+        self.damage: DamagedDatabaseError | None = None
         self._copies = copies
         self.reopening: Callable[[], AbstractContextManager[None]] = nullcontext
         self.when_lost: Callable[[str], None] = lambda _: None
@@ -277,12 +280,15 @@ class Engine:
             root.execute("SET GLOBAL TimeZone = 'UTC'")
         return root
 
-    def _mark_lost(self, cursor: Cursor, reason: str) -> None:
-        """Record that the engine refuses all further work, as it does after a failed write."""
+    def _mark_lost(self, cursor: Cursor, error: DatabaseError) -> None:
+        """Record that the file is damaged, or that the engine refuses all further work, as after a failed write."""
+        if isinstance(error, DamagedDatabaseError):
+            self.damage = DamagedDatabaseError(self.path, error.reason)  # without the frames of its statement
+            return
         # Do not take the lock: the thread that reopens the file may wait for something that this thread holds.
         if self._failure or cursor not in self._cursors:
             return
-        self._failure = reason
+        reason = self._failure = error.reason
         _log.error("database %s has to be opened again: %s", self.path, reason)
         if self.path == MEMORY:
             self.when_lost(reason)
@@ -343,7 +349,7 @@ class Cursor:
         self,
         connection: duckdb.DuckDBPyConnection,
         path: str,
-        lost: Callable[[Cursor, str], None],
+        lost: Callable[[Cursor, DatabaseError], None],
         statements: _ParsedStatements,
         surround: Callable[[str], AbstractContextManager[None]],
     ) -> None:
@@ -647,8 +653,8 @@ class Cursor:
             self._failed = True
             if isinstance(error, ResultTooLargeError):
                 self.exhausted_by = sql
-            if isinstance(error, EngineLostError):
-                self._lost(self, error.reason)
+            if isinstance(error, EngineLostError | DamagedDatabaseError):
+                self._lost(self, error)
             elif self._abandoned:
                 raise EngineLostError(self._path, "it had to be opened again") from error
             raise
@@ -687,7 +693,9 @@ def _error_of(error: duckdb.Error | OSError, path: str) -> Exception:
         return DatabaseLockedError(path, _lock_owner(text))
     if "different configuration" in text:
         return DatabaseLockedError(path, "the other application of this process")
-    if isinstance(error, duckdb.IOException | duckdb.ConnectionException) or "Corrupt database file" in text:
+    if _CORRUPT.search(text) or (_UNREADABLE.search(text) and f'{Path(path).name}"' in text):
+        return DamagedDatabaseError(path, _sentence(error))
+    if isinstance(error, duckdb.IOException | duckdb.ConnectionException):
         return DatabaseError(path, _sentence(error))
     if isinstance(error, duckdb.Error):
         return EngineError(path, _sentence(error), _kind(error))
@@ -696,6 +704,8 @@ def _error_of(error: duckdb.Error | OSError, path: str) -> Exception:
 
 
 _OUT_OF_MEMORY = re.compile(r"Out of Memory|failed to (?:pin block|allocate)|could not allocate")
+_CORRUPT = re.compile(r"\A(?:[\w ]+ Error: )?(?:Corrupt database file|Failure while replaying WAL)")
+_UNREADABLE = re.compile(r"\AIO Error: .*(?:Could not read enough bytes|not a valid DuckDB database file)")
 _DISK_FULL = re.compile(
     r"(?:file \"(?P<file>[^\"]+)\".*)?(?P<reason>No space left on device|File too large|Disk quota exceeded)", re.DOTALL
 )

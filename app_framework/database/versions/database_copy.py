@@ -37,7 +37,7 @@ def write_copy(cursor: Cursor, path: Path) -> DatabaseCopy:
         cursor.execute(f"DETACH {_COPY}")
 
 
-def read_copy(path: Path) -> DatabaseCopy:
+def read_copy(path: Path, *, memory_limit: int | None = None) -> DatabaseCopy:
     """Read all values of a copy, and return what it has.
 
     Raises:
@@ -45,12 +45,12 @@ def read_copy(path: Path) -> DatabaseCopy:
     """
     from app_framework.database.engine.duckdb import Engine
 
-    engine = Engine(str(path))
+    engine = Engine(str(path), threads=1 if memory_limit else None, memory_limit=memory_limit)
     try:
         cursor = engine.cursor()
         name = str(cursor.rows("SELECT current_database()")[0][0])
         for schema, table in _tables(cursor, name):
-            cursor.rows(f"SELECT max(hash(t)) FROM {quote(schema)}.{quote(table)} t")  # noqa: S608 (names are quoted)
+            cursor.rows(f"SELECT max(hash(COLUMNS(*))) FROM {quote(schema)}.{quote(table)}")  # noqa: S608 (quoted)
         return _content(cursor, name)
     finally:
         engine.close()

@@ -16,8 +16,9 @@ from typing import Any
 
 from pydantic import BaseModel
 
+from app_framework._internal.damage import check_pages, check_pages_and_indexes, find_damage
 from app_framework._internal.system.durability import set_synchronous
-from app_framework.backup.errors import InvalidPositionError
+from app_framework.backup.errors import DamagedSourceError, InvalidPositionError
 from app_framework.backup.positions import Number, Text, check_position
 from app_framework.backup.source import BackupContent
 from app_framework.documents.errors import OutdatedReplicaError
@@ -26,7 +27,7 @@ from app_framework.documents.model.restarts import Restarts
 from app_framework.documents.replication.wire import page_chunks, read_page
 from app_framework.documents.settings import DocumentDatabaseSettings
 from app_framework.documents.storage.attachments import PART_BYTES, ArrivingContent, ContentReader, hashes_in
-from app_framework.documents.storage.database_file import DatabaseFile
+from app_framework.documents.storage.database_file import DatabaseFile, check_content
 
 _CHANGES = """
 CREATE TABLE changes(number INTEGER PRIMARY KEY, lines BLOB NOT NULL);  -- a page of changes, see `page_lines`
@@ -52,9 +53,15 @@ def write_documents(file: DatabaseFile, id_: str, position: Mapping[str, Any] | 
             seen
         ):  # else it is an older copy, and its changes have numbers that were used before
             with suppress(OutdatedReplicaError):
-                return _write_changes(file, position, seen, path)
+                content = _write_changes(file, position, seen, path)
+                if damage := find_damage(path, check_pages):
+                    raise DamagedSourceError(str(file.path), damage)
+                return content
     path.unlink(missing_ok=True)
     file.copy_to(path)
+    if damage := find_damage(path, check_pages_and_indexes, check_content):
+        file.soundness.report(find_damage(file.path, check_pages_and_indexes, check_content))
+        raise DamagedSourceError(str(file.path), damage)
     with _opened(path) as copy:
         cursors = dict(copy.execute("SELECT log, sequence FROM cursors"))
         meta = dict(copy.execute("SELECT name, value FROM meta"))
@@ -149,14 +156,16 @@ def read_documents(
     Raises:
         sqlite3.DatabaseError: a file is not the file of a backup.
     """
-    entries = _read_entries(files[0])
+    entries = _read_entries(files[0]) or {}
+    if damage := find_damage(files[0], check_pages, check_content):  # releases up to 0.5 did not verify their copies
+        raise sqlite3.DatabaseError(f"its file {damage}")
     with _opened(files[0]) as copy:
         copy.execute("DROP TABLE IF EXISTS entries")
     file = DatabaseFile.adopt(files[0], path, log=log, is_durable=is_durable)
     try:
         file.strategies, file.revisions_kept = settings.strategy, settings.revisions_of
         for each in files[1:]:
-            entries = _read_entries(each) or entries
+            entries = entries if (later := _read_entries(each)) is None else later
             with _opened(each) as source, file.transaction():
                 _take_contents(source, file.writer)
                 lines = (line for (chunk,) in source.execute("SELECT lines FROM changes ORDER BY number")
@@ -259,13 +268,13 @@ def _take_contents(source: sqlite3.Connection, writer: sqlite3.Connection) -> No
         arriving.finish(0, digest)
 
 
-def _read_entries(path: Path) -> dict[str, bytes]:
+def _read_entries(path: Path) -> dict[str, bytes] | None:
     with _opened(path) as connection:
         kinds = {kind for (kind,) in connection.execute("SELECT type FROM sqlite_master")}
         if kinds - {"table", "index"}:
             raise sqlite3.DatabaseError("it has parts that no backup has")
         if not connection.execute("SELECT 1 FROM sqlite_master WHERE name='entries'").fetchone():
-            return {}  # the consensus store did not answer when the backup was made
+            return None  # the consensus store did not answer when the backup was made
         return dict(connection.execute("SELECT key, value FROM entries"))
 
 

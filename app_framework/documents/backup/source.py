@@ -18,6 +18,7 @@ from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.documents.backup.content import add_entries, check_documents, read_documents, write_documents
 from app_framework.documents.databases import DocumentDatabases
 from app_framework.documents.settings import ConflictResolver
+from app_framework.documents.tasks.record import PAUSED, PREFIX as TASKS, TaskRecord
 from app_framework.documents.transactions.cluster_transactions import skip_lost_indexes
 from app_framework.errors import ServiceUnavailableError
 from app_framework.storage.deletion import list_deleted_ids
@@ -55,6 +56,7 @@ class DocumentBackups(BackupSource):
             "settings": record.settings,
             "replicationFactor": record.replication_factor,
             "isDynamic": record.is_dynamic,
+            "withTasks": True,
         }
         return BackupContent(content.position, facts, is_incremental=content.is_incremental, is_empty=content.is_empty)
 
@@ -64,16 +66,31 @@ class DocumentBackups(BackupSource):
         return await self._databases.is_free(name)
 
     @override
-    async def restore(self, name: str, files: Sequence[Path], facts: Mapping[str, Any]) -> None:
+    async def restore(self, name: str, files: Sequence[Path], facts: Mapping[str, Any]) -> Sequence[str]:
         settings = self._databases.versions.settings_of(facts["settings"], is_stored=True)
+        notes = []
+        if not facts.get("withTasks") and "table" not in facts:
+            notes.append(f"this backup of {name!r} does not include tasks; if it had any, create them again")
+
+        def make_file(path: Path, log: str) -> Mapping[str, bytes]:
+            entries = dict(skip_lost_indexes(read_documents(files, path, log, settings)))
+            for key in [each for each in entries if each.startswith(f"{TASKS}/")]:
+                task = TaskRecord.from_bytes(entries[key], 0)
+                # In a running node, the table may have other rows, or follow the database beside this one.
+                if not (task.fills_table and facts.get("isRecovery")):
+                    entries[key] = replace(task, owner="", trouble=PAUSED).to_bytes()
+                    notes.append(f"task {task.name!r} of database {name!r}: {PAUSED}")
+            return entries
+
         await self._prepare_restore(name, facts)
         await self._databases.restore(
             name,
-            lambda path, log: skip_lost_indexes(read_documents(files, path, log, settings)),
+            make_file,
             replication_factor=facts["replicationFactor"],
             settings=facts["settings"],
             is_dynamic=facts.get("isDynamic", "table" in facts),
         )
+        return notes
 
     @override
     async def _expect_nodes(self, name: str, facts: Mapping[str, Any], notes: list[str]) -> list[str]:
@@ -105,7 +122,7 @@ class DocumentBackups(BackupSource):
 
     @override
     def is_available(self, name: str) -> bool:
-        return name in self._databases
+        return name in self._databases or name in self._databases.local.lost  # so that its backup is overdue
 
     @override
     def estimate_size(self, name: str) -> int:
@@ -118,6 +135,8 @@ class DocumentBackups(BackupSource):
 
     @override
     async def _list_deleted_ids(self) -> set[str]:
+        if not self._databases._is_open:  # a node that never had a database has no store
+            return set()
         return await list_deleted_ids(self._databases.registry.known_entries)
 
     @override

@@ -16,6 +16,8 @@ from app_framework.documents.tasks.subscription import ProgressRecord, ReadDocum
 
 PREFIX = "documents.tasks"
 """The prefix of the keys of all records. The id of the database and the name of the task follow."""
+PAUSED = "it is paused since its database was restored. To resume it, send its definition again with PUT"
+"""The trouble of a restored task. Otherwise, a drill would send documents to the receivers of production."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,6 +92,8 @@ def choose_node(key: str, record: TaskRecord, members: Sequence[str], silent: Co
         members: the nodes that have a complete copy of the database.
         silent: the nodes that do not answer.
     """
+    if record.trouble == PAUSED:
+        return "", PAUSED
     pinned = record.definition.node
     if pinned:
         if pinned not in members:

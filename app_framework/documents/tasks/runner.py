@@ -44,7 +44,7 @@ from app_framework.documents.tasks.errors import DeliveryError, TaskChangeError,
 from app_framework.documents.tasks.external_replication import NEEDS_NEW_DESTINATION, ReplicationSender
 from app_framework.documents.tasks.ongoing_task import OngoingTask, TaskSource, pause_reason
 from app_framework.documents.tasks.outgoing_http import OutgoingHttp
-from app_framework.documents.tasks.record import PREFIX, TaskRecord, choose_node
+from app_framework.documents.tasks.record import PAUSED, PREFIX, TaskRecord, choose_node
 from app_framework.documents.tasks.records import DatabaseRecords
 from app_framework.documents.tasks.subscription import ReadDocuments
 from app_framework.documents.tasks.subscription_reader import Wanted, count_new
@@ -245,7 +245,13 @@ class DatabaseTasks(TaskSource, WaitingStorage):
             and isinstance(run.sender, ReplicationSender)
             and run.trouble not in ("", NEEDS_NEW_DESTINATION)
         ]
-        return "; ".join(stopped + failing)
+        paused = [
+            f"task {record.name!r} of database {database!r}: {PAUSED}"
+            for database in self._databases
+            for record in self.records(database)
+            if record.trouble == PAUSED
+        ]
+        return "; ".join(stopped + failing + paused)
 
     async def wait_for_change(self, timeout_s: float) -> None:
         """Wait until a task that fills a table may have changed, or until the time is over."""

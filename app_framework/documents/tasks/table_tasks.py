@@ -25,7 +25,7 @@ from app_framework.documents.subjects import Operation, subject_of
 from app_framework.documents.tasks.definition import TableTarget
 from app_framework.documents.tasks.errors import TaskChangeError
 from app_framework.documents.tasks.ongoing_task import OngoingTask, TaskSource
-from app_framework.documents.tasks.record import PREFIX, TaskRecord
+from app_framework.documents.tasks.record import PAUSED, PREFIX, TaskRecord
 from app_framework.documents.tasks.runner import ASSIGN_EVERY_S, CHECK_S, DatabaseTasks
 from app_framework.documents.tasks.table_feed import DocumentSource, DocumentTableFeed
 from app_framework.errors import ServiceUnavailableError, near_matches
@@ -76,6 +76,7 @@ class TableTasks(TaskSource):
         self._tasks = tasks
         self._database = database
         self._file = file
+        self._refused: set[str] = set()  # the tables whose reads wait for their task
         tasks.check_table = self.check
 
     @property
@@ -85,11 +86,18 @@ class TableTasks(TaskSource):
 
     async def open(self) -> None:
         """Refuse reads of the tables that tasks fill, and begin to fill them if the tasks can be read already."""
-        if self._database is None or self._file is None or not self._file.exists():
+        if self._database is None or self._file is None:
             return
-        for table in json.loads(await asyncio.to_thread(self._file.read_text)):
-            if table in self._database.tables:
-                self._database.refuse_reads(table, "the task that fills it has not begun on this node")
+        tables = {*await asyncio.to_thread(self._read_tables)}
+        for entry in self._databases.store.known(PREFIX) if self._databases.records else ():  # as after a restore
+            record = TaskRecord.from_bytes(entry.value, entry.revision)
+            if record.fills_table and record.trouble != PAUSED:
+                tables.add(record.document["table"]["name"])
+        if not tables:
+            return
+        self._refused = tables & self._database.tables.keys()
+        for table in self._refused:
+            self._database.refuse_reads(table, "the task that fills it has not begun on this node")
         with suppress(TimeoutError, ServiceUnavailableError):
             async with asyncio.timeout(FIRST_COPY_S):
                 await self._follow(await self._databases.store.entries(PREFIX))
@@ -136,6 +144,7 @@ class TableTasks(TaskSource):
             if (
                 database is not None
                 and record.fills_table
+                and record.trouble != PAUSED
                 and record.document["table"]["name"] in self._database.tables
             ):
                 wanted[entry.key] = database, record
@@ -162,11 +171,17 @@ class TableTasks(TaskSource):
         if self._file is None or self._database is None:
             return
         tables = sorted(each.feed.table for each in self._followed.values())
-        before = json.loads(await asyncio.to_thread(self._file.read_text)) if self._file.exists() else []
-        if tables != before:
-            for table in set(before) - set(tables):
-                self._database.allow_reads(table)
+        for table in self._refused - set(tables):
+            self._database.allow_reads(table)
+        self._refused = set()
+        if tables != (await asyncio.to_thread(self._read_tables) if self._file.exists() else []):
             await asyncio.to_thread(replace_file, self._file, json.dumps(tables).encode())
+
+    def _read_tables(self) -> list[str]:
+        """Return the tables that were written down. If the file is lost, the tasks themselves tell them."""
+        with suppress(FileNotFoundError, ValueError):
+            return list(json.loads(self._file.read_bytes())) if self._file else []
+        return []
 
     def _tables(self) -> dict[str, str]:
         """Return what each table of this node follows."""
@@ -238,7 +253,7 @@ class TableTasks(TaskSource):
         for record in await self._tasks.list_records(database):
             if record.fills_table and record.name not in names:
                 reason = f"no node that answers fills table {record.document['table']['name']!r}"
-                found.append(OngoingTask(record.name, "etl", "waiting", reason=reason))
+                found.append(OngoingTask(record.name, "etl", "waiting", reason=record.trouble or reason))
         return found
 
     def _own(self, database: str) -> list[OngoingTask]:

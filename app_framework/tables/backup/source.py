@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import sqlite3
 from collections.abc import Mapping, Sequence
 from contextlib import closing, suppress
@@ -11,7 +12,9 @@ from typing import Any
 
 from typing_extensions import override
 
+from app_framework._internal.damage import check_pages, find_damage
 from app_framework.backup.errors import (
+    DamagedSourceError,
     RestoreTargetError,
 )
 from app_framework.backup.source import BackupContent, BackupSource, compare_counts
@@ -21,6 +24,7 @@ from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.documents.backup.source import DocumentBackups, open_scratch_databases
 from app_framework.documents.databases import DocumentDatabases
 from app_framework.documents.errors import DatabaseExistsError, DatabaseSettingsError
+from app_framework.errors import ServiceUnavailableError
 from app_framework.storage.deletion import list_deleted_ids
 from app_framework.tables.available_table import database_of
 from app_framework.tables.backup.content import is_free, merge_entries, read_entries, write_entries
@@ -48,6 +52,14 @@ class TableBackups(BackupSource):
     async def write(self, name: str, position: Mapping[str, Any] | None, path: Path) -> BackupContent:
         await self.list_names()  # until the node has joined its cluster, every name would look unknown
         await self._tables.find(name)
+        if loss := self._tables._owned.describe_loss(name):
+            raise ServiceUnavailableError(loss)
+        content = await self._write_entries(name, position, path)
+        if damage := await asyncio.to_thread(find_damage, path, check_pages):
+            raise DamagedSourceError(f"table {name!r}", damage)
+        return content
+
+    async def _write_entries(self, name: str, position: Mapping[str, Any] | None, path: Path) -> BackupContent:
         try:
             if self._databases.registry.is_in_cluster:
                 await check_majority(self._databases.store)
@@ -88,6 +100,8 @@ class TableBackups(BackupSource):
 
     @override
     async def _list_deleted_ids(self) -> set[str]:
+        if not self._tables._is_open:
+            return set()
         shared = self._databases.registry  # without a cluster, tables have a store of their own
         return await list_deleted_ids(
             shared.known_entries if shared.is_in_cluster else self._tables._registry.store.entries

@@ -1,0 +1,106 @@
+"""The backups of one item as the history of files: those of a lost file are not continued by its replacement."""
+
+from __future__ import annotations
+
+import tempfile
+from collections import defaultdict
+from collections.abc import Collection, Sequence
+from datetime import datetime, timedelta
+from pathlib import Path
+
+from app_framework._internal.damage import check_pages, find_damage
+from app_framework.backup.choice import COUNTS
+from app_framework.backup.errors import DamagedBackupError
+from app_framework.backup.labels import ID, Label, time_of
+from app_framework.backup.repository import NODES, Backup, BackupItem, BackupRepository
+from app_framework.backup.retention import find_unneeded
+from app_framework.backup.source import UPGRADED, is_file_kind
+
+
+def group_former_files(labels: Sequence[Label]) -> dict[str, list[Label]]:
+    """Return the backups of the files that the newest backup is not of, by file id. Disposable files are left out."""
+    readable = [each for each in labels if not each.is_damaged]
+    # Up to 0.5, analytic databases had no id. A file that is as old as that continues their backups.
+    heir = next((each.file_id for each in readable if each.file_id.startswith(UPGRADED)), "")
+    files = defaultdict(list)
+    for each in readable:
+        files[each.file_id or heir].append(each)
+    return {id_: own for id_, own in files.items() if own[-1] != readable[-1] and not own[-1].is_disposable}
+
+
+def spare_last_backups(
+    repository: BackupRepository, item: BackupItem, expired: Sequence[Label], deleted: Collection[str]
+) -> list[Label]:
+    """Return the expired backups without the last good one of each former file.
+
+    Args:
+        repository: the backups of the installation.
+        item: the item.
+        expired: the backups that are old enough.
+        deleted: the ids of the files that a user has deleted.
+    """
+    labels = repository._list_labels(*item)
+    kept = {each.id for each in labels} - {each.id for each in expired}
+    former = [own for id_, own in group_former_files(labels).items() if id_ not in deleted]
+    kept |= {own[-1].id for own in former}
+    unneeded = {*find_unneeded(labels, kept)}
+    for own in former:
+        if not unneeded.isdisjoint(own):
+            good = next((each for each in reversed(own) if not find_fault(repository, item, each.id)), None)
+            kept.update(each.id for each in ([good] if good else own))
+    return find_unneeded(labels, kept)
+
+
+def find_fault(repository: BackupRepository, item: BackupItem, id_: str) -> str:
+    """Read a backup and those on which it builds from the storage, and return their damage; empty without any."""
+    try:
+        if (backup := repository.read(*item, id_)) is None:
+            return f"the backup {id_} is gone"
+        with tempfile.TemporaryDirectory() as spool:
+            for each in (each for each in repository.chain(backup) if each.sha256):
+                with repository.open(each, Path(spool)) as path:
+                    # Releases up to 0.5 copied the pages of document databases without reading them.
+                    if each.kind == "databases" and (damage := find_damage(path, check_pages)):
+                        raise DamagedBackupError(each.path, f"its file {damage}")
+    except DamagedBackupError as error:
+        return error.fact
+    return ""
+
+
+def describe_former_files(
+    repository: BackupRepository, item: BackupItem, deleted: Collection[str] = (), until: datetime | None = None
+) -> list[str]:
+    """Return a sentence for each former file of an item, with the command that restores it."""
+    ids = {*repository.ids(*item, until=until)}
+    former = group_former_files([each for each in repository._list_labels(*item) if each.id in ids])
+    last = (repository.read(*item, own[-1].id) for id_, own in former.items() if id_ not in deleted)
+    return [
+        f"{each.path} is the last backup of a file that was replaced, and newer backups may lack its data. Restore it "
+        f"with '{describe_restore(each)} --at {each.time + timedelta(microseconds=500):%Y-%m-%dT%H:%M:%S.%fZ}'"
+        for each in last
+        if each is not None and 0 not in map(each.facts.get, COUNTS)
+    ]
+
+
+def describe_restore(backup: Backup) -> str:
+    """Return the command that restores an item beside the present one."""
+    if not is_file_kind(backup.kind):
+        return f"af restore --database {backup.name} --as NAME"
+    database = "" if backup.kind == NODES else f" --database {backup.facts.get('database', 'NAME')}"
+    return f"af restore --node {backup.name}{database} --into FILE"
+
+
+def find_gaps(repository: BackupRepository, until: datetime | None = None) -> list[str]:
+    """Return what a restore of everything lacks, as far as the backups tell."""
+    newest = {item: found for item in repository.names() if (found := repository.newest(*item, until=until))}
+    lists = map(repository._read_contents, sorted(newest.values(), key=lambda each: each.id, reverse=True))
+    contents = next((each for each in lists if each is not None), [])
+    gaps = [f"{'/'.join(item)} existed, but has no backup" for item in contents if item not in newest]
+    for item, backup in newest.items():
+        for id_ in filter(ID.match, repository.storage.folders("/".join(item))):
+            is_wanted = id_ > backup.id and (until is None or time_of(id_) <= until)
+            if is_wanted and repository._read_undamaged(*item, id_) is None:
+                gaps.append(f"{'/'.join(item)}/{id_} has no readable manifest, so {backup.id} is the newest backup")
+        if is_file_kind(backup.kind):
+            gaps += describe_former_files(repository, item, until=until)
+    return gaps

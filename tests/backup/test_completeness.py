@@ -1,0 +1,94 @@
+"""A node knows its files, and a restore is complete or names what it lacks."""
+
+from __future__ import annotations
+
+import random
+import re
+import shutil
+from pathlib import Path
+
+import pytest
+
+from tests.storage.damage import SHOP, LoneNode, af, damage, fill, find_refused, read_alarms
+from tests.web.document_nodes import until
+
+pytestmark = pytest.mark.slow
+
+
+def test_sources_rebuild_a_file_until_it_has_a_commit_of_its_own(tmp_path: Path) -> None:
+    (tmp_path / "sales.csv").write_text("note,n\ntea,1\n")
+    node = LoneNode(tmp_path, {"database.tables.sales.source.csv": str(tmp_path / "sales.csv")})
+    file = tmp_path / "volume/shop.duckdb"
+    for way in ("delete", "truncate"):
+        with node.run():
+            node.back_up()
+        damage(file, way, random.Random(0))
+    with node.run() as http:
+        http.post("/database/tables/sales/rows", json=[{"note": "milk", "n": 2}]).raise_for_status()
+        node.back_up(2)
+    assert len([*node.backups.glob("nodes/shop/*")]) == 2
+    file.unlink()
+    given_up = {"app.begin-empty": re.findall(r"begin-empty=(\w+)", node.runner.fails().to_text())[0]}
+    with node.run(given_up) as http:
+        http.post("/database/tables/sales/rows", json=[{"note": "milk", "n": 2}]).raise_for_status()
+    file.unlink()
+    assert "is missing" in node.runner.properties(given_up).fails().description, "the setting counts only once"
+    shutil.rmtree(node.data)
+    with node.run():
+        pass
+
+
+def test_a_restore_has_tasks_and_the_sqlite_file_and_names_the_rest(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    node = LoneNode(tmp_path, SHOP | {"tables.spare.partitions": 1})
+    node.write_notes()
+    with node.run() as http:
+        fill(http)
+        hook = {"collection": "Mails", "webhook": {"url": f"{http.base_url}/hook"}}
+        http.put("/databases/Shop/tasks/hook", json=hook).raise_for_status()
+        http.put("/databases/Shop/tasks/fill", json={"collection": "Orders", "table": {"name": "orders"}})
+        for body in ({}, {"proof": "0" * 64}):
+            assert http.post("/backups/sql-main/shop", json=body).status_code == 403
+        assert "sql-main/shop" in af("backup", "--to", node.backups, "--url", http.base_url)
+        node.back_up(incremental=True)
+    assert len([*node.backups.glob("sql-main/shop/*/content")]) == 1
+    assert re.search("sql-main/shop: .* can be restored, 1 tables, 8 rows", af("backup", "check", node.backups))
+    for lost in (node.data, node.sqlite.parent, node.backups / "tables/spare"):
+        shutil.rmtree(lost)
+    with node.run({"backup.restore-from": str(node.backups)}) as http:
+        assert "is incomplete: tables/spare existed, but has no backup" in caplog.text
+        assert not find_refused(http)
+        http.put("/databases/Shop/docs/orders/new", json={}).raise_for_status()
+        until(lambda: http.get("/cubes/orders/query?measures=n").json().get("rows") == [[9]], "the task goes on")
+        assert "task 'hook' of database 'Shop': it is paused" in read_alarms(http)
+        assert "paused" in http.get("/databases/Shop/tasks").text
+        http.put("/databases/Shop/tasks/hook", json=hook).raise_for_status()
+        assert "paused" not in http.get("/databases/Shop/tasks").text
+        beside = af("restore", node.backups, "--database", "Shop", "--as", "Old", "--url", http.base_url)
+        assert "task 'fill' of database 'Old': it is paused" in beside
+    assert node.has_notes()
+    shutil.rmtree(node.data)
+    with node.run({"backup.restore-from": str(node.backups)}):
+        assert "app.db exists, and is never overwritten" in caplog.text
+
+
+@pytest.mark.parametrize("way", ["delete", "zeros"])
+def test_no_backup_expires_for_one_that_builds_on_a_damaged_one(tmp_path: Path, way: str) -> None:
+    node = LoneNode(tmp_path, {"documents.databases": {"Shop": {}}})
+    with node.run() as http:
+        http.put("/databases/Shop/docs/orders/1", json={"note": "value-1"}).raise_for_status()
+        node.back_up(2)
+        damage(max(node.backups.glob("databases/Shop/*/documents.db")), way, random.Random(0))
+        node.back_up(incremental=True)
+    assert "can be restored, 1 documents" in af("backup", "check", node.backups)
+
+
+def test_the_last_backup_of_a_database_expires_after_its_recorded_deletion(tmp_path: Path) -> None:
+    node = LoneNode(tmp_path, {})
+    with node.run() as http:
+        for _ in range(2):
+            http.delete("/databases/Shop?confirm=Shop")
+            http.post("/databases", json={"name": "Shop"}).raise_for_status()
+            node.back_up(2)
+    assert len([*node.backups.glob("databases/Shop/*-full")]) == 2
