@@ -9,7 +9,7 @@ from tests.architecture.source_tree import ROOT
 KNOWN = {"_find_whole", "cube_lineage", "delete_rows"}
 """The functions that take the manager from the context.
 
-The first two ask it for the cubes of each user, the others read only the names of tables.
+Callers of the first one ask it for the cubes of each user. The others read only the names of tables and columns.
 """
 
 

@@ -6,6 +6,7 @@ To add one, write a generator with `@kind` that starts its nodes, calls `load` a
 from __future__ import annotations
 
 from collections.abc import Callable
+from concurrent.futures import Future
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from tempfile import mkdtemp
@@ -14,8 +15,9 @@ from typing import Any
 import httpx
 import pytest
 import yaml
+from fastapi import APIRouter
 
-from app_framework import Application
+from app_framework import Application, Autowired, component
 from app_framework.client import AsyncCubes
 from app_framework.database import Database
 from app_framework.database.feeding.source_status import SourceStatus
@@ -121,10 +123,12 @@ def log_in(settings):
 
 
 @contextmanager
-def start_node(shop, settings, *auto):
+def start_node(shop, settings, *auto, sources=()):
     own = {"server.port": 0, "app.data-dir": mkdtemp(dir=shop.folder)}
     runner = (
-        ContextRunner([DocumentsAutoConfiguration, SqlEndpointAutoConfiguration, StudioAutoConfiguration, *auto])
+        ContextRunner(
+            [DocumentsAutoConfiguration, SqlEndpointAutoConfiguration, StudioAutoConfiguration, *auto], sources=sources
+        )
         .yaml(yaml.safe_dump(settings, sort_keys=False))
         .properties(own)
     )
@@ -140,11 +144,11 @@ def start_node(shop, settings, *auto):
 
 
 @contextmanager
-def start_cluster(shop, settings, nodes):
+def start_cluster(shop, settings, nodes, sources=()):
     """Start simulated nodes, and yield the cube of the first one."""
     settings["documents"]["databases"]["Chain"] = {"replication-factor": len(nodes)}
     with DistributionTestHelper(seed=shop.seed) as helper:
-        started = helper.cluster(Application("shop"), nodes=nodes, properties=settings)
+        started = helper.cluster(Application("shop", sources=sources), nodes=nodes, properties=settings)
         node, databases = started[0], [(each.run, each[Database]) for each in started]
         node.client.headers.update(log_in(settings))
         yield Subject(
@@ -194,6 +198,53 @@ def with_shortcuts(shop):
 def restricted(shop):
     with start_node(shop, add_rule(shop.configure(regions=WITH_SECRET))) as subject:
         yield subject.load().restrict()
+
+
+@component
+@dataclass
+class Reports:
+    manager: Manager
+    cubes: AsyncCubes
+
+
+@contextmanager
+def start_with_component(start, shop, settings, *arguments):
+    """Yield the cubes of a component. Each coroutine runs in a request of the restricted reader."""
+    router, calls = APIRouter(), []
+
+    @router.get("/report")
+    async def report(reports: Autowired[Reports]) -> None:
+        work, result = calls.pop()
+        try:
+            result.set_result(await work if work else reports)
+        except Exception as error:
+            result.set_exception(error)
+
+    def run(work):
+        calls.append((work, result := Future()))
+        reader.client.get("/report", headers=reader.headers).raise_for_status()
+        return result.result(0)
+
+    settings = add_rule(settings)
+    # With a closed branch, each read also passes the check of branches.
+    closed = [{"path": "/database/branches/closed/**", "role": "admin"}]
+    settings["security"] |= {"component-queries": "as-user", "access-rules": closed}
+    with start(shop, settings, *arguments, sources=[Reports, router]) as subject:
+        reader = subject.load().restrict()
+        yield replace(reader, run=run, **vars(run(None)))
+
+
+@kind()
+def in_component(shop):
+    with start_with_component(start_node, shop, shop.configure(regions=WITH_SECRET)) as subject:
+        yield subject
+
+
+@kind(family="query cube", marks=None)
+def placed_in_component(shop):
+    settings = place_orders(shop.configure(regions=WITH_SECRET))
+    with start_with_component(start_cluster, shop, settings, [*"abc"]) as subject:
+        yield subject
 
 
 def move_to_branch(subject, *, as_level):

@@ -81,7 +81,7 @@ def test_every_class_of_cube_has_a_kind():
 
 
 WITHOUT_ROWS = r"""(?x)
-    .*(explain|branch|discovery).* | GET\ /cubes(/{cube}(/rules)?)? | MCP\ (list_cubes|describe_cube)
+    .*(explain|branch|discovery|unrestricted).* | GET\ /cubes(/{cube}(/rules)?)? | MCP\ (list_cubes|describe_cube)
     | Manager\.(check|check_drillthrough|listen|readable|tables|untouched|versions)
     | AsyncCube\.(measures|levels|insert|delete)
 """
