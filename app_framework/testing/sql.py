@@ -16,7 +16,7 @@ import subprocess
 import tempfile
 import unittest
 from collections.abc import Coroutine, Iterator
-from contextlib import ContextDecorator, contextmanager
+from contextlib import ContextDecorator, ExitStack, closing, contextmanager
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
@@ -131,7 +131,7 @@ def rolled_back(context: ApplicationContext, *, blocking: bool = False) -> _Roll
     """Let a running application write into one transaction of each database, and roll it back at the end of the block.
 
     Commits of the application become savepoints, so it behaves as usual, one request at a time. In an async test,
-    write ``async with``.
+    write ``async with``. Cubes see only committed rows, so they refuse queries once the test has changed their source.
 
     Args:
         context: the application.
@@ -169,7 +169,10 @@ class _RolledBack(ContextDecorator):
         await (asyncio.create_task(work) if is_here else asyncio.to_thread(self._context.call, work))
 
     async def _begin(self) -> None:
+        from sqlalchemy import inspect
+
         from app_framework.sql import SqlDatabase
+        from app_framework.testing.uncommitted_writes import UncommittedWrites
 
         context = self._context
         if context.scheduled_tasks() and context.environment.bind(SchedulingProperties).enabled:
@@ -178,13 +181,30 @@ class _RolledBack(ContextDecorator):
                 "call their methods in the test"
             )
         self._databases = context.all(SqlDatabase)
+        self._watches = ExitStack()
+        feeds = [feed for each in self._find_all("app_framework.sql.tables:SqlTables") for feed in each.feeds]
         try:
             for each in self._databases:
+                own = [feed for feed in feeds if feed.source_name["database"] == each.settings.section]
+                views = await each.run(lambda connection: inspect(connection).get_view_names()) if own else []
                 await each.begin_test(blocking=self._blocking)
+                self._watches.enter_context(closing(UncommittedWrites(each, own, views)))
+            # An authenticator that ran again beside a slow request would roll back to its own savepoint.
+            for app in self._find_all("app_framework.web.app:WebApp"):
+                app.open_requests.rechecks_logins = False
+                self._watches.callback(setattr, app.open_requests, "rechecks_logins", True)
         except BaseException:
             await self._end()
             raise
 
+    def _find_all(self, kind: str) -> list[Any]:
+        """Return the existing components of a class whose starter may not be installed."""
+        store = self._context.store
+        return [
+            store.get(each.name) for each in self._context._assembly.definitions.providing(kind) if store.has(each.name)
+        ]
+
     async def _end(self) -> None:
+        self._watches.close()
         for each in self._databases:
             await each.end_test()

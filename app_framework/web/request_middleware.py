@@ -644,7 +644,8 @@ class RequestMiddleware:
         CURRENT_USER.set(principal)
         context.stop_watching()  # middleware of the application may pass a request on twice
         if principal is not None:
-            context.login = LoginWatch(principal, check, context.end_with_login)
+            if self._open.rechecks_logins or method == WEBSOCKET:
+                context.login = LoginWatch(principal, check, context.end_with_login)
             context.sessions = sessions if credentials is None else None
         return principal
 

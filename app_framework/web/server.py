@@ -208,11 +208,13 @@ class OpenRequests:
 
     Attributes:
         closing: whether the server is closing.
+        rechecks_logins: whether the login of an open request is checked again every second.
         sockets: the WebSockets whose handlers have not returned.
     """
 
     def __init__(self) -> None:
         self.closing = False
+        self.rechecks_logins = True
         self.sockets: set[OpenRequest] = set()
         self._requests: set[OpenRequest] = set()
         self.add = self._requests.add

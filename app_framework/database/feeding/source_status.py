@@ -25,6 +25,7 @@ class SourceStatus:
     refreshes: RefreshQueue | None = None  # None unless the table takes the changes of its source now
     is_complete: bool = False  # whether the first copy is in the table
     refusal: str | None = None  # why the table cannot be read, such as a copy that is under way
+    uncommitted: str = ""  # why it cannot be read during a test that has changed its source without a commit
     is_caught_up: bool = False  # whether the table has had all rows of its source since the start
     current_s: float | None = None  # the monotonic time at which it was last known to be current; None without a feed
     is_quiet: bool = False  # whether a source that sends its changes has sent none since then
@@ -120,6 +121,8 @@ class SourceStatuses:
     @property
     def condition(self) -> str:
         """A text that changes whenever the same rows get other marks."""
+        if any(each.uncommitted for each in self.by_table.values()):  # no cached answer may hide the refusal
+            return f"uncommitted {[name for name, each in self.by_table.items() if each.uncommitted]}"
         return f"{self.list_behind()}{self.list_left_out(self.by_table)}" if self.by_table and self.has_gaps else ""
 
     def _find_frozen_base(self, name: str) -> int | None:
