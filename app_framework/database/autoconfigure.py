@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import logging
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
@@ -27,6 +27,7 @@ from app_framework.boot import (
     Lifecycle,
     Metrics,
     Outcome,
+    Ready,
     auto_configuration,
     bean,
     configuration_check,
@@ -87,21 +88,26 @@ def has_rows(context: ConditionContext) -> Outcome:
 
 
 class LoadedTables(Lifecycle):
-    """Confirms the tables that a start has loaded.
-
-    If the start fails because a cube does not fit a file, the tables are not confirmed. The next start then reads the
-    corrected file.
-    """
+    """Confirms the changes that a start has made to the tables, once nothing can refuse the start any more."""
 
     phase = -1_000  # before anything adds rows to tables
 
-    def __init__(self, database: Database) -> None:
+    def __init__(self, database: Database, context: ApplicationContext) -> None:
         self._database = database
+        self._context = context
 
     async def start(self) -> None:
-        """Confirm the loaded tables."""
-        if self._database.tables or self._database.path != ":memory:":  # else it need not even be connected
-            await self._database.confirm().wait()
+        """Log how the tables were loaded, and wait for the end of the start."""
+        self._database._log_loads()
+        if self._database._writer.is_provisional:
+            await self.run_when_ready(lambda: self._database.confirm().wait())
+
+    async def run_when_ready(self, work: Callable[[], Awaitable[None]]) -> None:
+        """Do something that cannot be undone as the last step of the start, or now if that is over."""
+        if self._context.is_starting:
+            self._context.events.listen(Ready, lambda _: work())
+        else:
+            await work()
 
     async def stop(self) -> None:
         """Do nothing."""
@@ -137,14 +143,15 @@ class Retentions(Lifecycle):
 
     phase = LoadedTables.phase + 1  # before anybody reads the old rows
 
-    def __init__(self, retentions: Sequence[Retention]) -> None:
+    def __init__(self, retentions: Sequence[Retention], tables: LoadedTables) -> None:
+        self._tables = tables
         self.all = tuple(retentions)
 
     async def start(self) -> None:
         """Run each for the first time, which may delete the data of years."""
         for each in self.all:
             with uncounted_time():
-                await each.start()
+                await (self._tables.run_when_ready(each.start) if await each.could_spoil_start() else each.start())
 
     async def stop(self) -> None:
         """Begin no further runs."""
@@ -227,14 +234,18 @@ class DatabaseAutoConfiguration:
 
     @bean(on_component(Database))
     def loaded_tables(
-        self, database: Database, table_beans: list[Table], reference_beans: list[Reference]
+        self,
+        database: Database,
+        table_beans: list[Table],
+        reference_beans: list[Reference],
+        context: ApplicationContext,
     ) -> LoadedTables:
         """The component that confirms the loaded tables after a successful start."""
         unused = [f"table {each.name!r}" for each in table_beans if each.name not in database.tables]
         unused += [f"reference {each}" for each in reference_beans if each not in database.references]
         for each in unused:
             _logger.warning("the application's own Database lacks the %s of a bean. Pass it to Database.open", each)
-        return LoadedTables(database)
+        return LoadedTables(database, context)
 
     @bean(on_component(Database))
     def lake_tables(self, database: Database, properties: DatabaseProperties, table_beans: list[Table]) -> LakeTables:
@@ -250,7 +261,9 @@ class DatabaseAutoConfiguration:
         return LakeTables(feeds)
 
     @bean(on_component(Database))
-    def table_retentions(self, database: Database, properties: DatabaseProperties) -> TableRetentions:
+    def table_retentions(
+        self, database: Database, properties: DatabaseProperties, loaded: LoadedTables
+    ) -> TableRetentions:
         """The component that deletes old rows."""
         if problems := _keep_problems(properties, database):
             raise ModelError(problems)
@@ -259,7 +272,8 @@ class DatabaseAutoConfiguration:
                 RowRetention(name, column, period, database, properties.confirm_date)
                 for name, table in properties.tables.items()
                 for column, period in table.keep.items()
-            ]
+            ],
+            loaded,
         )
 
     @bean(on_component(Database))

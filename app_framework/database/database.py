@@ -41,7 +41,7 @@ from app_framework.database.errors import (
 from app_framework.database.expressions.parser import ExpressionParser
 from app_framework.database.feeding.source_status import FollowedTables, SourceStatuses
 from app_framework.database.files.settings import RECOGNISED, FileSettings
-from app_framework.database.loading.start import start_tables
+from app_framework.database.loading.start import start_tables, undo_upgrade
 from app_framework.database.loading.widening import Widening
 from app_framework.database.model.changes import Change, Commit, Insert, OnError
 from app_framework.database.model.model_constraint import ModelConstraint
@@ -227,9 +227,8 @@ class Database:
             try:
                 opened_ms = milliseconds(clock)
                 ledger = PostponedStatements(engine) if is_light else None
-                is_provisional = provisional and not engine.is_new  # tables in memory never see a next start
                 start = start_tables(
-                    engine, tables, references, clock, limits.versions_kept, ledger, provisional=is_provisional
+                    engine, tables, references, clock, limits.versions_kept, ledger, provisional=provisional
                 )
                 loaded = start.tables, start.references, start.versions, start.branches
                 engine.seal()
@@ -241,11 +240,12 @@ class Database:
                 database._reports, database._widenings = start.reports, start.widenings
                 database._found_version, database._written = start.found_version, start.written
                 database._is_derived = not (start.written or database.branches)
-                database._writer.is_provisional = is_provisional
+                database._writer.is_provisional = start.is_provisional
                 if not provisional:
                     database._log_loads()
                 return database
             except BaseException as error:
+                undo_upgrade(engine, clock)
                 engine.close()
                 if engine.damage is not None and isinstance(error, ModelError):  # which would blame the source
                     raise engine.damage from None
@@ -287,7 +287,7 @@ class Database:
     def confirm(self) -> PendingResult[None]:
         """Record that the application has started with the loaded tables. Wait for the result."""
         self._log_loads()
-        return self._commit_job(self._confirm)
+        return self._commit_job(self._confirm, BACKGROUND_TIMEOUT_S)  # a feed may be committing a large file
 
     @property
     def path(self) -> str:
@@ -718,6 +718,8 @@ class Database:
                 self._catalog.close()
         # Another thread may be opening the reader. The file is released even if the reader hangs in its source.
         with self._catalog_lock, closing(self._engine):
+            if self._writer.is_provisional:
+                undo_upgrade(self._engine, self._clock)
             if self._files is not None:
                 with self._files:
                     self._files.engine.close()
@@ -742,7 +744,7 @@ class Database:
         stream.when_closed(lambda: self._streams.discard(stream))
 
     def _confirm(self, cursor: Cursor) -> None:
-        if not self._engine.is_new:
+        if self._writer.is_provisional:
             self._writer.confirm_loads(cursor)
         self._widenings = []
 

@@ -63,7 +63,7 @@ class Retention(ABC):
     async def could_spoil_start(self) -> bool:
         """Return whether a run could remove data that the previous configuration needs if this start fails."""
         database = self._database
-        if not (database._writer.is_provisional and database._found_version):
+        if not database._found_version:
             return False
         runs = await database.receipts(self._source).wait()  # a reload has removed those of its table
         return not runs or runs[-1].size != crc32(self._setting.encode())

@@ -460,6 +460,8 @@ class DataCube:
         if (model := self.cube._models.get()) is not self._outlined:
             levels = [level for level in model.levels if level.full_name in self.outline.levels]
             self.outline, self._outlined = add_calendars(self.outline, levels), model
+        if self._service is not None:
+            self._service.use_calendars(model)
         return self.outline
 
     def _check_caught_up(self) -> None:

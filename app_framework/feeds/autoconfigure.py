@@ -21,7 +21,7 @@ from app_framework.boot import (
     on_property,
 )
 from app_framework.boot.definition import Definitions
-from app_framework.database.autoconfigure import Retentions
+from app_framework.database.autoconfigure import LoadedTables, Retentions
 from app_framework.database.database import Database
 from app_framework.database.errors import ModelError, ModelProblem
 from app_framework.database.model.schema import Table
@@ -127,7 +127,12 @@ class FeedsAutoConfiguration:
 
     @bean(on_component(Feeds))
     def feed_retentions(
-        self, feeds: Feeds, properties: FeedsProperties, database: Database, environment: Environment
+        self,
+        feeds: Feeds,
+        properties: FeedsProperties,
+        database: Database,
+        environment: Environment,
+        loaded: LoadedTables,
     ) -> FeedRetentions:
         """Limit the folders with committed files."""
         from app_framework.feeds.directory import DirectoryFeed
@@ -140,7 +145,7 @@ class FeedsAutoConfiguration:
                 retention = FileRetention(feed.name, feed._folder, period, database, confirmed)
                 feed._move_to_done = retention.move_to_done
                 retentions.append(retention)
-        return FeedRetentions(retentions)
+        return FeedRetentions(retentions, loaded)
 
     @bean(on_component(Feeds))
     def feeds_health(self, feeds: Feeds, retentions: FeedRetentions) -> FeedsHealth:

@@ -3,18 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from app_framework._internal.clock import Clock
 from app_framework.database.commits.history_check import HistoryCheck
 from app_framework.database.commits.integrity import ReferenceCheck, check_rows, renew_proofs
-from app_framework.database.errors import ModelError
+from app_framework.database.errors import DatabaseError, ModelError, ResultTooLargeError
 from app_framework.database.loading.table_loader import TableLoader
 from app_framework.database.loading.widening import Widening, check_widenings
 from app_framework.database.model.schema import Reference, Table, TableSchema
-from app_framework.database.versions.file_format import migrate
+from app_framework.database.versions.file_format import FORMAT, migrate, read_format, undo_last_migration
 from app_framework.database.versions.savepoint import Savepoint
 from app_framework.database.versions.version import Branch, Ledger
 
@@ -35,6 +35,7 @@ class Start:
     written: set[str]  # the tables with commits that no source has
     widenings: list[Widening]
     reports: list[str]
+    is_provisional: bool  # whether it has made changes that wait for a confirmation
 
 
 def start_tables(
@@ -52,7 +53,8 @@ def start_tables(
         reports = []
         if not engine.is_new:
             with cursor.transaction():
-                migrate(cursor, engine.path)
+                if migrate(cursor, engine.path) == FORMAT - 1:
+                    Savepoint(cursor).note_upgrade()
                 if Savepoint(cursor).roll_back(Ledger(cursor, clock)):
                     reports.append("the last start did not succeed, so its changes to the tables were undone")
         loader = TableLoader(engine, cursor, clock, fresh=engine.is_new, keep=keep, postponed=postponed)
@@ -77,7 +79,22 @@ def start_tables(
             if problems:
                 raise ModelError(problems)
             versions = loader.finish()
-        if is_stored and not provisional:
+        has_changes = is_stored and Savepoint(cursor).has_changes()
+        if has_changes and not provisional:
             with cursor.transaction():
                 Savepoint(cursor).release()
-    return Start(loaded, checked, versions, loader.branches(), *stored, loader.widenings, reports + loader.reports)
+    reports += loader.reports
+    return Start(
+        loaded, checked, versions, loader.branches(), *stored, loader.widenings, reports, has_changes and provisional
+    )
+
+
+def undo_upgrade(engine: Engine, clock: Clock) -> None:
+    """Undo a failed first start of this release at once, because the previous release could not do that."""
+    if engine.is_new:
+        return
+    # The reason of the failure matters more. The savepoint then stays for the next start.
+    with suppress(DatabaseError, ResultTooLargeError), closing(engine.cursor()) as cursor, cursor.transaction():
+        if read_format(cursor) == FORMAT and Savepoint(cursor).can_undo_upgrade():
+            Savepoint(cursor).roll_back(Ledger(cursor, clock))
+            undo_last_migration(cursor)

@@ -1,6 +1,7 @@
 """The format of the framework's own tables in a database file.
 
 Increase `FORMAT` with every change of these tables, and add a function that migrates files of the previous format.
+`undo_last_migration` must reverse it.
 """
 
 # ruff: noqa: S608 - names are constants
@@ -23,8 +24,8 @@ PROVED_KEYS = f"{META}.proved_keys"
 SAVEPOINT = f"{META}.savepoint"
 
 
-def migrate(cursor: Cursor, path: str) -> None:
-    """Migrate a file to the format of this version, inside a transaction.
+def migrate(cursor: Cursor, path: str) -> int:
+    """Migrate a file to the format of this version, inside a transaction. Return the format that it had.
 
     Raises:
         NewerFormatError: a newer version wrote it; nothing was changed.
@@ -35,14 +36,27 @@ def migrate(cursor: Cursor, path: str) -> None:
         cursor.execute(f"CREATE SCHEMA IF NOT EXISTS {META}")
         for step in MIGRATIONS.values():
             step(cursor)
-        return
+        return FORMAT
     # The first format did not store its number.
-    found = cursor.count(f"SELECT version FROM {NUMBER}") if "format" in tables else 1
+    found = read_format(cursor) if "format" in tables else 1
     if found > FORMAT:
         raise NewerFormatError(path, found, FORMAT)
     for older in range(found, FORMAT):
         MIGRATIONS[older](cursor)
         cursor.execute(f"UPDATE {NUMBER} SET version = ?", [older + 1])
+    return found
+
+
+def read_format(cursor: Cursor) -> int:
+    """Return the format of a file that stores its number."""
+    return cursor.count(f"SELECT version FROM {NUMBER}")
+
+
+def undo_last_migration(cursor: Cursor) -> None:
+    """Give the previous format back to a file in which nothing else has changed since `migrate`."""
+    for table in (PROVED_KEYS, SAVEPOINT):
+        cursor.execute(f"DROP TABLE {table}")
+    cursor.execute(f"UPDATE {NUMBER} SET version = ?", [FORMAT - 1])
 
 
 def _add_number(cursor: Cursor) -> None:

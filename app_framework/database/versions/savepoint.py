@@ -39,6 +39,18 @@ class Savepoint:
     def __init__(self, cursor: Cursor) -> None:
         self._cursor = cursor
 
+    def has_changes(self) -> bool:
+        """Return whether there is anything to release or undo."""
+        return bool(self._read())
+
+    def note_upgrade(self) -> None:
+        """Record that the start has found the file in the previous format."""
+        self._add("upgrade", "", None)
+
+    def can_undo_upgrade(self) -> bool:
+        """Return whether the rows have the previous format again after `roll_back`."""
+        return any(kind == "upgrade" for kind, _, _ in self._read())
+
     def note_new_table(self, table: str) -> None:
         """Record that the start creates a table."""
         self._add("new", table, None)
@@ -77,20 +89,19 @@ class Savepoint:
         for kind, table, detail in self._read():
             if kind == "versions":  # the commit may delete rows that these need
                 self._cursor.execute(f"UPDATE {SAVEPOINT} SET kind = 'earlier versions' WHERE kind = 'versions'")
-            elif kind in ("new", "records", "rows") and (tables is None or table in tables):
+            elif kind == "upgrade" or (kind in ("new", "records", "rows") and (tables is None or table in tables)):
                 self._discard(kind, table, detail)
                 self._cursor.execute(f"DELETE FROM {SAVEPOINT} WHERE kind = ? AND table_name = ?", [kind, table])
 
     def release(self) -> None:
         """Make the changes final, and free the space of the earlier state."""
-        if steps := self._read():
-            for step in steps:
-                self._discard(*step)
-            self._cursor.execute(f"DELETE FROM {SAVEPOINT}")
+        for step in self._read():
+            self._discard(*step)
+        self._cursor.execute(f"DELETE FROM {SAVEPOINT}")
 
     def roll_back(self, ledger: Ledger) -> bool:
         """Undo the changes of a start that did not succeed, and return whether there were any."""
-        steps = self._read()
+        steps = [step for step in self._read() if step[0] != "upgrade"]
         has_replaced = any(kind == "rows" for kind, _, _ in steps)
         for kind, table, detail in reversed(steps):
             if kind == "new":
@@ -104,8 +115,9 @@ class Savepoint:
                 self._restore_columns(table, detail)
             elif kind == "versions" or has_replaced:
                 self._restore_versions(ledger, detail, has_commits=kind != "versions")
-        for records in (SAVEPOINT, PROVED_KEYS) if steps else ():
-            self._cursor.execute(f"DELETE FROM {records}")
+        if steps:
+            self._cursor.execute(f"DELETE FROM {SAVEPOINT} WHERE kind <> 'upgrade'")
+            self._cursor.execute(f"DELETE FROM {PROVED_KEYS}")
         return bool(steps)
 
     def _restore_records(self, table: str) -> None:

@@ -103,6 +103,10 @@ class DataCubeService:
         self._writes = TableService(database, tables, messenger, guard, limits, visible, concealed.branches)
         self._branches = BranchService(database, messenger, guard, concealed.branches)
 
+    def use_calendars(self, model: CubeModel) -> None:
+        """Answer with the calendars of a later model of the same cube."""
+        self._executor._use_calendars(model)
+
     async def open(self, subjects: SubjectNames) -> None:
         """Begin to answer requests."""
         handlers = (

@@ -10,9 +10,9 @@ import pytest
 
 from app_framework.database import Database, Delete, Insert, Receipt, Table
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
-from app_framework.database.errors import NewerFormatError
+from app_framework.database.errors import ModelError, NewerFormatError
 from app_framework.database.model.changes import Condition
-from app_framework.database.versions.file_format import FORMAT
+from app_framework.database.versions.file_format import FORMAT, undo_last_migration
 from app_framework.testing import ContextRunner
 
 RELEASED = Path(__file__).parents[2] / "compatibility" / "1611a89" / "one.tar.xz"
@@ -44,6 +44,22 @@ def test_a_file_without_a_number_is_migrated(tmp_path: Path) -> None:
             assert database.branches.keys() == {"dearer", "plain"}
     with Database.open(file, tables=[Table("sales")]) as database:
         assert database.commit([Insert("sales", [{"id": -1}])]).version > newest
+    assert format_of(file) == FORMAT
+
+
+@pytest.mark.slow
+def test_a_failed_upgrade_leaves_the_file_to_the_previous_release(tmp_path: Path) -> None:
+    file, wider = tmp_path / "app.duckdb", [Table("sales", columns={"id": "hugeint"})]
+    with Database.open(file, tables=TABLES) as database:
+        database.submit_job(undo_last_migration).result()
+    with pytest.raises(ModelError):
+        Database.open(file, tables=[Table("unknown")])
+    assert format_of(file) == FORMAT - 1
+    Database.open(file, tables=wider, provisional=True).close()
+    assert format_of(file) == FORMAT - 1
+    with Database.open(file, tables=[Table("sales")], provisional=True) as database:
+        assert database.tables["sales"].columns["id"].type.name == "int64"
+        database.commit([Insert("sales", [{"id": 1}])])
     assert format_of(file) == FORMAT
 
 
