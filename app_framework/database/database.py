@@ -383,7 +383,7 @@ class Database:
         """
         if statuses := self._sources.by_table:
             for table in tables:
-                if (status := statuses.get(table)) and (reason := status.refusal) is not None:
+                if (status := statuses.get(table)) and (reason := status.uncommitted or status.refusal) is not None:
                     if (queue := status.refreshes) and queue.obstacle:
                         raise FailedCopyError(table, queue.obstacle)
                     raise IncompleteTableError(table, reason)
