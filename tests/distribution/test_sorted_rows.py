@@ -11,7 +11,8 @@ import pytest
 
 from app_framework.distribution.serving.row_reading import RowsQuery
 from app_framework.errors import ServiceUnavailableError
-from app_framework.olap import QueryError
+from app_framework.olap import Drillthrough, QueryError
+from app_framework.security.cube_rules import ReadablePart
 from app_framework.testing import DistributionTestHelper
 
 ASCENDING = {
@@ -88,3 +89,11 @@ def test_the_rows_of_a_node_that_ignores_the_order_are_refused(nodes, monkeypatc
     with pytest.raises(ServiceUnavailableError, match="earlier release"):
         nodes[1].drillthrough(order="-id", limit=1)
     assert nodes[1].drillthrough(limit=1).count == len(ROWS)
+
+
+@pytest.mark.parametrize("name", ["size", "Size.Size.size"])
+def test_the_order_does_not_reveal_a_hidden_level(nodes, name):
+    for node in nodes:
+        cube = node.cube.readable(ReadablePart(hide=frozenset({"size"})))
+        with pytest.raises(QueryError, match=r"order\[0\]\.by"):
+            node._wait(cube.drillthrough(Drillthrough(columns=["node"], order=[{"by": name}])))
