@@ -135,6 +135,8 @@ class OwnedTables(ForwardingEngine):
 
     def files(self) -> list[str]:
         """Return the ids of the files of this node that accept changes; none if it leaves."""
+        if self.nodes.links().has_diverged:  # it would not learn of the partitions that it gets
+            return []
         return [each.file.id for each in self._replicas.values() if not (self._is_leaving or each.is_full)]
 
     @property
@@ -294,7 +296,7 @@ class OwnedTables(ForwardingEngine):
     # -- messages between replicas -------------------------------------------------------------------------------------
 
     async def _send(self, table_id: str, node: str, messages: list[tuple[int, Sequence[Any]]]) -> None:
-        if (messenger := self.nodes.messenger) is None:
+        if (messenger := self.nodes.messenger) is None or self.nodes.links().has_diverged:
             return
         data = json.dumps({"table": table_id, "messages": messages}).encode()
         with suppress(MessengerError):  # the follower asks again

@@ -29,6 +29,8 @@ MARK = ".restart"
 """Ends the entries of a reader's vector that hold the time of a log's last restart. To version 0.3 they are logs."""
 AFTER = ".after"
 """Precedes, in such an entry, the number after which the log went on."""
+DOUBT = f".doubt{MARK}"
+"""Ends the entries with the time of a restart whose numbers a destination had before its task knew the restart."""
 
 
 class Fork(NamedTuple):
@@ -128,9 +130,22 @@ class Restarts:
         forks: dict[str, Fork] = {}
         for log, time_ms, after in sorted(self.entries, key=lambda entry: entry[2]):
             if log != own and seen[log] > after and known._has_missed(log, time_ms, after):
-                file = hashlib.sha256(f"{log} {known._last_ms(log)} {time_ms}".encode()).hexdigest()[:10]
-                forks.setdefault(log, Fork(log, after, f"{log.partition('-')[0]}-{file}"))
+                forks.setdefault(log, Fork(log, after, _name_lost_log(log, known._last_ms(log), time_ms)))
         return [*forks.values()]
+
+    def mark_doubts(self, known: Restarts, there: ChangeVector) -> ChangeVector:
+        """Return marks for the restarts that a task does not know, although its destination has later numbers."""
+        unknown = (each for each in self.entries if each not in known.entries)
+        return ChangeVector({log + DOUBT: time_ms for log, time_ms, after in unknown if there[log] > after})
+
+    def list_lost_logs(self, marks: ChangeVector) -> set[str]:
+        """Return the log ids that changes would get if they were lost in the restarts of `mark_doubts`."""
+        return {
+            _name_lost_log(log, former_ms, time_ms)
+            for log, time_ms, _ in self.entries
+            if time_ms <= marks[log + DOUBT]
+            for former_ms in (0, *(each[1] for each in self.entries if each[0] == log))
+        }
 
     def supersede(self, other: Restarts, *, own: str) -> Restarts:
         """Return these restarts with one more if a lost state of the own log seems to be the later one.
@@ -162,6 +177,11 @@ class Restarts:
 
 
 NO_RESTARTS = Restarts(())
+
+
+def _name_lost_log(log: str, former_ms: int, time_ms: int) -> str:
+    file = hashlib.sha256(f"{log} {former_ms} {time_ms}".encode()).hexdigest()[:10]
+    return f"{log.partition('-')[0]}-{file}"
 
 
 def remove_marks(position: ChangeVector) -> ChangeVector:

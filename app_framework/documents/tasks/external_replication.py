@@ -101,6 +101,10 @@ class ReplicationSender:
         restarts = Restarts.of_marks(marks)
         if any(batch.restarts.find_reused(span.known) for span in record.progress.spans):
             raise DeliveryError(NEEDS_NEW_DESTINATION)
+        # The progress may have gone back with the same disks. Then only the destination shows what was sent.
+        marks = marks.merge(batch.restarts.mark_doubts(restarts, position.known))
+        if any(batch.seen[log] and not position.known[log] for log in batch.restarts.list_lost_logs(marks)):
+            raise DeliveryError(NEEDS_NEW_DESTINATION)
         if restarts.forks(batch.restarts, batch.seen, own=database.file.log):
             raise DeliveryError(
                 "nodes that were started from older copies of their disks have reused change numbers of this node, "
