@@ -175,6 +175,7 @@ class LoginAutoConfiguration:
             properties.session.total_seconds(),
             PHASE_ALONE if node is None else PHASE_IN_CLUSTER,
             LoginWays(users=bool(properties.users) or not isinstance(known, Credentials), company=company is not None),
+            lambda: node.cluster_uid if node else "",
         )
 
     @bean(on_component(BROWSER_SESSIONS))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import secrets
 import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
@@ -72,6 +73,7 @@ class BrowserSessions(Sessions, Lifecycle):
         lifetime_s: the time after which a session ends.
         phase: the phase of the start in which it reads the records.
         ways: the ways to log in.
+        cluster_uid: returns the unique id of the cluster, which a restore or a recovery changes.
     """
 
     def __init__(
@@ -84,7 +86,10 @@ class BrowserSessions(Sessions, Lifecycle):
         lifetime_s: float,
         phase: int = PHASE_ALONE,
         ways: LoginWays | None = None,
+        cluster_uid: Callable[[], str] = str,
     ) -> None:
+        self._cluster_uid = cluster_uid
+        self._process = secrets.token_hex(4)
         self.phase = phase
         self.ways = ways or LoginWays()
         self.cookie = cookie
@@ -189,7 +194,7 @@ class BrowserSessions(Sessions, Lifecycle):
         if self._complete(carried) is None and self.records.is_open(carried.id):
             self._keep_stored(await self.records.fetch_details(carried.id))
         session = self._if_valid(carried)
-        if session is not None and self.records.may_be_removed(session.id, session.ends_s):
+        if session is not None and self._lacks_record(session):
             return session if await self.records.is_recorded_as_open(session.id) else None
         return session
 
@@ -222,7 +227,20 @@ class BrowserSessions(Sessions, Lifecycle):
 
     def _if_open(self, carried: Session) -> Session | None:
         session = self._if_valid(carried)
-        return None if session is None or self.records.may_be_removed(session.id, session.ends_s) else session
+        return None if session is None or self._lacks_record(session) else session
+
+    def _lacks_record(self, session: Session) -> bool:
+        """Return whether a session has no record here, and may have had one that ended it.
+
+        Records are removed, and no backup has them. Only a session of this very cluster may still be waiting for one.
+        """
+        if session.id.startswith(self._origin):
+            return self.records.may_be_removed(session.id, session.ends_s)
+        return self.records.record(session.id) is None
+
+    @property
+    def _origin(self) -> str:
+        return self._cluster_uid()[:8] or self._process
 
     def _if_valid(self, carried: Session) -> Session | None:
         session = self._complete(carried)
@@ -286,7 +304,9 @@ class BrowserSessions(Sessions, Lifecycle):
             ServiceUnavailableError: the session needs a majority, or too many others wait for one.
         """
         key = await self.key()
-        session = replace(session, id=self._stamps.stamp(key, session.id, session))
+        session = replace(
+            session, id=self._stamps.stamp(key, session.id if once else self._origin + session.id, session)
+        )
         details = replace(details, session=None if session.fits_cookie else session.to_document())
         if len(details.to_bytes()) > DETAILS_BYTES_MAX:
             limit = f"{DETAILS_BYTES_MAX // 1024} KiB"
