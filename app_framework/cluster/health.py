@@ -5,10 +5,11 @@ from __future__ import annotations
 from app_framework.boot import Health, HealthIndicator
 from app_framework.cluster.node import ClusterNode
 from app_framework.cluster.state.links import describe_links
+from app_framework.cluster.state.view import STOPPED_VOTER
 
 
 class ClusterHealth(HealthIndicator):
-    """UP while the node is ACTIVE, knows a leader, no broken link and no wrong clock, and keeps no lost changes.
+    """UP while the node is ACTIVE, knows a leader, and no stopped voter, broken link, wrong clock or lost change.
 
     DOWN means that the cluster cannot decide. The probes do not include it: a restart would not help, and the node
     still serves what it can alone. The detail `start` names the nodes that would restore the majority, and `advice`
@@ -41,7 +42,7 @@ class ClusterHealth(HealthIndicator):
             details["clocks"] = clocks
         reason = self._node.ready_reason()
         if reason is None:
-            warning = self._node.conflicts() or links or clocks
+            warning = view.trouble if STOPPED_VOTER in view.trouble else self._node.conflicts() or links or clocks
             return Health.unknown(reason=warning, **details) if warning else Health.up(**details)
         if view.state == "PASSIVE" or view.has_quorum or view.is_electing:
             return Health.unknown(reason=reason, **details)

@@ -115,6 +115,16 @@ class NodeFolder:
         """The copy of the registry, from which a lost cluster can be recovered."""
         return self.path / "snapshot.json"
 
+    @property
+    def diverged_path(self) -> Path:
+        """The decisions of a node that has stopped, because the majority has another history."""
+        return self.path / "diverged.json"
+
+    @property
+    def replaced_path(self) -> Path:
+        """The same decisions after `af cluster replace`, until the node has reached the majority."""
+        return self.path / "replaced.json"
+
     def identity(self, name: str | None, default_name: str) -> NodeIdentity:
         """Return the identity of this node. A new folder gets a new one.
 

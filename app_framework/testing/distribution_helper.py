@@ -365,6 +365,17 @@ class DistributionTestHelper(NetworkFaults):
         self._note_fault(f"restore {name}")
         self._application_cluster("restore").restore(snapshot)
 
+    def replace(self, node: NamedNode | str) -> None:
+        """Stop a node, run `af cluster replace` on its disk, and start it again.
+
+        A node needs this after the majority has gone on from restored disks without it.
+        """
+        (name,) = self._cluster_nodes("replace", [node])
+        self.stop(name)
+        self._note_fault(f"replace {name}")
+        self._application_cluster("replace").replace_store(name)
+        self.start(name)
+
     def wipe(self, node: NamedNode | str) -> None:
         """Kill a node if it runs, and give it an empty disk. Deregister the old member before you start it again."""
         (name,) = self._cluster_nodes("wipe", [node])

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
+import signal
 import time
 from collections.abc import Callable, Iterable
 from pathlib import Path
@@ -131,45 +133,127 @@ def test_without_a_majority_a_backup_fails_at_once_and_one_database_is_rescued(t
         assert other.get(NAME).json()["value"] == "users/1"
 
 
-@pytest.mark.parametrize("third", ["returns later", "keeps running", "starts with them"])
-@pytest.mark.durability
-def test_decisions_that_two_earlier_disks_lack_come_back_from_the_third(third: str, tmp_path: Path) -> None:
+def take_names(node: ClusterNode, prefix: str) -> dict[str, int]:
+    """Write compare-exchange values, and return their indexes by path."""
+    paths = [f"{NAME}-{prefix}{number}" for number in range(10)]
+    for path in paths:
+        until(lambda: node.put(f"{path}?index=0", {"value": 1}, timeout=60).status_code in (200, 409), path, node.log)  # noqa: B023
+    until(lambda: all(read_names(node, paths).values()), "they are read", node.log)
+    return read_names(node, paths)
+
+
+def read_names(node: ClusterNode, paths: Iterable[str]) -> dict[str, int]:
+    return {path: node.get(path, timeout=60).json().get("index", 0) for path in paths}
+
+
+def read_blocks(node: ClusterNode, folder: str = "nats") -> bytes:
+    return b"".join(
+        map(Path.read_bytes, sorted(node.folder.glob(f"data/cluster/{folder}/*/store/**/streams/**/*.blk")))
+    )
+
+
+def operate(node: ClusterNode, command: str) -> None:
+    """Stop a node, run a command on its folder, and start it."""
+    if not node.ended:
+        assert node.stop() == 0
+    blocks, confirmation = read_blocks(node), ["--yes-the-cluster-is=Cluster"] * (command == "recover")
+    done = af(node.folder, "cluster", command, "--data-dir", "data", *confirmation)
+    assert done.code == 0, done
+    node.start().ready()
+    assert read_blocks(node, "set-aside-1") == blocks
+
+
+@pytest.mark.parametrize(
+    ("third", "command"),
+    [
+        pytest.param("returns later", "recover", marks=pytest.mark.durability),
+        pytest.param("keeps running", "replace", marks=pytest.mark.durability),
+        ("returns later", "replace"),
+        ("keeps running", "recover"),
+        ("starts with them", "recover"),
+    ],
+)
+def test_decisions_that_two_earlier_disks_lack_are_kept_by_the_third(third: str, command: str, tmp_path: Path) -> None:
     with cluster(tmp_path) as nodes:
         a, b, c = start_trio(nodes)
         create(a, "Shop", members=["node1", "node2", "node3"])
+        until_copied(c, "Shop")
+        lagging = (copy := c.folder / "data/cluster/snapshot.json").read_bytes()
         for node in (a, b):
             node.pause()
+        for node in (a, b):
             shutil.copytree(node.folder / "data", tmp_path / f"{node.name}-snapshot")
+        for node in (a, b):
             node.resume()
-        for number in range(10 if third == "keeps running" else 0):  # its revisions stay ahead of those of the others
-            write_rules(a, f"lost {number}")
         write_rules(a, "new")
-        assert a.put(f"{NAME}?index=0", {"value": "users/1"}).is_success
-        until_copied(c, "names/ada")
-        for node in (a, b) if third == "keeps running" else (a, b, c):
-            node.kill_machine()
+        names = take_names(a, "n")
+        until_copied(c, "ada-n9")
+        until(lambda: b"ada-n9" in read_blocks(c), "the third voter has everything")
         if third == "keeps running":
             c.pause()  # so the other two choose a leader among themselves
+        else:
+            c.kill_machine()
+            copy.write_bytes(lagging)
         for node in (a, b):
+            node.kill_machine()
             shutil.rmtree(node.folder / "data")
             shutil.move(tmp_path / f"{node.name}-snapshot", node.folder / "data")
         for node in [each.start() for each in ((a, b, c) if third == "starts with them" else (a, b))]:
             node.ready()
-        if third != "starts with them":
-            until(lambda: rules(a) == {"old"}, "two go on with their earlier state", nodes.describe)
-            assert a.put("/tables/rules/entries/other", {"value": "later"}).is_success
+        if third == "starts with them":  # the newest server may win the election, and then nothing is lost
+            until(lambda: "another history" in health(c) or rules(c) == {"new"}, "an election", nodes.describe, 120)
+        else:
+            until(lambda: rules(a) == {"old"}, "two go on with their earlier state", nodes.describe, 120)
+            later = take_names(a, "later")
             c.resume() if third == "keeps running" else c.start().ready()
-        until(lambda: all(rules(each) == {"new"} for each in (a, b, c)), "all are new", nodes.describe, 120)
-        until(lambda: c.get(NAME, timeout=30).is_success, "the name is back", nodes.describe)
-        assert b.put(f"{NAME}?index=0", {"value": "users/2"}).status_code == 409
-        if third != "starts with them":  # then the newest server may win the election, and nothing is ever lost
-            assert "old snapshots" in health(c)
-            assert "names/ada" in (c.folder / "data/conflicts/earlier-disks.jsonl").read_text()
-        nodes.until_tolerates(1)
-        if third != "starts with them":
-            assert [each.name for each in (a, b, c) if "old snapshots" in each.log()] == [c.name], nodes.describe()
-        a.kill_machine()
-        until(lambda: rules(c) == {"new"}, "the third one's copy is that of the others", nodes.describe)
+            advice = re.compile("another history.*af cluster replace.*af cluster recover", re.DOTALL)
+            for node in (c, a, b):
+                until(
+                    lambda: bool(advice.search(health(node)) and advice.search(node.log())),  # noqa: B023
+                    "advice",
+                    nodes.describe,
+                    120,
+                )
+            assert "node3 cannot store" in health(a)
+            assert (c.get(NAME).status_code, c.put(f"{NAME}?index=0", {"value": 1}).status_code) == (503, 503)
+            nodes.until_tolerates(0)
+            until(lambda: read_names(b, later) == later, "the majority goes on", nodes.describe)
+        if command == "recover":
+            for node in (a, b):
+                node.kill_machine()
+            operate(c, command)
+            until(lambda: (rules(c), read_names(c, names)) == ({"new"}, names), "everything is back", nodes.describe)
+        else:
+            operate(c, command)
+            saved = (c.folder / "data/conflicts/earlier-disks.jsonl").read_text()
+            assert [path for path in names if path.rpartition("/")[2] not in saved] == []
+            nodes.until_tolerates(1)
+            a.kill_machine()
+            until(lambda: (rules(c), read_names(c, later)) == ({"old"}, later), "it follows them", nodes.describe, 120)
+
+
+@pytest.mark.durability
+def test_a_voter_that_was_paused_and_killed_catches_up_and_its_store_is_enough_to_recover(tmp_path: Path) -> None:
+    with cluster(tmp_path) as nodes:
+        a, b, c = start_trio(nodes)
+        create(a, "Shop", members=["node1", "node2", "node3"])
+        (voter,) = c.folder.glob("data/cluster/nats/node3-*")
+        os.kill(int((voter / "nats.pid").read_text()), signal.SIGSTOP)
+        names = take_names(a, "n")
+        until_copied(c, "ada-n9")
+        for node in (c, b):
+            node.kill_machine()
+        c.start().ready()
+        names |= take_names(a, "more")  # this needs its vote
+        until(lambda: b"ada-more9" in read_blocks(c), "it has caught up")
+        assert "cannot use its files" not in c.log()
+        assert [each.name for each in voter.glob("store*")] == ["store"]
+
+        for node in (c, a):
+            node.kill_machine()
+        damage(c.folder.glob("data/cluster/snapshot.json*"), "missing")
+        operate(c, "recover")
+        until(lambda: read_names(c, names) == names, "everything is back", nodes.describe)
 
 
 @pytest.mark.parametrize(
@@ -180,29 +264,33 @@ def test_decisions_that_two_earlier_disks_lack_come_back_from_the_third(third: s
         ("[ns]*.*[nb]", "empty"),
     ],
 )
-def test_a_voter_with_damaged_files_recovers_from_the_others(pattern: str, kind: str, tmp_path: Path) -> None:
+def test_a_voter_with_damaged_files_gets_everything_from_the_others(pattern: str, kind: str, tmp_path: Path) -> None:
     with cluster(tmp_path) as nodes:
         a, b, c = start_trio(nodes)
         assert b.stop() == 0
         damage((b.folder / "data/cluster").glob(pattern), kind)
         b.start().ready()
+        if pattern.startswith("nats"):
+            until(lambda: all("af cluster replace" in health(each) for each in (a, b)), "advice", nodes.describe)
+            until(lambda: rules(b) == {"old"}, "it uses the other voters", nodes.describe)
+            operate(b, "replace")
         for dead in (a, c):
-            until(lambda: "cannot store" not in health(b), "it is repaired", nodes.describe)
+            until(lambda: "cannot store" not in health(b), "it votes", nodes.describe)
             nodes.until_tolerates(1)
             dead.kill_machine()
             until(lambda: rules(b) == {"old"}, f"it has everything without {dead.name}", nodes.describe)
             dead.start().ready()
 
 
-def test_a_damaged_voter_keeps_its_files_until_the_others_have_a_majority(tmp_path: Path) -> None:
+def test_a_damaged_voter_whose_peers_are_gone_is_recovered(tmp_path: Path) -> None:
     with cluster(tmp_path) as nodes:
         a, b, c = start_trio(nodes)
-        for node in (b, c):
-            assert node.stop() == 0
+        assert b.stop() == 0
+        for node in (a, c):
+            node.kill_machine()
         damage((b.folder / "data/cluster").glob("nats/**/snapshots/*"), "truncated")
+        damage((b.folder / "data/cluster").glob("nats/**/streams/*/msgs/*.blk"), "truncated")
         b.start().ready()
         until(lambda: f"af cluster recover --data-dir {b.folder / 'data'}" in health(b), "it names the way out", b.log)
-        assert not list((b.folder / "data/cluster/nats").glob("*/store.damaged"))
-        c.start().ready()
-        nodes.until_tolerates(1)
-        assert rules(a) == {"old"}
+        operate(b, "recover")
+        until(lambda: rules(b) == {"old"}, "the copy fills the gaps of the store", b.log)

@@ -138,9 +138,11 @@ def recovered(monkeypatch: pytest.MonkeyPatch) -> Recovered:
     calls: Recovered = []
     module = types.ModuleType("app_framework.cluster.membership.recovery")
 
-    def recover(folder: Path, cluster_id: str) -> types.SimpleNamespace:
+    def recover(folder: Path, cluster_id: str, binary: Path | None) -> types.SimpleNamespace:
         calls.append((folder, cluster_id))
-        return types.SimpleNamespace(node="n1", cluster_id=cluster_id, entries=3, revision=7, struck=("n2", "n3"))
+        return types.SimpleNamespace(
+            node="n1", cluster_id=cluster_id, entries=3, revision=7, struck=("n2", "n3"), source="d"
+        )
 
     module.recover = recover  # type: ignore[attr-defined]
     monkeypatch.setitem(sys.modules, module.__name__, module)

@@ -106,6 +106,11 @@ def test_a_running_node_keeps_what_two_restored_ones_lack(distribution: Distribu
     distribution.advance(5)
     distribution.heal()
     distribution.advance(20)
+    assert read(a, KEYS[6:]) == ["later"] * 6, "the majority does not wait for the operator"
+    write(b, KEYS[6:], "later")
+    assert {*read(c, KEYS[6:])} <= {"later", 503}
+    distribution.replace(c)
+    distribution.advance(20)
 
     merged = ["lost"] * 3 + [404] * 2 + ["later"] * 6
     for node in (a, b, c):
@@ -116,25 +121,42 @@ def test_a_running_node_keeps_what_two_restored_ones_lack(distribution: Distribu
 
 
 @pytest.mark.slow
-def test_a_running_node_saves_a_decision_that_restored_ones_have_made_differently(
-    distribution: DistributionTestHelper,
+@pytest.mark.parametrize("keeps_running", [True, False])
+def test_a_node_with_another_history_stops_until_it_is_replaced(
+    distribution: DistributionTestHelper, keeps_running: bool
 ) -> None:
     a, b, c = start(distribution, copies=3, documents={"databases": {"Shop": {"replication-factor": 3}}})
     names = [f"/databases/Shop/compare-exchange/names/n{number}" for number in range(20)]
     earlier = {node: distribution.snapshot(node) for node in (a, b)}
     write(a, [f"{name}?index=0" for name in names[-1:]], "first claim")
     distribution.advance(1)
-    distribution.split([c])
+    distribution.split([c]) if keeps_running else distribution.stop(c)
     for node, snapshot in earlier.items():
         distribution.restore(node, snapshot)
-    distribution.start()
+    distribution.start(a, b)
     distribution.advance(25)
     write(a, [f"{name}?index=0" for name in names], "second claim")
     distribution.heal()
-    distribution.advance(10)
+    for _ in range(2):
+        distribution.start(c)
+        distribution.advance(10)
+        for refused in (c.client.get(names[-1]), c.client.put(f"{names[0]}x?index=0", json={"value": 1})):
+            assert (refused.status_code, "af cluster replace" in refused.text) == (503, True), refused.text
+        for node in (a, b, c):
+            for path in ("/actuator/health/cluster", "/api/cluster"):
+                assert re.search(
+                    f"{c} cannot store.*af cluster replace.*af cluster recover", node.client.get(path).text
+                )
+            assert node.client.get("/actuator/health/cluster").json()["status"] == ("DOWN" if node is c else "UNKNOWN")
+        assert a.client.get("/api/cluster").json()["tolerates"] == 0
+        assert "af cluster replace" in a.client.post("/api/cluster/register", json={"url": c.url}).text
+        write(a, KEYS, "served")
+        distribution.kill(c)
 
+    distribution.replace(c)
+    assert a.client.get("/actuator/health/cluster").json()["status"] == "UP"
     assert read(c, names[-1:]) == ["second claim"]
-    (path,) = re.findall(r"/\S+/decisions.jsonl", c.client.get("/actuator/health/cluster").text)
+    (path,) = re.findall(r"/\S+/earlier-disks.jsonl", c.client.get("/actuator/health/cluster").text)
     assert Path(path).read_text().count("first claim") == 1
 
 

@@ -46,6 +46,12 @@ class Shop:
         self.distribution.start(*nodes)
         self.distribution.advance(25)
 
+    def replace(self, node: ApplicationNode) -> None:
+        """Do what a node asks for that has another history than the majority."""
+        assert "af cluster replace" in node.client.get("/actuator/health/cluster").text
+        self.distribution.replace(node)
+        self.distribution.advance(25)
+
 
 @pytest.fixture
 def shop() -> Iterator[Shop]:
@@ -75,10 +81,10 @@ def test_files_that_are_younger_than_the_snapshots_are_kept_and_named(shop: Shop
     shop.create("new")
     if deletes_the_new_ones:
         shop.delete()
-    for _ in range(2):
-        if c.alive:
-            distribution.kill(c)
-        shop.start(c)
+    shop.start(c)
+    for step in (shop.replace, distribution.restart):
+        step(c)
+        distribution.advance(25)
         assert files <= files_of(c)
         for stem, file in zip(STEMS, sorted(files, key=str.lower), strict=True):
             assert a.client.get(f"{stem}/paid").is_success or file in warning_of(c)
@@ -120,6 +126,7 @@ def test_a_deletion_does_not_cover_writes_after_earlier_disks_have_undone_it(sho
     shop.write("paid")
     files = files_of(a)
     shop.start(c)
+    shop.replace(c)
     assert files == files_of(a)
     for stem, file in zip(STEMS, sorted(files, key=str.lower), strict=True):
         if c.client.get(f"{stem}/paid").is_success:
@@ -130,7 +137,8 @@ def test_a_deletion_does_not_cover_writes_after_earlier_disks_have_undone_it(sho
             assert file in warning_of(a)
 
 
-def test_a_replication_that_has_stopped_shows_in_health() -> None:
+@pytest.mark.parametrize("order", ["zc", pytest.param("cz", marks=pytest.mark.acceptance)])
+def test_a_replication_that_has_stopped_shows_in_health(order: str) -> None:
     with DistributionTestHelper(seed=1) as distribution:
         nodes = {"a": {}, "b": {}, "c": {}, "z": {"cluster.node.type": "watcher"}}
         details = {"management.endpoint.health.show-details": "always"}
@@ -165,7 +173,10 @@ def test_a_replication_that_has_stopped_shows_in_health() -> None:
         distribution.advance(15)
         write("new")
         distribution.start()
-        distribution.advance(70)
+        distribution.advance(5)
+        for name in order:
+            distribution.replace(name)
+            distribution.advance(70)
         assert all("replicate into a new database" in warning_of(node) for node in (a, b, c))
         a.client.delete("/databases/Shop/tasks/copy").raise_for_status()
         distribution.advance(2)

@@ -42,6 +42,8 @@ def test_the_writes_before_and_after_a_restore_reach_all_nodes(shop, before, aft
         distribution.split([a], [b, c])
     shop.start(c)
     distribution.heal()
+    distribution.advance(5)
+    shop.replace(c)
     distribution.advance(30)
     write("last")
     paths = [f"{stem}/{key}" for stem, keys in written.items() for key in keys]

@@ -103,7 +103,7 @@ discarded, and none of them may be started again with its old folder. The node t
     help="Cluster id, to skip the confirmation prompt.",
 )
 def recover_cluster(selection: Selection, data_dir: Path | None, cluster_id: str | None) -> None:
-    """Rebuild the cluster after permanently losing most of its voting nodes.
+    """Rebuild the cluster from one node, if most voting nodes are lost or have lost decisions.
 
     It works on the data folder of a stopped node: the configured one, or --data-dir.
     """
@@ -117,13 +117,36 @@ def recover_cluster(selection: Selection, data_dir: Path | None, cluster_id: str
     if cluster_id is None:
         say(_WARNING)
         cluster_id = str(click.prompt(f"To continue with {folder}, type its cluster id", err=True))
-    done = recover(folder, cluster_id.strip())
+    done = recover(folder, cluster_id.strip(), _find_configured_server(selection))
     click.echo(
         f"{done.node} is cluster {done.cluster_id!r} now: {done.entries} entries, up to revision {done.revision}"
     )
     if done.struck:
         click.echo(f"no longer members: {', '.join(done.struck)}")
+    say(f"The entries were read from {done.source}.")
     say("Start the node. The others can join it with empty data folders: af node start --peer URL")
+
+
+@command.command("replace", **TAKES_SETTINGS)
+@selecting()
+@click.option("--data-dir", metavar="D", type=click.Path(path_type=Path, file_okay=False), help="The node's folder.")
+def replace_member(selection: Selection, data_dir: Path | None) -> None:
+    """Replace a member's cluster state with that of the majority.
+
+    Use it when health says that the state is damaged or has another history. It works on the data folder of a stopped
+    node: the configured one, or --data-dir. The old state is set aside. Documents, tables and cubes stay.
+    """
+    from app_framework.cluster.membership.recovery import replace_store
+
+    kept = replace_store(data_dir or _configured(selection), _find_configured_server(selection))
+    click.echo(f"The old cluster state is kept in {kept}")
+    say("Start the node. It fetches the state as soon as the other voting nodes have a majority.")
+
+
+def _find_configured_server(selection: Selection) -> Path | None:
+    """Return the nats-server program, if the configuration names one."""
+    configured = selection.environment().get("nats.binary")
+    return Path(str(configured)) if configured else None
 
 
 def _configured(selection: Selection) -> Path:

@@ -12,16 +12,16 @@ import json
 import logging
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 from typing import Any
 
 from app_framework._internal.disk import MEGABYTE, disk_trouble
 from app_framework.cluster.backends.interface import ClusterBackend, QuorumStore
 from app_framework.cluster.backends.servers import ServerSet
-from app_framework.cluster.backends.voter_repair import VoterRepair
-from app_framework.cluster.errors import NoQuorumError, UnstableError
+from app_framework.cluster.backends.voter_files import VoterFiles, read_voter_files
+from app_framework.cluster.errors import NoQuorumError, UnstableError, brief
 from app_framework.cluster.identity import NodeIdentity, OwnServer, StoreKind
+from app_framework.cluster.state.view import STOPPED_VOTER
 from app_framework.cluster.state.voters import Observation
 from app_framework.cluster.store.jetstream import JetStreamConsensusStore
 from app_framework.cluster.store.jetstream_api import group_members, peer_id
@@ -87,7 +87,11 @@ class EmbeddedBackend(ClusterBackend):
         if certificate is not None:
             certificate.on_renewed(self._use_new_certificate)
         self._servers: ServerSet | None = None
-        self._repair: VoterRepair | None = None
+        self._damages: dict[str, str] = {}
+        """The damage of each server that stays stopped, by its name."""
+        self._waiting: dict[str, VoterFiles] = {}
+        """The servers that are empty or may have lost entries. They wait until the others decide without them."""
+        self._fetching: set[str] = set()
         self._bus: NatsBus | None = None
         self._system: Messenger | None = None
         self._cluster = ""
@@ -110,7 +114,6 @@ class EmbeddedBackend(ClusterBackend):
             self._servers = ServerSet(
                 self._directory, self._binary, self._host, self._advertise, identity.ports, self._tls
             )
-            self._repair = VoterRepair(self._servers, self._binary, lambda: self.quorum_store(identity).barrier())
         elif self._cluster != identity.cluster_uid:
             await self._leave()
         self._cluster = identity.cluster_uid
@@ -129,19 +132,28 @@ class EmbeddedBackend(ClusterBackend):
             await self._bus.move(server.connection())
         return replace(identity, ports=dict(self._servers.ports))
 
-    async def run_server(
-        self, identity: NodeIdentity, server: OwnServer, known: Snapshot | None = None
-    ) -> tuple[NodeIdentity, str]:
-        """Run a voting server beside the messenger server. A damaged one waits for `mend_servers`."""
+    async def check_stores(self, identity: NodeIdentity, known: Snapshot) -> Snapshot:
+        """Read the stores of the voting servers. One that is only behind may start."""
+        for folder in (self._directory / server.name for server in identity.servers):
+            try:
+                files = await read_voter_files(folder, self._binary)
+            except (FrameworkError, OSError) as error:  # a node must start on a full disk, too
+                _logger.warning("the files of voter %s could not be checked: %s", folder.name, brief(error))
+                files = VoterFiles({}, 0)
+            if files.count_lost(known.entries) or not any(folder.glob("store/*")):
+                self._waiting[folder.name] = files  # two empty servers could found a group of their own
+            else:
+                known = known.after(files.changes.values())
+        return known
+
+    async def run_server(self, identity: NodeIdentity, server: OwnServer) -> tuple[NodeIdentity, str]:
+        """Run a voting server beside the messenger server, unless its store is damaged or in doubt."""
         servers = self._running()
         sibling = "witness" if server.kind == "voter" else "voter"
         routes = [servers.route("messenger"), *server.routes]
         if not server.routes:
             routes.append(servers.route(sibling))  # the founding pair: each server knows the route of the other
         async with self._changing:
-            if server.name in self._repairs().damages:
-                return identity, servers.route(server.kind)
-            has_files = (self._directory / server.name / "store").exists()
             try:
                 await servers.run(
                     server.kind,
@@ -150,32 +162,31 @@ class EmbeddedBackend(ClusterBackend):
                     credentials=credentials(identity),
                     routes=routes,
                     jetstream=True,
-                    check=partial(self._repairs().check, known=known) if has_files and known else None,
+                    is_suspended=server.name in self._waiting or server.name in self._damages,
                 )
             except NatsServerError as error:
-                if not has_files or CORRUPT not in error.reason:
+                if CORRUPT not in error.reason:
                     raise
-                self._repairs().report(server.name, error.reason)
+                self._damages[server.name] = error.reason
         return replace(identity, ports=dict(servers.ports)), servers.route(server.kind)
 
     async def mend_servers(self, names: Collection[str]) -> str:
-        """Restart the voting servers that a failed write has stopped, and repair the damaged ones.
+        """Restart the voting servers that a failed write has stopped, and stop the damaged ones.
 
         They have no vote any more, so their restart takes none from a majority that still works.
         """
         servers, now_s = self._running(), asyncio.get_running_loop().time()
-        repair = self._repairs()
         for slot, name in tuple(servers.names.items()):
-            is_checked = name in names and name not in repair.damages
-            complaint = await self._read_complaint(slot) if is_checked else UNKNOWN
-            if not complaint:
-                repair.fetching.discard(name)
+            if name not in names or name in self._damages:
+                continue
+            if name in self._waiting:
+                await self._start_if_complete(slot, name)
+                continue
+            if not (complaint := await self._read_complaint(slot)):
+                self._fetching.discard(name)
             elif CORRUPT in complaint:
-                repair.report(name, complaint)
-            if name in repair.damages:
-                async with self._changing:
-                    if servers.names.get(slot) == name:
-                        await repair.advance(slot)
+                self._damages[name] = complaint
+                await servers.suspend(slot)
                 continue
             if not any(sign in complaint for sign in FAILED_WRITES):
                 continue
@@ -186,20 +197,42 @@ class EmbeddedBackend(ClusterBackend):
                     self._mended_s[name] = now_s
                     _logger.warning("the disk of voter %s accepts data again, so the server is restarted", name)
                     await servers.restart(slot)
-        return next(filter(None, map(repair.explain, servers.names)), "")
+        return next(filter(None, map(self._explain, servers.names.values())), "")
+
+    async def _start_if_complete(self, slot: str, name: str) -> None:
+        """Start a waiting server if the others have a majority, and it has lost nothing that still counts."""
+        with contextlib.suppress(FrameworkError):
+            lost = self._waiting[name].count_lost(await JetStreamConsensusStore(self.messenger).entries())
+            async with self._changing:
+                if lost:
+                    self._damages[name] = f"it has lost {lost} of its entries"
+                elif self._running().names.get(slot) == name:
+                    await self._running().restart(slot)
+                    self._fetching.add(name)
+                self._waiting.pop(name, None)
+
+    def _explain(self, name: str) -> str:
+        """Return why the cluster cannot count on a server; empty if it can."""
+        store, option = self._directory / name / "store", f"--data-dir {self._directory.parents[1]}"
+        last_resort = f"If the others are gone for good, stop the node and run 'af cluster recover {option}'"
+        if name in self._damages:
+            return (
+                f"{STOPPED_VOTER}: {store} is damaged ({brief(self._damages[name])}). Stop the node, run "
+                f"'af cluster replace {option}', and start it again. {last_resort}"
+            )
+        if name in self._waiting:
+            return f"{STOPPED_VOTER}: {store} is incomplete. It waits for a majority of the other nodes. {last_resort}"
+        return f"{STOPPED_VOTER} yet: it is fetching the decisions" if name in self._fetching else ""
 
     def prune_routes(self, listed: Collection[str]) -> None:
         """Stop dialling removed servers."""
         self._running().prune_routes(listed)
 
-    async def replace_copies(self, reason: str) -> None:
-        """Let the voting servers of this node give up their copies, and wait until `mend_servers` has done that."""
-        servers, repair = self._running(), self._repairs()
-        for slot, name in servers.names.items():
-            if slot != "messenger":
-                repair.report(name, reason, can_vote=True)
-        while repair.damages.keys() & servers.names.values():  # noqa: ASYNC110 (the leader may also remove a server)
-            await asyncio.sleep(PROBE_TIMEOUT_S)
+    async def stop_voting(self) -> None:
+        """Stop the voting servers, and keep their stores."""
+        async with self._changing:
+            for slot in ("voter", "witness"):
+                await self._running().stop(slot)
 
     async def _read_complaint(self, slot: str) -> str:
         """Return why a voting server is not healthy. One that does not answer may just be starting."""
@@ -284,10 +317,6 @@ class EmbeddedBackend(ClusterBackend):
     def _running(self) -> ServerSet:
         assert self._servers is not None, "the cluster backend was not entered"
         return self._servers
-
-    def _repairs(self) -> VoterRepair:
-        assert self._repair is not None, "the cluster backend was not entered"
-        return self._repair
 
     def _use_new_certificate(self) -> None:
         if self._servers is not None:

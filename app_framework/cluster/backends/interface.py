@@ -25,9 +25,6 @@ class QuorumStore(ConsensusStore, Protocol):
     async def create_stream(self, replicas: int, first_revision: int) -> None:
         """Create the store, with this revision for its first write. Does nothing if it exists."""
 
-    async def continue_after(self, revision: int) -> None:
-        """Give later writes larger revisions than this one, which a lost state of the store has used."""
-
 
 class ClusterBackend(ABC):
     """The servers, the connection and the store of a cluster on one node.
@@ -67,20 +64,16 @@ class ClusterBackend(ABC):
             routes: ``host:port`` of the other members' servers.
         """
 
-    async def run_server(
-        self, identity: NodeIdentity, server: OwnServer, known: Snapshot | None = None
-    ) -> tuple[NodeIdentity, str]:
-        """Run a voting server, unless it runs already. Returns the identity with its ports, and its route.
+    async def check_stores(self, identity: NodeIdentity, known: Snapshot) -> Snapshot:
+        """Compare the stores of the voting servers with the node's copy before they start, and bring it up to date."""
+        return known
 
-        Args:
-            identity: the identity of the node.
-            server: the server.
-            known: the node's copy of the decisions, with which the files of the server are compared first.
-        """
+    async def run_server(self, identity: NodeIdentity, server: OwnServer) -> tuple[NodeIdentity, str]:
+        """Run a voting server, unless it runs already. Returns the identity with its ports, and its route."""
         raise NotImplementedError
 
     async def mend_servers(self, names: Collection[str]) -> str:
-        """Restart the voting servers of this node that a failed write has stopped, and repair damaged ones.
+        """Restart the voting servers of this node that a failed write has stopped, and stop damaged ones.
 
         Returns:
             Why the cluster cannot count on one of them, with its disk; empty if there is nothing to report.
@@ -90,8 +83,8 @@ class ClusterBackend(ABC):
     def prune_routes(self, listed: Collection[str]) -> None:  # noqa: B027 - not every backend has some
         """Stop dialling removed servers. Call it regularly with the routes that the registry lists."""
 
-    async def replace_copies(self, reason: str) -> None:  # noqa: B027 - not every backend has some
-        """Let the voting servers of this node give up their copies, and wait until `mend_servers` has done that."""
+    async def stop_voting(self) -> None:  # noqa: B027 - not every backend has some
+        """Stop the voting servers of this node, and keep their stores."""
 
     async def drop_servers(self, keep: Sequence[str]) -> None:  # noqa: B027 - not every backend has some
         """Stop every voting server except these, and delete the folders of the stopped ones."""

@@ -19,7 +19,6 @@ from app_framework.cluster.errors import NoQuorumError
 from app_framework.cluster.identity import NodeIdentity, OwnServer, StoreKind
 from app_framework.cluster.state.voters import Observation
 from app_framework.cluster.store.interface import Change, ConsensusStore, Entry
-from app_framework.cluster.store.snapshot import Snapshot
 from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.messaging.memory import MemoryNetwork
 from app_framework.messaging.messenger import Messenger
@@ -100,9 +99,7 @@ class MemoryBackend(ClusterBackend):
         self._cluster = identity.cluster_uid
         return identity
 
-    async def run_server(
-        self, identity: NodeIdentity, server: OwnServer, known: Snapshot | None = None
-    ) -> tuple[NodeIdentity, str]:
+    async def run_server(self, identity: NodeIdentity, server: OwnServer) -> tuple[NodeIdentity, str]:
         """Add a server to the group."""
         quorum = self._hub.quorums[self._cluster]
         quorum.servers[server.name] = self._node
@@ -120,6 +117,10 @@ class MemoryBackend(ClusterBackend):
         voting |= self._failed
         self._failed.clear()
         return ""
+
+    @override
+    async def stop_voting(self) -> None:
+        await self.drop_servers(())
 
     async def drop_servers(self, keep: Sequence[str]) -> None:
         """Stop the servers of this node except these."""
@@ -217,10 +218,6 @@ class _ReachableQuorumStore(ConsensusStore):
             self._quorum.fill()
         self._check()
 
-    async def continue_after(self, revision: int) -> None:
-        """Give later writes larger revisions than this one."""
-        await self._store().continue_after(revision)
-
     @override
     async def get(self, key: str) -> Entry | None:
         return await self._store().get(key)
@@ -258,6 +255,8 @@ class _ReachableQuorumStore(ConsensusStore):
         self._closed = True
 
     def _store(self) -> LocalConsensusStore:
+        if self._closed:
+            raise NoQuorumError("this store is closed")
         self._check()
         return self._quorum.store
 

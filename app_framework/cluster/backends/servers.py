@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import contextvars
 import logging
-from collections.abc import Awaitable, Callable, Collection, Mapping
+from collections.abc import Collection, Mapping
 from pathlib import Path
 
 from app_framework._internal.data_files import Evidence, delete_data
@@ -81,11 +81,11 @@ class ServerSet:
         credentials: NatsCredentials,
         routes: Collection[str],
         jetstream: bool,
-        check: Callable[[NatsServerSettings], Awaitable[bool]] | None = None,
+        is_suspended: bool = False,
     ) -> NatsServer:
         """Run a server in a slot, unless it runs there already.
 
-        If another process uses one of its stored ports by now, the server gets new ones. If `check` refuses its files,
+        If another process uses one of its stored ports by now, the server gets new ones. With `is_suspended`,
         the server takes the slot without running; see `suspend`.
 
         Raises:
@@ -111,7 +111,7 @@ class ServerSet:
                 jetstream=jetstream,
             )
             server = NatsServer(settings, self._binary)
-            if check is not None and not await check(settings):
+            if is_suspended:
                 self._servers[slot] = server
                 return server
             try:
@@ -193,7 +193,7 @@ class ServerSet:
         """Delete the folders of all servers that do not run. Call it when the cluster decides without them."""
         keep = {server.settings.name for server in self._servers.values()}
         for folder in self._directory.glob("*") if self._directory.is_dir() else ():
-            if folder.name not in keep:
+            if folder.name not in keep and not (folder / "store.damaged").exists():  # set aside by 0.3 to 0.5
                 with contextlib.suppress(OSError):  # the next sweep tries it again
                     delete_data(folder, Evidence("copied", folder.name))
 

@@ -1,87 +1,89 @@
-"""Check of a voting server's files before it starts.
+"""Reading of the store of a voting server that does not run.
 
 A server whose message blocks are damaged starts without the messages, counts as current, and never fetches them again.
-If it leads, the entries are gone for everybody. So a separate server reads a copy of the blocks first, and what it
-finds is compared with the node's own copy of the decisions.
+If it leads, the entries are gone for everybody. So a separate server reads a copy of the blocks first.
 """
 
 from __future__ import annotations
 
 import asyncio
 import shutil
-from collections.abc import Mapping
-from contextlib import AsyncExitStack, aclosing, suppress
+from collections.abc import AsyncIterator, Iterable, Mapping
+from contextlib import AsyncExitStack, aclosing, asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
+from app_framework.cluster.store.interface import Change, Entry
 from app_framework.cluster.store.jetstream import PREFIX, STREAM
 from app_framework.cluster.store.jetstream_api import JetStreamApi
-from app_framework.cluster.store.snapshot import PASSING, Snapshot
 from app_framework.cluster.store.stream_follower import StreamFollower
+from app_framework.messaging.credentials import NatsCredentials
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.nats_bus import NatsBus
 from app_framework.messaging.server import NatsServer
 from app_framework.messaging.server_config import NatsServerSettings
 
 READ_TIMEOUT_S = 30.0
+_SUBJECTS = [f"{PREFIX}.>"]
 
 
 @dataclass(frozen=True, slots=True)
-class MissingEntries:
-    """The entries that a server lacks."""
+class VoterFiles:
+    """The readable content of a store."""
 
-    count: int
-    is_certain: bool  # False if the server may only be behind, for example after a power cut
+    changes: Mapping[str, Change]  # the last write of each key
+    revision: int  # the revision up to which the server believes that it has everything
+
+    def count_lost(self, entries: Iterable[Entry]) -> int:
+        """Return how many of these entries the server lacks, and would never fetch."""
+        stored = {key: change.revision for key, change in self.changes.items()}
+        return sum(stored.get(each.key, 0) < each.revision <= self.revision for each in entries)
 
 
-async def find_missing_entries(settings: NatsServerSettings, binary: Path, known: Snapshot) -> MissingEntries | None:
-    """Return what the files of a voting server lack of a copy of the decisions; None if they have everything.
+async def read_voter_files(folder: Path, binary: Path) -> VoterFiles:
+    """Return what the store in the folder of a voting server has. The store is not changed.
 
     Raises:
-        FrameworkError, OSError: the files could not be checked, for example because the disk is full.
+        FrameworkError, OSError: the files could not be read, for example because the disk is full.
     """
-    revisions, last = await _read_revisions(settings, binary)
-    missing = [each.key for each in known.entries if revisions.get(f"{PREFIX}.entry.{each.key}", 0) < each.revision]
-    if not missing:
-        return None
-    is_behind = any(each.revision > last for each in known.entries)
-    # Passing entries are deleted often, and the stream forgets deletions.
-    return MissingEntries(len(missing), not is_behind and any(key.partition(".")[0] not in PASSING for key in missing))
+    blocks, changes = [*_blocks_folder(folder, folder.name).glob("*.blk")], {}
+    # Without their index, the server verifies the checksum of every message.
+    async with (
+        _serve_copy(folder, binary, blocks) as (api, last),
+        aclosing(StreamFollower(api, _SUBJECTS).messages()) as messages,
+    ):
+        async for message in messages:
+            if message is not None:
+                if (stored := message.stored).revision > last:
+                    break
+                if (key := stored.subject.removeprefix(f"{PREFIX}.entry.")) != stored.subject:
+                    changes[key] = Change(key, None if stored.is_deletion else stored.data, stored.revision)
+    # Only the index tells blocks that were cut short from those of a server that is behind.
+    index = _blocks_folder(folder, folder.name).glob("index.db")
+    async with _serve_copy(folder, binary, [*blocks, *index]) as (_, believed):
+        return VoterFiles(changes, max(last, believed))
 
 
-async def _read_revisions(voter: NatsServerSettings, binary: Path) -> tuple[Mapping[str, int], int]:
-    """Return the revision of each subject whose message can be read, and the last revision."""
-    settings = NatsServerSettings(voter.name, voter.directory / "check", voter.credentials, jetstream=True)
+@asynccontextmanager
+async def _serve_copy(folder: Path, binary: Path, files: Iterable[Path]) -> AsyncIterator[tuple[JetStreamApi, int]]:
+    """Run a server on copies of files. Yield its stream, which ends with a mark, and the revision before the mark."""
+    settings = NatsServerSettings(folder.name, folder / "check", NatsCredentials.generate(), jetstream=True)
     async with AsyncExitStack() as stack, asyncio.timeout(READ_TIMEOUT_S):
         stack.callback(shutil.rmtree, settings.directory, ignore_errors=True)
         await asyncio.to_thread(shutil.rmtree, settings.directory, ignore_errors=True)
         server = NatsServer(settings, binary)
         await server.start()
         stack.callback(server.kill)
-        # Without their index, the server verifies the checksum of every message when the stream is created.
-        await asyncio.to_thread(_copy_blocks, _blocks_folder(voter), _blocks_folder(settings))
+        (target := _blocks_folder(settings.directory, settings.name)).mkdir(parents=True)
+        for file in files:
+            await asyncio.to_thread(shutil.copyfile, file, target / file.name)
         messenger = Messenger(await NatsBus.connect(server.connection(), name="check"))
         stack.push_async_callback(messenger.close)
-        api, subjects = JetStreamApi(messenger, STREAM), [f"{PREFIX}.>"]
-        config = {"name": STREAM, "subjects": subjects, "storage": "file", "max_msgs_per_subject": 1}
+        api = JetStreamApi(messenger, STREAM)
+        config = {"name": STREAM, "subjects": _SUBJECTS, "storage": "file", "max_msgs_per_subject": 1}
         await api.request(f"STREAM.CREATE.{STREAM}", config, timeout_s=READ_TIMEOUT_S)
-        end = (await api.publish(f"{PREFIX}.end", b"", {}, timeout_s=READ_TIMEOUT_S)).revision
-        revisions: dict[str, int] = {}
-        async with aclosing(StreamFollower(api, subjects).messages()) as messages:
-            async for message in messages:
-                if message is not None:
-                    if message.stored.revision >= end:
-                        break
-                    revisions[message.stored.subject] = message.stored.revision
-        return revisions, end - 1
+        yield api, (await api.publish(f"{PREFIX}.end", b"", {}, timeout_s=READ_TIMEOUT_S)).revision - 1
 
 
-def _blocks_folder(settings: NatsServerSettings) -> Path:
-    return settings.directory / "store" / settings.name / "jetstream" / "APP" / "streams" / STREAM / "msgs"
-
-
-def _copy_blocks(source: Path, target: Path) -> None:
-    target.mkdir(parents=True)
-    for block in sorted(source.glob("*.blk")):
-        with suppress(FileNotFoundError):  # a running server removes empty blocks
-            shutil.copyfile(block, target / block.name)
+def _blocks_folder(folder: Path, server: str) -> Path:
+    return folder / "store" / server / "jetstream" / "APP" / "streams" / STREAM / "msgs"

@@ -12,7 +12,7 @@ from typing import Any, Literal, NoReturn
 
 from app_framework.cluster.service import ClusterService
 from app_framework.cluster.state.links import describe_links
-from app_framework.cluster.state.view import DAMAGED_FILES, ClusterView, Decision, NodeDocument
+from app_framework.cluster.state.view import DIVERGED, STOPPED_VOTER, ClusterView, Decision, NodeDocument
 from app_framework.web.errors import NoClusterError
 
 Level = Literal["healthy", "degraded", "no-quorum", "none"]
@@ -38,6 +38,8 @@ def verdict(view: ClusterView, lost_copies: Sequence[str] = ()) -> Verdict:
     """Return the summary of a view. It contains only what this node knows."""
     if not view.enabled:
         return Verdict("none", f"{view.node_id} runs without a cluster.")
+    if view.reason.startswith(DIVERGED):
+        return Verdict("no-quorum", f"{view.trouble}.")
     if view.state == "PASSIVE":
         why = f": {view.reason}." if view.reason else ". Register its URL at one of the members to add it."
         return Verdict("degraded", f"{view.node_id} is not a member of a cluster{why}")
@@ -101,7 +103,7 @@ def _obstacles(view: ClusterView) -> str:
         absent += f"{describe_links(view.broken_links)} "
     if clocks := view._clocks.describe():
         absent += f"{clocks} "
-    is_full = not all(why.startswith(DAMAGED_FILES) for why in view.troubles.values())
+    is_full = not all(why.startswith(STOPPED_VOTER) for why in view.troubles.values())
     advice = "Free up disk space there, and it recovers automatically. " if is_full else ""
     return absent + (f"{view.trouble}. {advice}" if view.troubles else "")
 

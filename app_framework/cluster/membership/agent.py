@@ -14,8 +14,9 @@ import asyncio
 import logging
 import secrets
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, suppress
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 from app_framework._internal.clock import Clock
@@ -41,10 +42,11 @@ from app_framework.cluster.membership.peers import PeerClient, check_signature, 
 from app_framework.cluster.membership.releases import MemberReleases
 from app_framework.cluster.membership.session import ClusterSession
 from app_framework.cluster.membership.status import raft_status
-from app_framework.cluster.state.registry import KEY
+from app_framework.cluster.membership.voter_comparison import has_forked, repeat
+from app_framework.cluster.state.registry import KEY, Registry
 from app_framework.cluster.state.timings import ClusterRules
 from app_framework.cluster.state.view import ClusterView, Decision, NodeDocument, NodeType
-from app_framework.cluster.store.snapshot import find_snapshot
+from app_framework.cluster.store.snapshot import NO_DECISIONS, Snapshot, find_snapshot
 from app_framework.errors import FrameworkError, UserError
 from app_framework.security.secret import ClusterSecret
 
@@ -57,6 +59,8 @@ JOIN_PAUSE_MAX_S = 2.0
 FAILURES_SHOWN_MAX = 5
 """The most seeds whose refusals are shown."""
 ACTIVE_POLL_S = 0.02
+COMPARISON_S = 10.0
+"""The time that a voter waits for a majority of running nodes before it starts. Their election takes up to 9 s."""
 
 CERTIFICATE_PAUSE_S = 10.0
 NATS_PURPOSE = "nats"
@@ -159,9 +163,9 @@ class ClusterAgent:
                 f"it holds cluster {identity.cluster_id!r}, and cluster.id says {self._cluster_id!r}",
                 "Correct cluster.id, or give the node an empty folder (app.data-dir)",
             )
-        if identity.cluster_uid and not (await self._is_fresh() and self._seeds) and not identity.removed:
-            await self._discovery.check_folder(self._seeds)
-            await self._resume()
+        is_removed = identity.removed and not self.folder.diverged_path.exists()
+        if identity.cluster_uid and not (await self._is_fresh() and self._seeds) and not is_removed:
+            await self._resume(await self._discovery.check_folder(self._seeds))
         elif not self._seeds and self._bootstrap and not identity.removed:
             await self._found()
         else:
@@ -228,8 +232,8 @@ class ClusterAgent:
         await self._enter(identity, ())
         _logger.info("node %r created cluster %r", identity.name, cluster_id)
 
-    async def _resume(self) -> None:
-        """Return to the cluster in `node.json`."""
+    async def _resume(self, running: Collection[str]) -> None:
+        """Return to the cluster in `node.json`, given the other members that run."""
         identity = self._me.identity
         if self._secret is not None:
             identity = replace(identity, key=self._key(identity.cluster_uid))
@@ -237,7 +241,7 @@ class ClusterAgent:
             identity = replace(identity, servers=())  # an unfinished migration begins again
         else:
             self._me.local.retire()
-        await self._enter(identity, [peer.route for peer in identity.peers if peer.id != identity.name])
+        await self._enter(identity, [peer.route for peer in identity.peers if peer.id != identity.name], running)
 
     async def _run_alone(self) -> None:
         """Run the node's own messaging while it has no cluster."""
@@ -248,7 +252,7 @@ class ClusterAgent:
         self._me.remember(replace(alone, ports=entered.ports))
         await self._report_entered()
 
-    async def _enter(self, identity: NodeIdentity, routes: Sequence[str]) -> None:
+    async def _enter(self, identity: NodeIdentity, routes: Sequence[str], running: Collection[str] = ()) -> None:
         """Begin a session in a cluster."""
         if self._session is not None:
             await self._session.abandon()
@@ -256,9 +260,9 @@ class ClusterAgent:
         self._me.remember(await self._backend.enter(identity, [route for route in routes if route]))
         if not identity.servers:
             await self._backend.drop_servers(())
-        known = find_snapshot(self.folder.snapshot_path, identity.cluster_uid) if identity.servers else None
-        for server in identity.servers:
-            ported, _ = await self._backend.run_server(self._me.identity, server, known)
+        diverged = await self._check_history(identity, running)
+        for server in identity.servers if diverged is None else ():
+            ported, _ = await self._backend.run_server(self._me.identity, server)
             self._me.remember(ported)
         session = ClusterSession(
             self._me,
@@ -272,7 +276,7 @@ class ClusterAgent:
         )
         self._session = session
         try:
-            await session.start()
+            await session.start(diverged)
         except BaseException:
             self._session = None
             await session.abandon()
@@ -281,6 +285,31 @@ class ClusterAgent:
         session.run(self._look_for_missing_nodes(session), "look")
         session.run(self._look_at_certificates(session), "certificates")
         await self._report_entered()
+
+    async def _check_history(self, identity: NodeIdentity, running: Collection[str]) -> Snapshot | None:
+        """Return the decisions of this node if the majority has another history.
+
+        This precedes the start of its voting servers, because Raft would write one history over the other.
+        """
+        copy = find_snapshot(self.folder.snapshot_path, identity.cluster_uid) if identity.servers else None
+        if self.folder.diverged_path.exists():
+            return copy or NO_DECISIONS
+        known = await self._backend.check_stores(identity, copy or NO_DECISIONS)
+        if (entry := known.entry(KEY)) is None:
+            return None
+        if known != copy:
+            with suppress(ClusterDataError):  # the disk is full
+                await asyncio.to_thread(known.save, self.folder.snapshot_path)
+        votes = [server.node in running for server in Registry.from_bytes(entry.value).servers]
+        if 2 * sum(votes) > len(votes):
+            with suppress(TimeoutError):  # they need the vote of this node, and the session compares later
+                async with asyncio.timeout(COMPARISON_S):
+                    return (
+                        known
+                        if await repeat(partial(has_forked, self._backend.quorum_store(identity), known))
+                        else None
+                    )
+        return None
 
     async def _look_for_missing_nodes(self, session: ClusterSession) -> None:
         """Without a majority, look over HTTP whether the missing nodes run, and whether they are still the members."""
@@ -445,7 +474,7 @@ class ClusterAgent:
         while self._clock.monotonic_s() < deadline_s:
             if self._failed is not None:
                 raise self._failed
-            if self.ready_reason() is None:
+            if self.ready_reason() is None or (self._session and self._session.status.divergence):
                 return
             await asyncio.sleep(ACTIVE_POLL_S)
         _logger.warning("the node serves what it can alone: %s", brief(self.ready_reason()))
@@ -455,6 +484,8 @@ class ClusterAgent:
         session = self._session
         if session is None:
             return self._waiting_reason
+        if session.status.divergence:
+            return session.status.divergence
         if session.registry is not None and not session.registry_store.is_member:
             return "the cluster has deregistered this node; register it again at a member"
         if session.status.is_active:
@@ -555,6 +586,8 @@ class ClusterAgent:
             WrongClusterError: the node has another cluster, or is configured for one.
         """
         identity, session = self._me.identity, self._session
+        if session is not None and session.status.divergence:
+            raise UserError(session.status.view().trouble)
         if session is not None and identity.cluster_uid == cluster_uid and session.registry_store.is_member:
             return
         if self._cluster_id and self._cluster_id != cluster_id:

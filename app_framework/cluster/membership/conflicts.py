@@ -17,13 +17,13 @@ FOLDER = "conflicts"
 DECISIONS = "decisions"
 """The file with decisions that lost against later ones."""
 EARLIER_DISKS = "earlier-disks"
-"""The file with all decisions that a node had when it noticed that most voters had lost some."""
+"""The file with all decisions that a node had before `af cluster replace` gave its history up."""
 DAMAGED_STORE = "damaged-store"
 """The file that names a damaged store, which was rebuilt from the copy of the decisions."""
 
 _EXPLANATIONS = {
-    EARLIER_DISKS: "most voting nodes started from old snapshots and lost acknowledged decisions. This node writes "
-    "them again, unless they have changed since. All decisions that it had are in {}; check them, and delete the file",
+    EARLIER_DISKS: "most voting nodes started from old snapshots and lost acknowledged decisions. Those that this node "
+    "had are in {}; write again what you need, and delete the file",
     DAMAGED_STORE: "the file with the decisions was damaged, and was rebuilt from a copy. Decisions of the last second "
     "before the node stopped may be lost. The details are in {}; delete the file when you have read it",
 }

@@ -79,8 +79,8 @@ class Discovery:
         answers = await asyncio.gather(*(self._greeting(url) for url in dict.fromkeys(urls)))
         return tuple(each for each in answers if each is not None)
 
-    async def check_folder(self, seeds: Collection[str]) -> None:
-        """Check that this node may continue in the cluster of its folder.
+    async def check_folder(self, seeds: Collection[str]) -> set[str]:
+        """Check that this node may continue in the cluster of its folder, and return the members that run.
 
         Another process with the same identity is looked for at the last URL of this node, and at the URL that others
         know.
@@ -110,6 +110,7 @@ class Discovery:
         for each in (*greetings, *(await self.greet(sorted(elsewhere)))):
             if each.uid == identity.uid and each.process != self._me.nonce:
                 raise CopiedFolderError(identity.name, each.url)
+        return {each.node for each in greetings if each.cluster_uid == identity.cluster_uid}
 
     async def _greeting(self, url: str) -> Greeting | None:
         identity = self._me.identity

@@ -32,7 +32,7 @@ from app_framework.cluster.store.deletions import (
 from app_framework.cluster.store.interface import ConsensusStore, Entry
 from app_framework.cluster.store.records import change_record, write_record
 from app_framework.cluster.store.remote import RemoteConsensusStore
-from app_framework.cluster.store.snapshot import PASSING, VOTER_STARTS, Snapshot
+from app_framework.cluster.store.snapshot import PASSING, Snapshot
 from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.errors import FrameworkError, UserError
 
@@ -92,7 +92,7 @@ async def bring_back(store: LocalConsensusStore | RemoteConsensusStore, known: S
     await store.continue_after(known.revision)  # so everything that is written from now on is new for every node
     present = {entry.key: entry for entry in await store.entries()}
     founder = Registry.from_bytes(present[KEY].value).founder if KEY in present else ""
-    returned = await restore_lost_entries(store, known, present, since, earlier_node=founder)
+    returned = await _restore_entries(store, known, present, since, founder)
     await mark_folders_ahead(store, known, node)
     return returned
 
@@ -114,8 +114,8 @@ async def mark_folders_ahead(store: ConsensusStore, known: Snapshot, node: str) 
             await change_record(store, entry.key, partial(lower, int(entry.value)))
 
 
-async def restore_lost_entries(
-    store: ConsensusStore, known: Snapshot, present: Mapping[str, Entry], since: int, *, earlier_node: str = ""
+async def _restore_entries(
+    store: ConsensusStore, known: Snapshot, present: Mapping[str, Entry], since: int, earlier_node: str
 ) -> Returned:
     """Write the entries of a copy again that a store has lost, unless they have changed there since.
 
@@ -124,7 +124,7 @@ async def restore_lost_entries(
         known: the copy of a node.
         present: the entries of the store by key.
         since: the last revision that the store and the copy have in common.
-        earlier_node: the node that has the earlier disk, if that is known.
+        earlier_node: the node that has the earlier disk.
     """
     former = {entry.key: entry for entry in known.entries}
     lost = {key for key, entry in former.items() if entry.revision > since}
@@ -135,8 +135,6 @@ async def restore_lost_entries(
         if entry.revision > since and not (key in lost and key in former and former[key].value == entry.value)
     }
     for key, entry in [*former.items()]:
-        if key.partition(".")[0] == VOTER_STARTS:  # they tell the histories apart
-            lost.discard(key)
         if key.startswith("folders.") and key != STARTS:
             # The other folders on this disk are earlier ones, too. Their node notices that by a larger age here. The
             # other nodes notice by a smaller age that the store is an earlier one.

@@ -75,6 +75,8 @@ class ClusterOperations:
 
     async def execute_for_leader(self, what: str, args: dict[str, Any]) -> Mapping[str, Any]:
         """Stop this node, or run, restart or drop one of its voting servers, as the leader has decided."""
+        if what != "stop" and self._session.status.divergence:
+            raise UserError(self._session.status.divergence)
         match what:
             case "stop":
                 self._session.run(self._stop_soon(), "stop")

@@ -1,26 +1,43 @@
-"""Recovery of a cluster whose majority is lost for good, as a cluster of one node.
+"""The two commands of an operator for the folder of a stopped node. Both set stores aside, and delete none.
 
-An operator starts it, and the node must not run. The node's own copy of the decisions becomes the store of a cluster of
-one node, in a new term and without the other members. It is a new cluster with the old name. Nodes of the old cluster
-are refused until their folders are emptied, because their data may differ.
+`recover` makes the node's decisions those of a cluster of one node, in a new term. It is a new cluster with the old
+name. Nodes of the old one are refused until their folders are emptied, because their data may differ.
+`replace_store` gives the node's decisions up, so that it fetches those of the majority.
 """
 
 from __future__ import annotations
 
+import asyncio
+import itertools
 import secrets
+import time
+from collections.abc import Iterable
+from contextlib import closing
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from app_framework._internal.data_files import Evidence, delete_data
-from app_framework.cluster.errors import ClusterDataError
+from app_framework._internal.system.durability import sync
+from app_framework.cluster.errors import ClusterDataError, brief
 from app_framework.cluster.identity import NodeFolder, NodeIdentity, cluster_folder
+from app_framework.cluster.membership.conflicts import DECISIONS, EARLIER_DISKS, conflicts_folder, keep_entries
 from app_framework.cluster.membership.store_repair import find_damage
 from app_framework.cluster.state.registry import KEY, LeaderLease, Member, Registry
-from app_framework.cluster.store.snapshot import read_snapshot
+from app_framework.cluster.store.interface import RECOVERED, Entry
+from app_framework.cluster.store.snapshot import (
+    NO_DECISIONS,
+    PASSING,
+    VOTER_STARTS,
+    Snapshot,
+    find_snapshot,
+    read_snapshot,
+)
 from app_framework.cluster.store.sqlite import LocalConsensusStore
+from app_framework.errors import FrameworkError
 
 REVISION_LEAP = 1_000_000
 """Distance to the new revisions, because the lost majority may have used more revisions than the copy has."""
+DROPPED = (KEY, VOTER_STARTS, "session", "session-details")
+"""The prefixes of entries that are not recovered. The lost majority may have ended any session."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,45 +50,67 @@ class Recovery:
     entries: int  # the number of recovered entries
     revision: int  # the newest revision in the copy
     struck: tuple[str, ...]  # the members that were removed
+    source: str  # the files that had the entries
 
 
-def recover(data_dir: Path, cluster_id: str) -> Recovery:
+def recover(data_dir: Path, cluster_id: str, binary: Path | None = None) -> Recovery:
     """Make the node of a data folder a cluster of one node.
 
     Args:
         data_dir: ``app.data-dir`` of a node that does not run.
         cluster_id: the name of the cluster, as a confirmation by the operator.
+        binary: the configured nats-server program.
 
     Raises:
         ClusterDataError: the folder is in use, has no cluster or another one, or its copy is damaged.
     """
+    with closing(_open_folder(data_dir)) as folder:
+        return _recover(folder, folder.identity(None, ""), cluster_id, binary)
+
+
+def replace_store(data_dir: Path, binary: Path | None = None) -> Path:
+    """Set the stores of a node's voting servers aside, and return their new folder. See `recover` for the arguments."""
+    with closing(_open_folder(data_dir)) as folder:
+        identity = folder.identity(None, "")
+        if identity.place == "sqlite":
+            action = "If its decisions are damaged, run 'af cluster recover'"
+            raise ClusterDataError(str(folder.path), "its cluster has no voting servers", action)
+        if not folder.diverged_path.exists():
+            return _set_aside(folder, _list_stores(folder, identity))
+        known, _ = _read_decisions(folder, identity, binary)
+        _keep_for_people(folder, EARLIER_DISKS, known.entries)
+        known.save(folder.replaced_path)
+        copies = folder.path.glob(f"{folder.snapshot_path.name}*")
+        return _set_aside(folder, [*_list_stores(folder, identity), *copies, folder.diverged_path])
+
+
+def _open_folder(data_dir: Path) -> NodeFolder:
     path = cluster_folder(data_dir)
     if not (path / "node.json").exists():
         raise ClusterDataError(str(path), "no node has been there", "Name the node's data folder with --data-dir")
-    folder = NodeFolder(path)
-    try:
-        return _recover(folder, folder.identity(None, ""), cluster_id)
-    finally:
-        folder.close()
+    return NodeFolder(path)
 
 
-def _recover(folder: NodeFolder, identity: NodeIdentity, cluster_id: str) -> Recovery:
+def _recover(folder: NodeFolder, identity: NodeIdentity, cluster_id: str, binary: Path | None) -> Recovery:
     if identity.cluster_id != cluster_id:
         raise ClusterDataError(
             str(folder.path), f"it holds cluster {identity.cluster_id!r}, not {cluster_id!r}", "Give that cluster's id"
         )
-    entries, revision = _newest_copy(folder, identity)
-    document = next((value for key, value in entries if key == KEY), None)
-    if document is None:
+    known, source = _read_decisions(folder, identity, binary)
+    if (document := known.entry(KEY)) is None:
         raise ClusterDataError(str(folder.path), "its copy holds no registry", "Recover on another member")
-    before = Registry.from_bytes(document)
+    before = Registry.from_bytes(document.value)
     me = before.member(identity.name)
     if me is None:
         raise ClusterDataError(
             str(folder.path), f"node {identity.name!r} was not a member when the copy was made", "Recover on a member"
         )
     after = _alone(before, me)
-    _replace_store(folder, [(key, value) for key, value in entries if key != KEY], after, revision)
+    known.save(folder.snapshot_path)  # an interrupted recovery is repeated from there
+    draft = _write_draft(folder, known, after)
+    former = sorted(folder.path.glob(f"{folder.store_path.name}*"))
+    _set_aside(folder, [*_list_stores(folder, identity), *former, folder.diverged_path, folder.replaced_path])
+    draft.replace(folder.store_path)
     folder.remember(
         replace(
             identity.alone(),
@@ -83,23 +122,56 @@ def _recover(folder: NodeFolder, identity: NodeIdentity, cluster_id: str) -> Rec
         )
     )
     struck = tuple(each.id for each in before.members if each.id != identity.name)
-    return Recovery(identity.name, cluster_id, before.term, len(entries), revision, struck)
+    return Recovery(identity.name, cluster_id, before.term, len(known.entries), known.revision, struck, source)
 
 
-def _newest_copy(folder: NodeFolder, identity: NodeIdentity) -> tuple[list[tuple[str, bytes]], int]:
-    """Return the newest entries and their revision.
-
-    They come from the founder's own store if it has the decisions and is not damaged, else from the snapshot.
-    """
+def _read_decisions(folder: NodeFolder, identity: NodeIdentity, binary: Path | None) -> tuple[Snapshot, str]:
+    """Return the newest decisions of a node, and their source. Its copy may lag, and its store may have gaps."""
     if identity.has_decisions and not find_damage(folder.store_path, has_decisions=True):
         store = LocalConsensusStore(folder.store_path)
         try:
-            rows = [(row.key, row.value) for row in store.rows() if row.value is not None]
-            return rows, store.last_revision
+            return Snapshot(tuple(store.known()), store.last_revision), str(folder.store_path)
         finally:
             store.close_now()
-    snapshot = read_snapshot(folder.snapshot_path)
-    return [(entry.key, entry.value) for entry in snapshot.entries], snapshot.revision
+    path = next(filter(Path.exists, (folder.diverged_path, folder.replaced_path)), folder.snapshot_path)
+    if not (stores := _list_stores(folder, identity)):
+        return read_snapshot(path), str(path)
+    from app_framework.cluster.backends.voter_files import read_voter_files  # imports the client library of NATS
+    from app_framework.messaging.server_binary import find_binary
+
+    copy = find_snapshot(path, identity.cluster_uid)
+    known = copy or NO_DECISIONS
+    for each in stores:
+        try:
+            known = known.after(asyncio.run(read_voter_files(each.resolve(), find_binary(binary))).changes.values())
+        except (FrameworkError, OSError) as error:
+            raise ClusterDataError(str(each), brief(error), "Check its permissions and the free disk space") from error
+    if copy is not None and path != folder.snapshot_path:
+        # The copy has the store as of the node's start. If the server has met the majority since, later writes may
+        # be of either history.
+        _keep_for_people(folder, DECISIONS, sorted({*known.entries} - {*copy.entries}, key=lambda each: each.key))
+        known = copy
+    return known, " and ".join(map(str, [*stores, path] if copy else stores))
+
+
+def _list_stores(folder: NodeFolder, identity: NodeIdentity) -> list[Path]:
+    return [path for each in identity.servers if (path := folder.path / "nats" / each.name).exists()]
+
+
+def _keep_for_people(folder: NodeFolder, name: str, entries: Iterable[Entry]) -> None:
+    if kept := [each for each in entries if each.key.partition(".")[0] not in (*PASSING, KEY)]:
+        keep_entries(conflicts_folder(folder.path.parent), name, kept)
+
+
+def _set_aside(folder: NodeFolder, paths: Iterable[Path]) -> Path:
+    """Move files into a new folder, and return it."""
+    target = next(path for number in itertools.count(1) if not (path := folder.path / f"set-aside-{number}").exists())
+    target.mkdir()
+    for path in filter(Path.exists, paths):
+        path.rename(target / path.name)
+        sync(target)
+        sync(path.parent)
+    return target
 
 
 def _alone(before: Registry, me: Member) -> Registry:
@@ -115,13 +187,13 @@ def _alone(before: Registry, me: Member) -> Registry:
     )
 
 
-def _replace_store(folder: NodeFolder, entries: list[tuple[str, bytes]], registry: Registry, revision: int) -> None:
+def _write_draft(folder: NodeFolder, known: Snapshot, registry: Registry) -> Path:
     draft = folder.store_path.with_suffix(".recovered")
     for stale in folder.path.glob(f"{draft.name}*"):
         stale.unlink()
-    store = LocalConsensusStore(draft, first_revision=revision + REVISION_LEAP)
-    store.import_rows([*entries, (KEY, registry.as_bytes())])
+    rows = {each.key: each.value for each in known.entries if each.key.partition(".")[0] not in DROPPED}
+    rows[RECOVERED] = b"%d" % (time.time_ns() // 1000)
+    store = LocalConsensusStore(draft, first_revision=known.revision + REVISION_LEAP)
+    store.import_rows([*rows.items(), (KEY, registry.as_bytes())])
     store.close_now()
-    for old in folder.path.glob(f"{folder.store_path.name}*"):
-        delete_data(old, Evidence("deleted", folder.store_path.name))  # the operator has confirmed the recovery
-    draft.replace(folder.store_path)
+    return draft

@@ -10,8 +10,10 @@ import asyncio
 import contextlib
 import contextvars
 import logging
+import secrets
 from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -25,16 +27,16 @@ from app_framework.cluster.membership.command_log import CommandLog
 from app_framework.cluster.membership.conflicts import DECISIONS, conflicts_folder, keep_entries
 from app_framework.cluster.membership.heartbeat import Heartbeat, HeartbeatMonitor
 from app_framework.cluster.membership.leader_election import LeaderElection
-from app_framework.cluster.membership.lost_decisions import StoreComparison, note_start
+from app_framework.cluster.membership.lost_decisions import StoreComparison, mark_folders_ahead, note_start
 from app_framework.cluster.membership.node_info import NodeInfo
 from app_framework.cluster.membership.registry_store import RegistryStore
 from app_framework.cluster.membership.releases import MemberReleases
 from app_framework.cluster.membership.status import ClusterStatus
-from app_framework.cluster.membership.voter_comparison import VoterComparison
+from app_framework.cluster.membership.voter_comparison import record_start, repeat, wait_for_fork
 from app_framework.cluster.state.election_state import LeaderReported, NodeStopped, RegistryRead, Tick
 from app_framework.cluster.state.registry import Registry, eligible
 from app_framework.cluster.state.timings import ClusterRules
-from app_framework.cluster.state.view import DAMAGED_FILES
+from app_framework.cluster.state.view import DIVERGED, STOPPED_VOTER
 from app_framework.cluster.store.interface import Entry
 from app_framework.cluster.store.remote import RemoteConsensusStore, serve_store
 from app_framework.cluster.store.snapshot import Snapshot, find_snapshot, write_snapshot
@@ -51,7 +53,7 @@ COMPARISON_S = 2.0
 """The time that a start waits for the comparison with the founder's store."""
 RESTART_PAUSE_S = 1.0
 MEND_EVERY_S = 2.0
-TROUBLE_CHARS_MAX = 500
+TROUBLE_CHARS_MAX = 1_500
 
 
 class ClusterSession:
@@ -118,12 +120,16 @@ class ClusterSession:
         self._comparison = StoreComparison(
             me.identity.name, me.identity.founder, self._founders_store, self.known_decisions, self._keep_conflicts
         )
-        self._voter_comparison: VoterComparison | None = None
+        self._voters_agree: asyncio.Event | None = None
 
     # -- life ----------------------------------------------------------------------------------------------------------
 
-    async def start(self) -> None:
-        """Follow the store, receive heartbeats and calls, and send heartbeats."""
+    async def start(self, diverged: Snapshot | None = None) -> None:
+        """Follow the store, receive heartbeats and calls, and send heartbeats.
+
+        Args:
+            diverged: the decisions of this node, if the majority is known to have another history.
+        """
         messenger = self.backend.messenger
         if self.me.identity.has_decisions:
             self.run(self._note_start(self.me.local.last_revision), "start")  # done before others reach the store
@@ -132,7 +138,11 @@ class ClusterSession:
         if self.me.identity.founder_uid == self.me.identity.uid:
             # Also after the migration, so that callers learn that the decisions have moved.
             self._subscriptions.append(await serve_store(self.me.local, messenger, self.me.identity.uid))
-        self._follow(is_start=True)
+        if diverged is not None:
+            self.registry_store.store = self.backend.quorum_store(self.me.identity)
+            await self._stop_deciding(diverged)
+        else:
+            self._follow(is_start=True)
         if isinstance(self.registry_store.store, RemoteConsensusStore):
             await wait_briefly(self._comparison.done, COMPARISON_S)
         await self.registry_store.read()
@@ -257,21 +267,22 @@ class ClusterSession:
         Raises:
             NoQuorumError: that is not known yet.
         """
-        comparison = self._voter_comparison
-        if comparison is not None and not comparison.done.is_set():
-            await wait_briefly(comparison.done, CATCH_UP_S)
-            if not comparison.done.is_set():
+        if self._voters_agree is not None and not self._voters_agree.is_set():
+            await wait_briefly(self._voters_agree, CATCH_UP_S)
+            if not self._voters_agree.is_set():
                 raise NoQuorumError("this node has not yet compared its decisions with those of the voting nodes")
 
     def _follow(self, *, is_start: bool = False) -> None:
         identity = self.me.identity
         if identity.place != "sqlite":
             store = self.registry_store.store = self.backend.quorum_store(identity)
-            if self._voter_comparison is None:
-                self._compare_with_voters(is_start=is_start)
-            if is_start:  # until the comparison, the copy on the disk must not be replaced
-                self.run(self._follow_after_comparison(store), "follow")
-                return
+            if (agreed := self._voters_agree) is None:
+                agreed = self._voters_agree = asyncio.Event()
+                self._keep_running(partial(self._compare_with_voters, agreed), "comparison with the voters")
+                if is_start:  # until the comparison, the copy on the disk must not be replaced
+                    self.run(self._follow_after_comparison(store, agreed), "follow")
+                    return
+                agreed.set()  # the decisions have just moved there
         elif identity.has_decisions:
             self.registry_store.store = self.me.local
         else:
@@ -280,18 +291,35 @@ class ClusterSession:
                 self._keep_running(self._comparison.run, "comparison")
         self.registry_store.follower.follow(self.registry_store.store)
 
-    def _compare_with_voters(self, *, is_start: bool) -> None:
-        store, folder = self.backend.quorum_store(self.me.identity), conflicts_folder(self.me.folder.path.parent)
-        self._voter_comparison = VoterComparison(
-            self.me.identity.name, store, self.backend, self.known_decisions, folder
-        )
-        if not is_start:  # the decisions have just moved there
-            self._voter_comparison.done.set()
-        self._keep_running(self._voter_comparison.run, "comparison with the voters")
+    async def _compare_with_voters(self, agreed: asyncio.Event) -> None:
+        identity, store = self.me.identity, self.backend.quorum_store(self.me.identity)
+        if not agreed.is_set():
+            await repeat(partial(record_start, store, secrets.token_hex(8)))
+        if replaced := find_snapshot(self.me.folder.replaced_path, identity.cluster_uid):
+            await repeat(partial(mark_folders_ahead, store, replaced, identity.name))
+            self.me.folder.replaced_path.unlink()
+        await self._stop_deciding(await wait_for_fork(store, self.known_decisions, agreed))
 
-    async def _follow_after_comparison(self, store: QuorumStore) -> None:
-        assert self._voter_comparison is not None
-        await self._voter_comparison.done.wait()
+    async def _stop_deciding(self, known: Snapshot) -> None:
+        """Leave the choice between two histories to an operator. The other nodes treat this one as stopped."""
+        option = f"--data-dir {self.me.folder.path.parent}"
+        self.status.divergence = (
+            f"{DIVERGED}, as after a restore of old snapshots. Stop the node. Then run 'af cluster replace {option}' "
+            f"to follow the majority, or 'af cluster recover {option}' to rebuild the cluster from this node"
+        )
+        _logger.error("this node refuses decisions, because %s", _with_line_breaks(self.status.divergence))
+        self._stopping = True
+        self.registry_store.follower.stop()
+        self.election.dispatch(RegistryRead(self.election.state.term, None, "", 0, None, member=False))
+        await self.registry_store.store.close()
+        await self.backend.stop_voting()
+        with contextlib.suppress(ClusterDataError):  # the disk is full; the next start compares again
+            if not self.me.folder.diverged_path.exists():
+                await asyncio.to_thread(known.save, self.me.folder.diverged_path)
+        self.changed()
+
+    async def _follow_after_comparison(self, store: QuorumStore, agreed: asyncio.Event) -> None:
+        await agreed.wait()
         if self.registry_store.store is store:
             self.registry_store.follower.follow(store)
 
@@ -375,6 +403,12 @@ class ClusterSession:
         if member is not None and member.uid != heartbeat.uid:
             return  # a refused or removed node
         is_new = heartbeat.id not in self.heartbeats.last or heartbeat.stopping
+        if (
+            heartbeat.trouble.startswith(STOPPED_VOTER)
+            and heartbeat.trouble != self.status.troubles().get(heartbeat.id)
+            and member
+        ):
+            _logger.warning("%s cannot store decisions, because %s", heartbeat.id, _with_line_breaks(heartbeat.trouble))
         self.heartbeats.record_clock(heartbeat.id, message.headers)
         self.heartbeats.record(heartbeat)
         if heartbeat.uid == identity.founder_uid:
@@ -399,15 +433,18 @@ class ClusterSession:
             self.leader_event.set()
 
     async def _mend_servers(self) -> None:
-        """Let the voting servers of this node vote again after their disk was full or their files were damaged."""
-        while self.backend.manages_servers:
+        """Let the voting servers of this node vote again after their disk was full, and report damaged ones."""
+        while self.backend.manages_servers and not self.status.divergence:
             # A server that the cluster has removed must not come back.
             servers = self.status.registry.servers if self.status.registry else ()
             names = [each.name for each in servers if each.node == self.me.identity.name]
             trouble = await self.backend.mend_servers(names)
-            if trouble and not self.status.disk_trouble:
-                advice = "" if trouble.startswith(DAMAGED_FILES) else ". Free up disk space; it recovers automatically"
-                _logger.error("this node cannot store decisions: %s%s", trouble, advice)
+            if trouble.startswith(STOPPED_VOTER) and trouble != self.status.disk_trouble:
+                _logger.warning("this node cannot store decisions, because %s", _with_line_breaks(trouble))
+            elif trouble and not self.status.disk_trouble:
+                _logger.error(
+                    "this node cannot store decisions: %s. Free up disk space; it recovers automatically", trouble
+                )
             self.status.disk_trouble = trouble
             self._prune_routes()
             await asyncio.sleep(MEND_EVERY_S)
@@ -454,3 +491,8 @@ class ClusterSession:
             if self._snapshot_failed:
                 _logger.info("the local copy of the cluster state can be saved again")
             self._snapshot_failed = False
+
+
+def _with_line_breaks(advice: str) -> str:
+    """Begin a line with each command, because the log would wrap a long line in the middle of one."""
+    return advice.replace(" 'af ", "\n'af ")

@@ -21,7 +21,7 @@ from app_framework.cluster.state.clocks import ClockComparison, compare_clocks
 from app_framework.cluster.state.links import NO_FAULTS, Links, LinkWatch, describe_links
 from app_framework.cluster.state.quorum import UNKNOWN, Quorum
 from app_framework.cluster.state.registry import Registry, eligible
-from app_framework.cluster.state.view import ClusterView, NodeDocument, NodeState
+from app_framework.cluster.state.view import DIVERGED, ClusterView, NodeDocument, NodeState
 from app_framework.cluster.store.snapshot import read_snapshot
 
 _logger = logging.getLogger("app_framework.cluster.status")
@@ -47,6 +47,7 @@ class ClusterStatus:
         emptied: the silent nodes that run with a new data folder.
         running: the silent nodes that run all the same.
         disk_trouble: the reason why the voting servers of this node cannot store decisions; empty if they can.
+        divergence: the advice for a node that has stopped because of its history; empty for any other.
         links: the faults of the network. Any thread may read them.
     """
 
@@ -63,7 +64,7 @@ class ClusterStatus:
         self._releases = releases
         self._changed = changed
         self.emptied = self.running = frozenset[str]()
-        self.disk_trouble = ""
+        self.disk_trouble = self.divergence = ""
         self.links = NO_FAULTS
         self._link_watch = LinkWatch()
         self._had_leader = False
@@ -88,7 +89,7 @@ class ClusterStatus:
     @property
     def storage_trouble(self) -> str:
         """The reason why this node cannot store decisions, with its disk; empty if none is known."""
-        return self.election.trouble or self.disk_trouble
+        return self.divergence or self.election.trouble or self.disk_trouble
 
     @property
     def state(self) -> NodeState:
@@ -138,7 +139,7 @@ class ClusterStatus:
     def leader_id(self, quorum: Quorum | None = None) -> str | None:
         """Return the leader, while heartbeats of it and of a majority arrive."""
         leader_id, quorum = self.election.state.leader(self._store.clock.monotonic_s()), quorum or self.quorum()
-        return leader_id if quorum.holds and leader_id not in quorum.silent else None
+        return leader_id if quorum.holds and leader_id not in quorum.silent and not self.divergence else None
 
     def view(self) -> ClusterView:
         """Return the present view of the cluster."""
@@ -176,14 +177,18 @@ class ClusterStatus:
             revision=revision,
             leader_revision=revision if election.leads else heartbeat.revision if heartbeat else 0,
             elections=election.leaders_seen,
-            reason=self.election.trouble,
+            reason=self.divergence or self.election.trouble,
             quorum=quorum,
             is_electing=leader_id is None and self.is_electing(quorum),
             troubles=troubles,
             broken_links=self.links.broken,
             _clocks=self.compare_clocks(),
         )
-        return replace(view, advice=_advice(view, registry)) if registry and not quorum.holds else view
+        return (
+            replace(view, advice=_advice(view, registry))
+            if registry and (self.divergence or not quorum.holds)
+            else view
+        )
 
     def compare_clocks(self) -> ClockComparison:
         """Return how the clocks of the members differ now. Any thread may call this."""
@@ -197,6 +202,8 @@ class ClusterStatus:
         view = self.view()
         if not view.advice:
             return None
+        if DIVERGED in view.advice:
+            return NoQuorumError("its nodes have different histories", view.advice.rstrip("."))
         outlook = (
             view.advice.rstrip(".") if view.quorum.is_lost else f"{view.advice} It recovers automatically after that"
         )
@@ -226,7 +233,7 @@ class ClusterStatus:
         """
         since_s = max(self.election.state.changed_s, self._heartbeats.listening_since_s)
         without_s = self._store.clock.monotonic_s() - since_s
-        return quorum.holds and without_s < ELECTION_MAX_TTLS * self._store.rules.leader.ttl_s
+        return quorum.holds and not self.divergence and without_s < ELECTION_MAX_TTLS * self._store.rules.leader.ttl_s
 
     def tick(self) -> None:
         """Check for changes. Call it a few times a second."""
@@ -255,6 +262,9 @@ class ClusterStatus:
     def _watch_links(self, quorum: Quorum) -> None:
         """Compare whom the members hear."""
         urls = {each.id: each.url for each in self.registry.members} if self.registry else {}
+        if self.divergence:
+            self.links = Links(majority=frozenset(urls) - {self._store.me.identity.name}, urls=urls, has_diverged=True)
+            return
         heard, before = self._heartbeats.heard(), self.links.broken
         reports = {node: self._heartbeats.last[node].hears for node in heard} | {self._store.me.identity.name: heard}
         broken, unreliable = self._link_watch.update(urls, reports, self._store.clock.monotonic_s())
@@ -292,6 +302,8 @@ def raft_status(view: ClusterView, registry: Registry | None) -> Mapping[str, An
 def _advice(view: ClusterView, registry: Registry) -> str:
     """Return what restores the majority, in sentences."""
     me, quorum, urls = view.node_id, view.quorum, {node.id: f"{node.id} ({node.url})" for node in view.nodes}
+    if DIVERGED in view.trouble:
+        return f"{view.trouble}."
     if quorum.is_lost:
         gone = sorted(quorum.emptied & quorum.votes.keys())
         names = " and ".join(urls[node] for node in gone)

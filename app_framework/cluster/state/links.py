@@ -34,6 +34,7 @@ class Links:
     majority: frozenset[str] = frozenset()  # the silent nodes, if this one has lost the majority with them
     leader: str = ""  # the last known leader
     urls: Mapping[str, str] = field(default_factory=dict)  # the URL of each member
+    has_diverged: bool = False  # whether this node keeps away from the majority, which has another history
 
     def unreachable_from(self, node: str) -> set[str]:
         """Return the running nodes from which a node gets no answers."""

@@ -22,8 +22,9 @@ NodeState = Literal["LEADER", "FOLLOWER", "CANDIDATE", "PASSIVE"]
 COLLECTION = "_system._clusternodes"
 """The collection of the membership documents."""
 
-DAMAGED_FILES = "its voting server cannot use its files"
+STOPPED_VOTER = "its voting server cannot use its files"
 """The beginning of a trouble that has its own advice, because room on the disk does not help."""
+DIVERGED = f"{STOPPED_VOTER}: they have another history than those of the majority"
 UNTAGGED = "?"
 """The tag of a node before the first operation of its cluster."""
 

@@ -216,11 +216,6 @@ class JetStreamConsensusStore(ConsensusStore):
             if error.number != STREAM_EXISTS:
                 raise
 
-    async def continue_after(self, revision: int) -> None:
-        """Give later writes larger revisions than this one. A stream cannot skip numbers, so marks use them up."""
-        while (missing := revision - await self.barrier()) > 0:
-            await _gathered([self.barrier() for _ in range(min(missing, READS_IN_FLIGHT**2))])
-
     async def info(self, servers: Collection[str] = ()) -> StreamInfo:
         """Return the state of the stream.
 

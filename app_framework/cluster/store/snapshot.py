@@ -25,7 +25,7 @@ from typing import Any
 from app_framework._internal.disk import replace_file
 from app_framework.cluster.errors import ClusterDataError
 from app_framework.cluster.state.registry import KEY, Registry
-from app_framework.cluster.store.interface import Entry
+from app_framework.cluster.store.interface import Change, Entry
 
 VOTER_STARTS = "starts"
 """The key of the list of starts once voters have the decisions, and the prefix of an entry for each start."""
@@ -52,6 +52,27 @@ class Snapshot:
     def entry(self, key: str) -> Entry | None:
         """Return one entry."""
         return next((entry for entry in self.entries if entry.key == key), None)
+
+    def after(self, changes: Iterable[Change]) -> Snapshot:
+        """Return the decisions with the later writes of a store that has the same history."""
+        entries, deleted, followed = {each.key: each for each in self.entries}, {**self.deleted}, self.followed
+        for change in changes:
+            key, followed = change.key, max(followed, change.revision)
+            if change.revision > max(self.followed, entries[key].revision if key in entries else deleted.get(key, 0)):
+                if change.value is None:
+                    entries.pop(key, None)
+                    deleted[key] = change.revision
+                else:
+                    entries[key] = Entry(key, change.value, change.revision)
+                    deleted.pop(key, None)
+        return Snapshot(tuple(entries[key] for key in sorted(entries)), max(self.revision, followed), deleted, followed)
+
+    def save(self, path: Path) -> None:
+        """Write the snapshot; see `write_snapshot`."""
+        write_snapshot(path, self.entries, self.revision, self.deleted, self.followed)
+
+
+NO_DECISIONS = Snapshot((), 0)
 
 
 def write_snapshot(

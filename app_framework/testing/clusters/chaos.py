@@ -51,6 +51,8 @@ SHIFTS_S = (90, 9 * 3_600, 365 * 86_400)
 """The errors of clocks, in both directions: a drift, a wrong time zone and a wrong year."""
 APART_S = 30.0
 """The time for which restored nodes go on without the one that is split off. Keyed tables wait 18 s for it."""
+NOTICED_S = 4.0
+"""The time in which a node notices that the majority has another history."""
 COMPARED_S = 20.0
 """The time in which nodes that meet again compare their decisions and files."""
 ROUND_TRIPS_S = 0.012
@@ -295,16 +297,33 @@ class Chaos:
             cluster.shift_clock(node, ending.clock_s)
         if down := [name for name in ending.started if not cluster.processes[name].alive]:
             cluster.note(f"restart {', '.join(down)}")
-            for failure in filter(None, await asyncio.gather(*(cluster.processes[name].start() for name in down))):
-                self._loop.abort(failure)
+            await self._start(down)
         if ending.heals:
             if down:
                 await wait_briefly(self._over, APART_S)
             self._network.heal()
+        if ending.restored:
+            await self._replace_diverged_nodes()
         await wait_briefly(self._over, RECOVERY_S)
         self._present = None
         if self._due:
             self._begin(self._due.pop(0))
+
+    async def _replace_diverged_nodes(self) -> None:
+        """Act as the operator for whom nodes wait if the majority has another history."""
+        cluster = self._cluster
+        await asyncio.sleep(NOTICED_S)
+        while names := [name for name in cluster.nodes if (status := cluster.status_of(name)) and status.has_diverged]:
+            cluster.note(f"replace {', '.join(names)}")
+            for name in names:
+                await cluster.processes[name].stop()
+                cluster.replace_store(name)
+            await self._start(names)
+            await asyncio.sleep(NOTICED_S)
+
+    async def _start(self, names: Sequence[str]) -> None:
+        for failure in filter(None, await asyncio.gather(*(self._cluster.processes[name].start() for name in names))):
+            self._loop.abort(failure)
 
     def _take_snapshot(self, fault: _Fault, node: str) -> None:
         self._snapshots[fault, node] = self._cluster.snapshot(node)

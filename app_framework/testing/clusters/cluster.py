@@ -51,7 +51,8 @@ class ApplicationCluster(ABC):
         """Return a sentence for everything that a cluster without faults has yet to do; none for one with faults."""
         if not all(each.alive for each in self.processes.values()) or not self.is_connected():
             return []
-        return list(unsettled({name: self.status_of(name) for name in self.nodes}))
+        statuses = {name: self.status_of(name) for name in self.nodes}
+        return [] if any(each and each.has_diverged for each in statuses.values()) else list(unsettled(statuses))
 
     def distrusts_links(self) -> bool:
         """Return whether the leader waits to see if a repaired link lasts, before partitions move back."""
@@ -76,6 +77,10 @@ class ApplicationCluster(ABC):
     @abstractmethod
     def restore(self, snapshot: DiskSnapshot) -> None:
         """Replace the disk of a node that is down."""
+
+    @abstractmethod
+    def replace_store(self, name: str) -> None:
+        """Run `af cluster replace` on the disk of a node that is down."""
 
     @abstractmethod
     def wipe(self, name: str) -> None:

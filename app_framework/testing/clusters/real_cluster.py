@@ -21,6 +21,7 @@ from typing_extensions import override
 
 from app_framework._internal.system.processes import is_running
 from app_framework.boot import Application
+from app_framework.cluster.membership.recovery import replace_store
 from app_framework.testing.clusters.cluster import REQUEST_TIMEOUT_S, ApplicationCluster, DiskSnapshot
 from app_framework.testing.clusters.node import ApplicationNode, NodeStartError
 from app_framework.testing.clusters.settings import ClusterSettings
@@ -102,6 +103,10 @@ class RealCluster(ApplicationCluster):
     def restore(self, snapshot: DiskSnapshot) -> None:
         shutil.rmtree(data := self._await_disk(snapshot.node))
         shutil.copytree(snapshot.folder, data, symlinks=True)
+
+    @override
+    def replace_store(self, name: str) -> None:
+        replace_store(self._await_disk(name))
 
     @override
     def wipe(self, name: str) -> None:

@@ -21,6 +21,7 @@ from app_framework._internal.disk import DiskReserve
 from app_framework.boot import ApplicationContext
 from app_framework.client.background_loop import BackgroundLoop
 from app_framework.cluster.backends.memory import MemoryHub
+from app_framework.cluster.membership.recovery import replace_store
 from app_framework.messaging.bus import Message
 from app_framework.messaging.memory import Faults, MemoryNetwork
 from app_framework.testing.clusters.cluster import REQUEST_TIMEOUT_S, ApplicationCluster, DiskSnapshot
@@ -117,6 +118,11 @@ class SimulatedCluster(ApplicationCluster):
         self.processes[snapshot.node].disk = snapshot.folder
         for uid, decisions in snapshot.decisions.items():
             self.hub.quorums[uid].restored[snapshot.node] = decisions
+
+    @override
+    def replace_store(self, name: str) -> None:
+        self.processes[name].disk = disk = self.snapshot(name).folder  # a killed process still has its locks
+        replace_store(disk)
 
     @override
     def wipe(self, name: str) -> None:

@@ -21,6 +21,7 @@ class NodeStatus:
     data_cubes: Sequence[Sequence[str]]  # name, cluster and application of each one
     query_cubes: Sequence[Sequence[Any]]  # name, cluster, applications, and the nodes and cubes that each one knows
     distrusts_links: bool  # whether a link has been broken lately
+    has_diverged: bool  # whether it has stopped deciding, because the majority has another history
 
 
 def read_status(context: ApplicationContext) -> NodeStatus:
@@ -39,7 +40,10 @@ def read_status(context: ApplicationContext) -> NodeStatus:
         *_document_work(context),
         *_placement_work(context, members),
     ]
-    return NodeStatus(node.led_term(), members, waiting, data_cubes, query_cubes, bool(node._links().unreliable))
+    has_diverged = node.agent.folder.diverged_path.exists()
+    return NodeStatus(
+        node.led_term(), members, waiting, data_cubes, query_cubes, bool(node._links().unreliable), has_diverged
+    )
 
 
 def unsettled(statuses: Mapping[str, NodeStatus | None]) -> Iterator[str]:

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from app_framework.cluster.backends.voter_files import MissingEntries, find_missing_entries
+from app_framework.cluster.backends.voter_files import read_voter_files
 from app_framework.cluster.errors import ClusterDataError
 from app_framework.cluster.membership.conflicts import explain_conflicts
 from app_framework.cluster.membership.recovery import recover
@@ -90,7 +90,7 @@ def test_a_node_without_its_identity_does_not_found_a_new_cluster_over_the_old_o
 
 def test_the_check_finds_entries_that_a_server_would_silently_lack(tmp_path: Path) -> None:
     async def main() -> None:
-        settings = NatsServerSettings("a-1", tmp_path, NatsCredentials.generate(), jetstream=True)
+        settings = NatsServerSettings("a-1", tmp_path / "a-1", NatsCredentials.generate(), jetstream=True)
         server = NatsServer(settings, find_binary())
         await server.start()
         messenger = Messenger(await NatsBus.connect(server.connection(), name="test"))
@@ -103,12 +103,13 @@ def test_the_check_finds_entries_that_a_server_would_silently_lack(tmp_path: Pat
         finally:
             await messenger.close()
             await server.stop()
-        assert await find_missing_entries(settings, server.binary, known) is None
-        ahead = replace(known, entries=(replace(known.entries[1], revision=5000),))
-        assert await find_missing_entries(settings, server.binary, ahead) == MissingEntries(1, is_certain=False)
+        files = await read_voter_files(settings.directory, server.binary)
+        assert files.count_lost([*known.entries, replace(known.entries[1], revision=5000)]) == 0
+        lagging = Snapshot(known.entries[:3], revisions[2], followed=revisions[2])
+        assert lagging.after(files.changes.values()).entries == known.entries[1:]
         (block,) = [each for each in blocks_of(tmp_path) if b"value 5." in each.read_bytes()]
         block.write_bytes(block.read_bytes().replace(b"value 5.", b"value 6."))
-        assert await find_missing_entries(settings, server.binary, known) is not None
+        assert (await read_voter_files(settings.directory, server.binary)).count_lost(known.entries)
 
     asyncio.run(main())
 

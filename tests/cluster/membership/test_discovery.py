@@ -108,7 +108,7 @@ def test_a_node_whose_first_session_fails_founds_the_cluster_again(
     failures = [MessengerError("the connection was closed")]
     start = ClusterSession.start
 
-    async def start_later(session: ClusterSession) -> None:
+    async def start_later(session: ClusterSession, _: None) -> None:
         if failures:
             raise failures.pop()
         await start(session)

@@ -46,6 +46,11 @@ def restore_stream(folder):
     (folder / "snapshot").rename(folder / "store")
 
 
+async def write_marks(store, revision):
+    while await settled(store.barrier) < revision:
+        pass
+
+
 async def gets_consumer(messenger, server):
     with suppress(FrameworkError):
         body = {"stream_name": STREAM, "config": {"num_replicas": 1}}
@@ -67,9 +72,9 @@ def test_listings_and_watches_avoid_a_server_whose_history_the_majority_has_lost
             cluster.pause(server)
             shutil.copytree(server.settings.directory / "store", server.settings.directory / "snapshot")
             cluster.go_on(server)
-        await settled(lambda: store.continue_after(300))
+        await write_marks(store, 300)
         await settled(lambda: store.create("names.lost", b"", op_id="lost"))
-        await settled(lambda: store.continue_after(600))
+        await write_marks(store, 600)
         await until(is_replicated, timeout_s=DEADLINE_S)
         cluster.pause(kept)
         for server in restored:
