@@ -54,6 +54,7 @@ from app_framework.documents.replication.resolver_versions import ResolverVersio
 from app_framework.documents.replication.service import SENDING
 from app_framework.documents.settings import ConflictResolver, DocumentDatabaseSettings
 from app_framework.documents.storage.database_file import Page, Pull
+from app_framework.documents.transactions.compare_exchange import TransactionLog
 from app_framework.errors import ServiceUnavailableError
 from app_framework.messaging.errors import MessengerError, RemoteError
 from app_framework.messaging.messenger import Messenger
@@ -352,7 +353,10 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
             if next(iter(page.items), None) is not None:
                 return False
         id_ = self.record(name).id
-        return not any([await self.store.entries(f"{prefix}.{id_}") for prefix in ENTRIES])
+        entries = [entry for prefix in ENTRIES for entry in await self.store.entries(f"{prefix}.{id_}")]
+        # A restore leaves a log without transactions, which only has the next index.
+        log = f"documents.transactions.{id_}"
+        return all(each.key == log and not TransactionLog.from_bytes(each.value, 0).last for each in entries)
 
     async def _former_record(self, name: str, *, may_be_empty: bool = False) -> DatabaseRecord | None:
         """Return the record that a new database replaces; None if there is none.
