@@ -301,3 +301,23 @@ def test_a_deletion_cannot_filter_by_a_closed_column(node, route):
 def test_a_component_cannot_filter_a_deletion_by_a_closed_column(node):
     assert [ask(node, name, "world", "_delete").status_code for name in ("zoe", "ben")] == [200, 403]
     assert ask(node, "ben", "world", "_delete_tenant").json() == 0
+
+
+@pytest.mark.slow
+def test_remembered_rights_and_kept_cubes_follow_a_change_of_the_model(tmp_path):
+    runner = prepare(tmp_path, "as-user")
+    text = (file := tmp_path / "application.yml").read_text()
+    text = text.replace("  access-rules:\n", "  access-rules:\n    - {path: /databases/hr/**, groups: finance}\n")
+    text += """
+documents.databases.hr: {}
+database.tables.towns.columns: {name: text}
+database.tables.pays: {source: {documents: hr/Pays}, columns: {name: text}}
+schemas.Other: {base: towns, cubes: {other: {measures: {rows: {count: "*"}}}}}
+"""
+    file.write_text(text)
+    with runner.run() as context:
+        assert as_user(context, "ana").get("/cubes/other").status_code == 200
+        file.write_text(text.replace("base: towns", "base: pays").replace("sum: cost", "sum: 2 * cost"))
+        as_user(context, "zoe").post("/actuator/cubes").raise_for_status()
+        assert [as_user(context, name).get("/cubes/other").status_code for name in ("ana", "zoe")] == [403, 200]
+        assert [ask(context, name, "usage", "kept_of_manager").json() for name in ("ana", "zoe")] == [2, 202]
