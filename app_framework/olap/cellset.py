@@ -85,6 +85,7 @@ class CellSet(JsonAnswer):
         self.partial = partial
         self.missing = tuple(missing)
         self.elapsed_ms = elapsed_ms
+        self._left_out: Mapping[str, int] | None = None  # only cubes of applications set it
         self.periods: Sequence[Mapping[str, str]] = ()
         self._rows = rows
         self._data = data
@@ -115,7 +116,11 @@ class CellSet(JsonAnswer):
     @property
     def left_out(self) -> Mapping[str, int]:
         """For each table, the number of documents or entries that `missing` reports as left out."""
-        return count_left_out(self.missing)
+        return count_left_out(self.missing) if self._left_out is None else self._left_out
+
+    @left_out.setter
+    def left_out(self, counts: Mapping[str, int]) -> None:
+        self._left_out = counts
 
     @property
     def has_decimals(self) -> bool:

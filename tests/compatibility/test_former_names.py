@@ -11,6 +11,7 @@ import pytest
 from app_framework import Application, distribution
 from app_framework.documents import DocumentDatabases, UnknownDocumentError
 from app_framework.feeds import Folder
+from app_framework.olap import CellSet
 from app_framework.testing import ContextRunner
 
 
@@ -35,6 +36,12 @@ def test_an_error_takes_its_former_argument():
     with pytest.warns(DeprecationWarning, match="use id=… instead"):
         error = UnknownDocumentError(id_="users/1")
     assert str(pickle.loads(pickle.dumps(error))) == "there is no document 'users/1'"
+
+
+def test_an_own_cube_can_still_set_what_it_has_left_out():
+    cells = CellSet("shop", (), rows=[])
+    cells.left_out = {"orders": 2}
+    assert cells.to_dict()["leftOut"] == {"orders": 2}
 
 
 def test_a_renamed_class_can_be_imported():
