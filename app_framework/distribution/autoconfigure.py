@@ -243,6 +243,8 @@ class DistributionAutoConfiguration:
                 rules=rules,
             )
             distribution._guard = WriteGuard(rules or CubeRules(), lambda: next(iter(context.all(TableRoutes)), None))
+            tables = environment.bind(DatabaseProperties).tables if properties.placement else {}
+            distribution._followed = {name for name, each in tables.items() if each.source and each.source._is_mirrored}
             yield distribution
         finally:
             await store.close()
@@ -259,9 +261,7 @@ class DistributionAutoConfiguration:
     ) -> DistributedCubes:
         """Opens and closes the data cubes and query cubes with the node."""
         if properties.placement:
-            _check_placed(properties, manager, database)
-            tables = environment.bind(DatabaseProperties).tables
-            distribution._followed = {name for name, each in tables.items() if each.source and each.source._is_mirrored}
+            _check_placed(properties, distribution, manager, database)
         distribution.connect(manager.unrestricted().cubes, database, _sources(environment))
         return DistributedCubes(
             distribution,
@@ -311,13 +311,17 @@ class DistributionAutoConfiguration:
         return explain_model(error, environment)
 
 
-def _check_placed(properties: DistributionProperties, manager: Manager, database: Database | None) -> None:
+def _check_placed(
+    properties: DistributionProperties, distribution: Distribution, manager: Manager, database: Database | None
+) -> None:
     """Refuse a placement that the application's own `Database` or `Manager` does not know."""
     from app_framework.olap.cube import Cube
 
     divided = {name for name, table in database.tables.items() if table.parts} if database else set()
     divided -= {cube.model.joins.base.name for cube in manager.unrestricted().cubes.values() if isinstance(cube, Cube)}
-    if others := sorted(properties.placement.keys() - divided):
+    is_copied = distribution._copies is not None or not manager.unrestricted().cubes
+    copied = {name for name, table in database.tables.items() if table._copy} if database and is_copied else set()
+    if others := sorted(properties.placement.keys() - divided - copied):
         reason = "this needs the `Database` and the `Manager` that the framework creates from the configuration"
         raise ModelError([refuse_table(name, reason) for name in others])
 

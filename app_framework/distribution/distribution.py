@@ -20,6 +20,10 @@ from typing_extensions import override
 from app_framework._internal.clock import Clock
 from app_framework._internal.features import ClusterFeatures
 from app_framework.database.errors import ModelError, ModelProblem
+from app_framework.distribution.copies.checks import check_copied_tables
+from app_framework.distribution.copies.cluster_copies import ClusterCopies
+from app_framework.distribution.copies.cube import unwrap
+from app_framework.distribution.copies.cube_copies import CubeCopies
 from app_framework.distribution.data_cube import DataCube
 from app_framework.distribution.definition import DataCubeDefinition, QueryCubeDefinition, list_private_cubes
 from app_framework.distribution.discovery.description import DataNode
@@ -105,6 +109,7 @@ class Distribution(CubeSource):
         self._needs = {definition.cube: definition.path for definition in self._declared.values()}
         # The cubes over placed tables in the newest model. Their data cubes are called CUBE/CUBE here.
         self._placed: Mapping[str, PlacedCube] = {}
+        self._copies: ClusterCopies | None = None  # None without whole copies
         self._followed: Collection[str] = ()  # the tables that follow their source while the node runs
         self._guard = WriteGuard(rules or CubeRules())
         self._own_messenger: Messenger | None = None
@@ -193,7 +198,9 @@ class Distribution(CubeSource):
         return self._needs
 
     def about(self, cube: str) -> Mapping[str, object]:
-        """Return the properties that a cube has as a data cube. Empty if it is not one."""
+        """Return the properties that a cube has as a data cube, or with whole copies. Empty for other cubes."""
+        if copies := self._copied.get(cube):
+            return {"placement": copies.describe()}
         found = self._data_cubes.get(cube)
         return {"kind": DATA_CUBE, "application": found.application, "state": found.state} if found else {}
 
@@ -220,7 +227,7 @@ class Distribution(CubeSource):
                 " placed. It answers for all rows under its own name."
             )
             problems.append(ModelProblem(self._needs[model.name], "CONFLICTING_KEYS", text, of_key=True))
-        return problems
+        return [*problems, *check_copied_tables(models, self._declared, self._query_cubes_declared.values(), database)]
 
     @override
     def _take_over(self, cubes: Sequence[Cube]) -> Mapping[str, Queryable]:
@@ -229,12 +236,31 @@ class Distribution(CubeSource):
             placed[cube.name] = self._placed.get(cube.name) or self._create_placed(cube)
             placed[cube.name].local = cube
         self._placed = placed
-        return placed
+        return {**placed, **self._take_over_copied(cubes, placed)}
+
+    def _take_over_copied(self, cubes: Sequence[Cube], instead: Mapping[str, Queryable]) -> Mapping[str, Queryable]:
+        """Return proxies for the cubes over whole copies, or for those that answer `instead` of them on this node."""
+        if self._copies is None:
+            if not cubes or not any(table._copy for table in cubes[0].database.tables.values()):
+                return {}
+            assert self._messengers is not None, "the start reports it"
+            messenger, rules = self._messengers.get(""), self._rules or CubeRules()
+            self._copies = ClusterCopies(self.node, cubes[0].database, messenger, self.limits, rules, self._followed)
+        joining = [
+            (self._query_cubes[name], [cube for cube in cubes if cube.name in declared.cubes])
+            for name, declared in self._query_cubes_declared.items()
+        ]
+        return self._copies.take_over([*((instead.get(cube.name, cube), [cube]) for cube in cubes), *joining])
+
+    @property
+    def _copied(self) -> Mapping[str, CubeCopies]:
+        return self._copies.cubes if self._copies else {}
 
     def _list_lost_copies(self) -> list[str]:
-        """Return a sentence for each placed table with parts that have lost a copy."""
+        """Return a sentence for each placed table that has lost a copy."""
         copies = [cube.copies for cube in self._placed.values()]
-        return [*{each.table: each.warning for each in copies if each.faults}.values()]
+        whole = {table: text for each in self._copied.values() for table, text in each.list_warnings().items()}
+        return [*({each.table: each.warning for each in copies if each.faults} | whole).values()]
 
     # -- life ----------------------------------------------------------------------------------------------------------
 
@@ -259,7 +285,7 @@ class Distribution(CubeSource):
                 problems.append(ModelProblem(declared.path, "UNKNOWN_CUBE", text, near, of_key=True))
                 continue
             try:
-                self._data_cubes[name] = self._data_cube(name, cubes[declared.cube])
+                self._data_cubes[name] = self._data_cube(name, unwrap(cubes[declared.cube]))
             except ModelError as error:
                 problems += error.problems
         for name, cube in self._query_cubes.items() if not problems else ():
@@ -285,11 +311,14 @@ class Distribution(CubeSource):
                     self._find_cluster(name),
                     self._find_messenger(name),
                 )
+            await self._open_copies()
             await asyncio.gather(*map(self._open, self._names))
 
     async def close(self) -> None:
         """Close all cubes. Their data cubes do not leave and stay required."""
         async with self._changing:
+            if self._copies is not None:
+                await self._copies.close()
             await asyncio.gather(*map(self._close, self._names))
             if self._own_messenger is not None:
                 await self._own_messenger.close()
@@ -300,8 +329,9 @@ class Distribution(CubeSource):
         """Replace the data cubes whose model has changed."""
         async with self._changing:
             await self._exchange_placed()
+            await self._open_copies()
             for name, old in tuple(self._data_cubes.items()):
-                new = cubes.get(old.name)
+                new = unwrap(cubes[old.name]) if old.name in cubes else None
                 if new is None or new is old.cube or self._is_placed(name):
                     continue
                 await self._close(name)
@@ -360,7 +390,8 @@ class Distribution(CubeSource):
     @property
     def is_settled(self) -> bool:
         """True if all expected data cubes have been discovered."""
-        return not self._opening and all(map(self._is_complete, self._query_cubes.values()))
+        can_answer = all(each.is_caught_up or each.find_answering() for each in self._copied.values())
+        return can_answer and not self._opening and all(map(self._is_complete, self._query_cubes.values()))
 
     @property
     def _know_some(self) -> bool:
@@ -454,6 +485,10 @@ class Distribution(CubeSource):
             return self._own_messenger
         assert self._messengers is not None, "`messenger_problems` reports it"
         return self._messengers.get((self._declared.get(name) or self._query_cubes_declared[name]).messenger)
+
+    async def _open_copies(self) -> None:
+        if self._copies is not None and self.cluster and not self._copies.is_open:
+            await self._copies.open(self.cluster, self.store)
 
     async def _open(self, name: str) -> None:
         cube = self.cube(name)

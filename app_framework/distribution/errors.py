@@ -177,6 +177,29 @@ class DistributionStoppedError(ServiceUnavailableError):
         return f"Query cube {self.cube!r} does not answer yet: the required data cubes could not be read so far."
 
 
+@dataclass(eq=False)
+class NoCopyError(ServiceUnavailableError):
+    """Raised when no node with a whole copy can answer a request."""
+
+    cube: str
+    reasons: Mapping[str, str]  # by node
+    is_pinned: bool = False  # whether the versions in the request exclude other nodes
+
+    def __str__(self) -> str:
+        reasons = "; ".join(f"{node} {reason}" for node, reason in self.reasons.items())
+        cure = ", or leave out `version` and `min-version`, which choose the node" if self.is_pinned else ""
+        return f"No copy of cube {self.cube!r} can answer now: {reasons}. Try again later{cure}."
+
+
+class ForwardedError(UserError):
+    """Raised when the node with a whole copy has refused a forwarded request. It has the code of that refusal."""
+
+    def __init__(self, code: str, node: str, detail: str) -> None:
+        super().__init__(detail)
+        self.code = code
+        self.node = node
+
+
 class PartTooLargeError(ResultTooLargeError):
     """Raised when the partial answer of one data cube is too large.
 

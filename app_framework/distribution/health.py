@@ -47,8 +47,9 @@ class DistributionHealth(HealthIndicator):
             "dataCubes": {name: _data_cube(cube) for name, cube in distribution.data_cubes.items()},
             "queryCubes": {name: _counts(cube, marks[name]) for name, cube in cubes.items()},
         }
-        if placed := distribution._placed:
-            details["placement"] = {name: cube.copies.describe() for name, cube in placed.items()}
+        placed = {name: cube.copies.describe() for name, cube in distribution._placed.items()}
+        if placed := placed | {name: copies.describe() for name, copies in distribution._copied.items()}:
+            details["placement"] = placed
         troubles = [f"{name}: {reason}" for name, reason in sorted(distribution.troubles.items())]
         if distribution.troubles.keys() - distribution.waiting:
             return Health.down("; ".join(troubles), **details)
@@ -60,7 +61,8 @@ class DistributionHealth(HealthIndicator):
         missing = sorted({node for cube in distribution.query_cubes.values() for node in _missing(cube)})
         if missing:
             return Health.unknown(reason=f"not discovered: {', '.join(missing)}", **details)
-        if lost := distribution._list_lost_copies():
+        differences = [text for copies in distribution._copied.values() for text in copies.list_differences()]
+        if lost := [*distribution._list_lost_copies(), *differences]:
             return Health.unknown(reason=" ".join(lost), **details)
         if marked := [
             f"{n}: {describe_mark(e)}" for n, own in marks.items() for e in own if e.get("reason") != REFUSED

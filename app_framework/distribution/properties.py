@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from datetime import timedelta
 from typing import TYPE_CHECKING, Annotated, Literal
 
-from pydantic import WithJsonSchema, model_validator
+from pydantic import ValidatorFunctionWrapHandler, WithJsonSchema, field_validator, model_validator
 
 from app_framework.boot import ConfigProperties, DataSize, Duration, Field
 from app_framework.distribution.limits import DistributionLimits
@@ -104,21 +105,36 @@ class QueryCubeProperties(ConfigProperties):
 
 
 class PlacementProperties(ConfigProperties):
-    """The nodes that share the rows of a table. Each copies its parts from the source of the table."""
+    """The nodes that store the rows of a table. Each copies its rows from the source of the table."""
 
     nodes: list[Annotated[str, Field(min_length=1)]] = Field(
         min_length=1, max_length=256, description="Names of the nodes that store the rows. Other nodes only answer."
     )
-    copies: int = Field(default=2, ge=1, description="Number of nodes that store each row.")
+    copies: int | Literal["all"] = Field(
+        default=2,
+        description="`all` gives each node the whole table, which is recommended. A number divides the rows, and "
+        "stores each on so many nodes.",
+    )
     by: str | tuple[str, ...] = Field(
         default=(), description="Columns whose hash divides the rows. Default: the key, or all columns without one."
     )
+
+    @field_validator("copies", mode="wrap")
+    @classmethod
+    def _check_copies(cls, value: object, convert: ValidatorFunctionWrapHandler) -> object:
+        with suppress(ValueError):
+            if (copies := convert(value)) == "all" or copies >= 1:
+                return copies
+        raise ValueError("must be `all`, or a whole number of at least 1")
 
     @model_validator(mode="after")
     def _check_nodes(self) -> PlacementProperties:
         if twice := [name for name in self.nodes if self.nodes.count(name) > 1]:
             raise ValueError(f"names node {twice[0]!r} twice")
-        if self.copies > len(self.nodes):
+        if self.copies == "all":
+            if self.by:
+                raise ValueError("divides no rows with `copies: all`. Remove `by`")
+        elif self.copies > len(self.nodes):
             raise ValueError(f"needs {self.copies} nodes for {self.copies} copies. Add `nodes`, or lower `copies`")
         return self
 
@@ -206,7 +222,7 @@ class DistributionProperties(ConfigProperties, prefix="distribution"):
     """Cubes over several nodes."""
 
     placement: dict[str, PlacementProperties] = Field(
-        default={}, description="Tables whose rows are divided between nodes, by name. Their cubes answer for all rows."
+        default={}, description="Tables that several nodes store, by name. Their cubes answer for all rows."
     )
     data_cubes: dict[str, DataCubeProperties] = Field(
         default={}, description="Cubes of this node that answer for query cubes, by name."

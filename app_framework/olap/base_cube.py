@@ -31,6 +31,10 @@ class BaseCube(ABC):
     def _af_base_cube(self) -> BaseCube:
         return self
 
+    def _reads_here(self, query: CubeQuery | None = None) -> bool:
+        """Return whether this object answers a query as it is. Only a proxy over whole copies may pass it on."""
+        return True
+
     @property
     @abstractmethod
     def _condition(self) -> str:

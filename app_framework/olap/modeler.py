@@ -191,7 +191,7 @@ class Modeler:
             if after.get(name) is not cube:
                 cube.close()
         instead = {name: each for source in self._sources for name, each in source._take_over(cubes).items()}
-        return build_catalogs(catalogs, [*(instead.get(cube.name, cube) for cube in cubes), *others]), change
+        return build_catalogs(catalogs, [instead.get(cube.name, cube) for cube in (*cubes, *others)]), change
 
     def _check_models(self, others: Iterable[Queryable], models: Sequence[CubeModel]) -> list[ModelProblem]:
         assert self._database is not None, "there are no models without one"

@@ -128,9 +128,9 @@ class Writer:
         self.on_commit: Callable[[float], None] = lambda _: None
         """Called with the seconds that each committed transaction took."""
         placed = {
-            name: f"it is placed, and nodes only hold copies. Write to its source: {table.parts.source}"
+            name: f"it is placed, and nodes only hold copies. Write to its source: {table._placement.source}"
             for name, table in tables.items()
-            if table.parts is not None
+            if table._placement is not None
         }
         self.read_only: Mapping[str, str] = ChainMap(placed, cast("dict[str, str]", followed))
         """The tables that only their source changes in master, each with the reason and the cure."""
@@ -159,8 +159,8 @@ class Writer:
         for name in filter(self.read_only.__contains__, tables):
             if branch == MASTER:
                 raise ReadOnlyTableError(name, self.read_only[name])
-            if parts := self._tables[name].parts:
-                raise ReadOnlyTableError(name, f"this node has {parts}. Write to the branch through a cube")
+            if (table := self._tables[name]).parts or table._is_elsewhere:
+                raise ReadOnlyTableError(name, f"this node has {table._placement}. Write to the branch through a cube")
 
     def confirm_loads(self, cursor: Cursor) -> None:
         """Record that the application has started with the loaded tables."""

@@ -111,7 +111,7 @@ class TableFeed(ABC):
         state, statuses = self.state, self._database._sources
         state.refusal = statuses.get(self.table).refusal
         statuses.put(self.table, state)
-        if (parts := self._database.tables[self.table].parts) and not parts.own:
+        if self._database.tables[self.table]._is_elsewhere:
             self._complete()  # this node stores none of the rows
             state.is_caught_up = True
             return
@@ -244,8 +244,8 @@ class TableFeed(ABC):
 
     @property
     def _must_catch_up(self) -> bool:
-        """Whether parts of placed tables wait until this table has the changes from before the start."""
-        return not self.state.is_caught_up and any(each.parts for each in self._database.tables.values())
+        """Whether cubes over placed tables wait until this table has the changes from before the start."""
+        return not self.state.is_caught_up and any(each._placement for each in self._database.tables.values())
 
     def _refuse_reads(self) -> None:
         self.state.refusal = f"{self.followed} are being copied"

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from app_framework.database.errors import ModelProblem
 from app_framework.database.files.settings import RECOGNISED, FileSettings
-from app_framework.database.model.parts import TableParts
+from app_framework.database.model.parts import TableParts, WholeCopy
 from app_framework.database.model.quoting import quote
 from app_framework.database.versions.receipt import Receipt, Receipts
 from app_framework.errors import near_matches
@@ -35,7 +35,7 @@ class StoredParts:
 
     def has_moved(self, table: Table) -> bool:
         """Return whether a stored table was placed, has another placement, or is no longer placed."""
-        return bool(self._records.get(table.name, {}).get("parts") != _describe(table.parts))
+        return bool(self._records.get(table.name, {}).get("parts") != _describe(table._placement))
 
     def find_losses(self, table: Table, branches: Collection[str], *, has_commits: bool) -> Iterator[ModelProblem]:
         """Yield a problem if loading a stored table again would drop something that its source does not have."""
@@ -61,8 +61,8 @@ class StoredParts:
 
     def record(self, table: Table, content: str = "") -> None:
         """Record that a table has its declared parts, of files or a snapshot with some content."""
-        if table.parts is not None:
-            record = self._records[table.name] = {"parts": _describe(table.parts), "content": content}
+        if table._placement is not None:
+            record = self._records[table.name] = {"parts": _describe(table._placement), "content": content}
             self._receipts.record(Receipt(_SOURCE, table.name, json.dumps(record), replaces=True), [table.name], 0)
 
     def find(self, table: Table, columns: Mapping[str, Column]) -> TableParts | None:
@@ -78,8 +78,14 @@ class StoredParts:
         }
         return replace(parts, digest=_hash([parts.digest, content, kinds]))
 
+    def find_copy(self, table: Table) -> WholeCopy | None:
+        """Return the whole copy of a loaded table, with the content that it has in its digest."""
+        if (copy := table._copy) is None or copy.is_followed:
+            return copy
+        return replace(copy, digest=_hash([copy.digest, self._records[table.name]["content"]]))
+
     def _was_written(self, table: Table) -> bool:
-        if table.parts is not None and table.parts.is_followed and self._receipts.is_following(table.name):
+        if table._placement and table._placement.is_followed and self._receipts.is_following(table.name):
             return False
         return table.source is not None or bool(self._cursor.rows(f"FROM {quote(table.name)} LIMIT 1"))
 
@@ -107,5 +113,7 @@ def _hash(document: object) -> str:
     return hashlib.sha256(json.dumps(document, sort_keys=True).encode()).hexdigest()[:32]
 
 
-def _describe(parts: TableParts | None) -> list[object] | None:
+def _describe(parts: TableParts | WholeCopy | None) -> list[object] | None:
+    if isinstance(parts, WholeCopy):  # it does not depend on other nodes, and its source changes as on one node
+        return ["all", parts.is_stored]
     return [len(parts.layout.nodes), [*parts.own], parts.digest] if parts else None

@@ -147,6 +147,7 @@ class TableLoader:
                     table.settings,
                     self._parts.find(table, columns),
                     _unsupported=table._unsupported,
+                    _copy=self._parts.find_copy(table),
                 )
         self._loaded = frozenset(loaded)
         return loaded
@@ -350,7 +351,7 @@ class TableLoader:
                 files = tuple(check_parquet_files(source, files, partial(_warn, table.name)))
             with self._progress.of(table.name, _describe_files(files)) as bar, _fetched(files, self._engine) as local:
                 if self._fill(table, source, types, local, bar):
-                    if table.parts is not None:
+                    if table._placement is not None:
                         self._parts.record(table, hash_files(local, source.settings.over(table.settings)))
                     self._ledger.set_load(table.name, now, is_first=self._fresh)
         except FileRefusedError as error:
@@ -493,6 +494,8 @@ class TableLoader:
     def _select_rows(self, table: Table, source: Source, query: str, cursor: Cursor) -> str | None:
         """Return the query for the rows of a source that this node stores, None if the table has problems."""
         select = self._kept(table, source.where, query, cursor) if source.where else query
+        if select is not None and table._copy is not None and not table._copy.is_stored:
+            return f"FROM ({select}) LIMIT 0"
         if select is None or table.parts is None:
             return select
         columns = {column.name: column for column in cursor.describe(select)}

@@ -96,6 +96,20 @@ class TableParts:
         return f"part{'s' * (len(self.own) > 1)} {', '.join(map(str, self.own))} of {len(self.layout.nodes)}"
 
 
+@dataclass(frozen=True, slots=True)
+class WholeCopy:
+    """The placement of a table of which some nodes store all rows, and the others none."""
+
+    nodes: tuple[str, ...]
+    is_stored: bool  # whether this node is one of them
+    source: str  # this and the next fields are those of `TableParts`
+    is_followed: bool
+    digest: str
+
+    def __str__(self) -> str:
+        return "a whole copy" if self.is_stored else "no copy"
+
+
 class TablePlacer(ABC):
     """A component that decides which parts of tables this node stores."""
 

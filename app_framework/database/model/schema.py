@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from app_framework.database.files.settings import RECOGNISED, FileSettings
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.equality import equals, not_before
-from app_framework.database.model.parts import PART, TableParts
+from app_framework.database.model.parts import PART, TableParts, WholeCopy
 from app_framework.database.model.quoting import quote
 from app_framework.database.model.source import Source
 
@@ -55,6 +55,11 @@ class Table:
     parts: TableParts | None = None
     # The columns that only the source has, with their types there.
     _unsupported: Mapping[str, str] = field(default_factory=dict, kw_only=True, repr=False, compare=False)
+    _copy: WholeCopy | None = field(default=None, kw_only=True, repr=False, compare=False)  # set by `copies: all`
+
+    @property
+    def _placement(self) -> TableParts | WholeCopy | None:
+        return self.parts or self._copy
 
     def __post_init__(self) -> None:
         if isinstance(self.key, str):
@@ -82,6 +87,16 @@ class TableSchema:
     parts: TableParts | None = None
     # The columns that only the source has, with their types there.
     _unsupported: Mapping[str, str] = field(default_factory=dict, kw_only=True, repr=False, compare=False)
+    _copy: WholeCopy | None = field(default=None, kw_only=True, repr=False, compare=False)  # set by `copies: all`
+
+    @property
+    def _placement(self) -> TableParts | WholeCopy | None:
+        return self.parts or self._copy
+
+    @property
+    def _is_elsewhere(self) -> bool:
+        """Whether its placement leaves none of its rows to this node."""
+        return not self.parts.own if self.parts else self._copy is not None and not self._copy.is_stored
 
     def _explain_absence(self, column: str) -> str:
         """Return the reason why a name is not among the columns."""

@@ -13,7 +13,7 @@ from typing_extensions import override
 
 from app_framework.database.errors import ModelError, ModelProblem
 from app_framework.database.files.formats import LAKES
-from app_framework.database.model.parts import Layout, TableParts, TablePlacer
+from app_framework.database.model.parts import Layout, TableParts, TablePlacer, WholeCopy
 from app_framework.database.model.schema import Reference, ReferenceSyntaxError, Table
 from app_framework.errors import near_matches
 
@@ -42,7 +42,7 @@ class DeclaredPlacement(TablePlacer):
     def place(self, tables: Sequence[Table]) -> Sequence[Table]:
         if problems := [*self.find_problems(tables)]:
             raise ModelError(problems)
-        return [replace(each, parts=self._find_parts(each)) if each.name in self.placement else each for each in tables]
+        return [self._place_table(each) if each.name in self.placement else each for each in tables]
 
     def find_problems(self, tables: Sequence[Table]) -> Iterator[ModelProblem]:
         """Yield the mistakes that can be found without reading rows."""
@@ -55,7 +55,7 @@ class DeclaredPlacement(TablePlacer):
                 yield ModelProblem((*SECTION, name), "UNKNOWN_TABLE", text, near, of_key=True)
         for written in self.database.references:
             with suppress(ReferenceSyntaxError):  # the database reports it
-                if (target := Reference.parse(written).target) in self.placement:
+                if (target := Reference.parse(written).target) in self.placement and not self._is_whole(target):
                     yield refuse_table(target, f"`{written}` needs all of its rows on every node. Place the facts")
 
     def _check_table(self, table: Table) -> Iterator[ModelProblem]:
@@ -69,6 +69,8 @@ class DeclaredPlacement(TablePlacer):
                 )
         elif followed.engine:
             yield refuse_table(table.name, "its engine keeps the rows, so every node answers for all of them already")
+        elif self._is_whole(table.name):
+            return
         elif not (key := self._find_key(table)):
             yield refuse_table(table.name, "it follows its source, so it needs a `key` that keeps each row in its part")
         elif other := [name for name in self.placement[table.name].columns if name not in key]:
@@ -79,9 +81,11 @@ class DeclaredPlacement(TablePlacer):
                 "by",
             )
 
-    def _find_parts(self, table: Table) -> TableParts:
+    def _is_whole(self, table: str) -> bool:
+        return self.placement[table].copies == "all"
+
+    def _place_table(self, table: Table) -> Table:
         declared, followed, files = self.placement[table.name], self._find_followed(table), table.source
-        layout = Layout(tuple(sorted(declared.nodes)), declared.copies)
         by = declared.columns or self._find_key(table)
         decisive: list[object] = [sorted(by), sorted(table.key)]
         if files is not None:
@@ -92,7 +96,11 @@ class DeclaredPlacement(TablePlacer):
             source = _describe_source(followed)
             decisive += [source, " ".join(followed.sql.split()), followed.where, followed.rows]
         digest = blake2b(json.dumps(decisive).encode(), digest_size=12).hexdigest()
-        return TableParts(layout, layout.list_parts(self.node), by, source, followed is not None, digest)
+        nodes, is_followed = tuple(sorted(declared.nodes)), followed is not None
+        if declared.copies == "all":
+            return replace(table, _copy=WholeCopy(nodes, self.node in nodes, source, is_followed, digest))
+        layout = Layout(nodes, declared.copies)
+        return replace(table, parts=TableParts(layout, layout.list_parts(self.node), by, source, is_followed, digest))
 
     def _find_followed(self, table: Table) -> SourceProperties | None:
         declared = self.database.tables.get(table.name)

@@ -268,6 +268,16 @@ def write_ipc(rows: object) -> bytes:
     return b"".join(_ipc_pieces(table.schema, iter(table.to_batches())))
 
 
+def read_table(data: bytes) -> ArrowTable:
+    """Return the table that `write_ipc` wrote on another node."""
+    import pyarrow as pa
+
+    with pa.ipc.open_stream(pa.py_buffer(data)) as reader:
+        table = reader.read_all()
+    table.validate(full=True)
+    return cast("ArrowTable", table)
+
+
 class ArrowRows:
     """Rows of cells that another node sent as Arrow, as the input of a `RowSet`.
 
@@ -296,9 +306,7 @@ class ArrowRows:
         import pyarrow as pa
 
         try:
-            with pa.ipc.open_stream(pa.py_buffer(data)) as reader:
-                table = reader.read_all()
-            table.validate(full=True)
+            table = cast("pa.Table", read_table(data))
             metadata = {key.decode(): value.decode() for key, value in (table.schema.metadata or {}).items()}
             types, versions = json.loads(metadata["types"]), json.loads(metadata["versions"])
             columns = [RowSetColumn(name, str(kind)) for name, kind in zip(table.column_names, types, strict=True)]

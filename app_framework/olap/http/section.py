@@ -97,7 +97,9 @@ def _part(cube: Mapping[str, Any]) -> Iterator[str]:
     """Yield the role of a cube in distributed cubes, such as ``data cube of flights, joined``."""
     if cube.get("kind") == "data cube":
         yield f"data cube of {cube['application']}, {cube['state']}"
-    elif placement := cube.get("placement"):
+    elif (placement := cube.get("placement")) and placement["copies"] == "all":
+        yield f"{placement['table']} on {_count(len(placement['nodes']), 'node')}"
+    elif placement:
         yield f"{placement['table']} in {_count(len(placement['parts']), 'part')}"
     elif cube.get("kind") == "query cube":
         yield f"query cube of {', '.join(str(each['name']) for each in cube['applications'])}, {cube['state']}"

@@ -102,6 +102,9 @@ def _placement_work(context: ApplicationContext, members: Sequence[str]) -> Iter
     for copies in (cube.copies for cube in distribution._placed.values() if cube.state != "stopped"):
         for node in (node for node in members if copies.faults.get(node) in (ABSENT, LOADING, UNKNOWN)):
             yield f"waits for the parts of table {copies.table!r} on {node}"
+    for name, whole in distribution._copied.items():
+        for node in (node for node in members if whole.find_faults().get(node) in (ABSENT, LOADING)):
+            yield f"waits for the copy of cube {name!r} on {node}"
 
 
 def _document_work(context: ApplicationContext) -> Iterator[str]:

@@ -1,0 +1,201 @@
+"""The copies of one cube: the state of that on this node, and the choice among the others."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from functools import cached_property
+from hashlib import blake2b
+from typing import TYPE_CHECKING
+
+from app_framework._internal.recent import RecentValues
+from app_framework.distribution.copies.messages import CubeStatus, NodeStatus, Read
+from app_framework.distribution.errors import NoCopyError
+from app_framework.distribution.placement.copies import ABSENT, BEHIND, LOADING
+from app_framework.distribution.query_cube import QueryCube
+from app_framework.olap.freshness import read_state
+from app_framework.olap.manager import SEEN_MAX, Queryable
+from app_framework.olap.protected_tables import tables_behind
+from app_framework.security.cube_rules import WHOLE, ReadablePart
+
+if TYPE_CHECKING:
+    from app_framework.distribution.copies.cluster_copies import ClusterCopies
+    from app_framework.olap.cube import Cube
+
+STATES = ("current", "behind", "old")
+"""The states of a copy that can answer, the best one first. Its other states are `loading` and `unlisted`.
+
+A copy that is behind has caught up once, and cannot follow its source now. An old one has only the rows of its last
+run, because the source does not answer. The answers of both are marked.
+"""
+OTHER_RULES = "has another model and other `security.cube-rules`"
+_FAULTS = {"current": "", "behind": BEHIND, "old": BEHIND, "loading": LOADING}
+_UNLISTED = "is not among the `nodes` in its own configuration"
+
+
+class CubeCopies:
+    """Knows which nodes can answer for a cube. Any thread may use it.
+
+    Args:
+        local: the cube of this node.
+        facts: the cubes over the database that it consists of.
+        cluster: has the statuses of the other nodes.
+
+    Attributes:
+        copied: the tables of the cube that have `copies: all`.
+        nodes: the nodes that store all of these.
+    """
+
+    def __init__(self, local: Queryable, facts: Sequence[Cube], cluster: ClusterCopies) -> None:
+        self.local = local
+        self.facts = facts
+        self.cluster = cluster
+        self.name, self.node, self.database = local.name, cluster.node, facts[0].database
+        self.rules = cluster.rules.digest(local.name)
+        self._query_cube = local if isinstance(local, QueryCube) else None
+        tables = {name for each in facts for name in tables_behind(each.model, {})}
+        tables |= self._query_cube._looked_up & self.database.tables.keys() if self._query_cube else set()
+        self._tables = sorted(tables)
+        self.copied = {name: copy for name in self._tables if (copy := self.database.tables[name]._copy)}
+        self.nodes = list_common_nodes(each.nodes for each in self.copied.values())
+        self._last = ""
+        self._parts = RecentValues[str, Queryable](SEEN_MAX)
+
+    @cached_property
+    def model(self) -> str:
+        """A digest of the model, which is the same on all nodes with this model."""
+        own = self._query_cube and (self._query_cube.measures, self._query_cube.dimensions)
+        return _digest([each.fingerprint for each in self.facts], own)
+
+    @property
+    def is_caught_up(self) -> bool:
+        """Whether this node answers by itself."""
+        return self._find_state() in STATES[:2]
+
+    def read_status(self) -> CubeStatus:
+        """Return the state of the cube on this node."""
+        sources = _digest(*(each.digest for each in self.copied.values()))
+        return CubeStatus(self._find_state(), self.model, self.rules, sources, _digest(read_state(self.local)))
+
+    def _find_state(self) -> str:
+        if self.node not in self.nodes:
+            return "unlisted"
+        if self._query_cube is not None and not self.cluster.is_assembled(self._query_cube):
+            return "loading"
+        state, followed = "current", self.cluster.followed
+        for name in self._tables:
+            if name in followed:
+                status = self.database._sources.get(name)
+                if status.refusal is not None or not (status.is_caught_up or (status.trouble and status.is_complete)):
+                    return "loading"
+                if status.trouble and state != "old":
+                    state = "behind" if status.is_caught_up else "old"
+        return state
+
+    def restrict(self, part: ReadablePart) -> Queryable:
+        """Return a readable part of the local cube."""
+        if part == WHOLE:
+            return self.local
+        return self._parts.get(part.digest) or self._parts.keep(part.digest, self.local.readable(part))
+
+    def fits(self, model: str, rules: str) -> bool:
+        """Return whether a readable part of another node is valid here. Old rules would not hide a new measure."""
+        return rules == self.rules or model == self.model
+
+    def list_allowed(self, read: Read | None) -> Collection[str]:
+        """Return the nodes that may answer a request. Each node numbers its own versions, so versions choose nodes."""
+        statuses = self.cluster.statuses
+        for versions in (read.version, read.min_version) if read else ():
+            if versions and isinstance(versions, Mapping):
+                has_copy = {*self.nodes, *(node for node, each in statuses.items() if self._can_answer(each))}
+                if named := sorted(has_copy.intersection(versions)):
+                    return named
+        return (*self.nodes, *statuses)  # a new node answers before all others list it
+
+    def find_answering(self, read: Read | None = None, failed: Collection[str] = ()) -> NodeStatus | None:
+        """Return the node for a forwarded request. It stays the same while it is healthy, so totals do not flicker."""
+        allowed = self.list_allowed(read)
+        able = [
+            each
+            for node, each in self.cluster.statuses.items()
+            if node in allowed and node not in failed and self._can_answer(each)
+        ]
+        best = min(able, key=self._rank, default=None)
+        if best is not None and not failed and not (read and (read.version or read.min_version)):
+            self._last = best.node
+        return best
+
+    def choose(self, read: Read | None, failed: Mapping[str, str] | None = None) -> NodeStatus:
+        """Return the node like `find_answering`, without those that have failed for some reasons.
+
+        Raises:
+            NoCopyError: there is none.
+        """
+        if best := self.find_answering(read, failed or ()):
+            return best
+        faults, allowed = self.find_faults(), self.list_allowed(read)
+        reasons = {node: faults.get(node, OTHER_RULES) for node in self.nodes if node in allowed}
+        raise NoCopyError(self.name, {**reasons, **(failed or {})}, is_pinned=len(reasons) < len(self.nodes))
+
+    def _can_answer(self, status: NodeStatus) -> bool:
+        cube = status.cubes.get(self.name)
+        return cube is not None and cube.state in STATES and self.fits(cube.model, cube.rules)
+
+    def _rank(self, status: NodeStatus) -> tuple[int, bool, bool, str]:
+        cube = status.cubes[self.name]
+        # The digest spreads the nodes without a copy over those with one.
+        spread = _digest(self.node, status.node)
+        return STATES.index(cube.state), cube.model != self.model, status.node != self._last, spread
+
+    def find_faults(self) -> dict[str, str]:
+        """Return the listed nodes without a current copy, each with the reason."""
+        statuses, faults = self.cluster.statuses, {}
+        for node in self.nodes:
+            if node == self.node:
+                faults[node] = _FAULTS[self._find_state()]
+            elif node not in statuses:
+                faults[node] = ABSENT
+            elif cube := statuses[node].cubes.get(self.name):  # a new cube reaches one node after the other
+                faults[node] = _FAULTS.get(cube.state, _UNLISTED)
+        return {node: reason for node, reason in faults.items() if reason}
+
+    def list_warnings(self) -> dict[str, str]:
+        """Return a sentence for each table that has lost a copy."""
+        if not (faults := self.find_faults()):
+            return {}
+        count, reasons = len(self.nodes), "; ".join(f"{node} {why}" for node, why in faults.items())
+        return {n: f"Table {n!r} has {count - len(faults)} of {count} copies: {reasons}." for n in self.copied}
+
+    def list_differences(self) -> list[str]:
+        """Return sentences about copies that may give other answers, as they do during a rolling change."""
+        cubes = {node: each.cubes.get(self.name) for node, each in sorted(self.cluster.statuses.items())}
+        sentences = []
+        for field, words in (("model", "models"), ("sources", "files or sources")):
+            groups: dict[str, list[str]] = {}
+            for node, cube in cubes.items():
+                if cube is not None and cube.state in STATES:
+                    groups.setdefault(getattr(cube, field), []).append(node)
+            if len(groups) > 1:
+                nodes = " and on ".join(", ".join(each) for each in groups.values())
+                sentences.append(f"Cube {self.name!r} has different {words} on {nodes}.")
+        return sentences
+
+    def describe(self) -> dict[str, object]:
+        """Return the nodes with a copy, and those that have lost it."""
+        faults, warning = self.find_faults(), " ".join([*self.list_warnings().values(), *self.list_differences()])
+        return {
+            "table": ", ".join(self.copied),
+            "copies": "all",
+            "nodes": [node for node in self.nodes if node not in faults],
+            "lost": [*faults],
+            **({"warning": warning} if warning else {}),
+        }
+
+
+def list_common_nodes(groups: Iterable[Collection[str]]) -> tuple[str, ...]:
+    """Return the nodes that are in all groups; none without groups."""
+    sets = [set(each) for each in groups]
+    return tuple(sorted(set.intersection(*sets))) if sets else ()
+
+
+def _digest(*values: object) -> str:
+    return blake2b(repr(values).encode(), digest_size=8).hexdigest()

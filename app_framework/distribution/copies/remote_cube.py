@@ -1,0 +1,124 @@
+"""The reads of a cube while another node answers them."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Collection, Coroutine, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from app_framework.database.versions.branches import MASTER
+from app_framework.distribution.copies.messages import Read, Request, read_cells, read_rows
+from app_framework.errors import ServiceUnavailableError
+from app_framework.olap.cube import milliseconds_since
+from app_framework.olap.execution.arrow import cell_stream
+from app_framework.olap.freshness import mark_members
+from app_framework.olap.query import CubeQuery
+
+if TYPE_CHECKING:
+    from app_framework.distribution.copies.cube_copies import CubeCopies
+    from app_framework.olap.cellset import CellSet
+    from app_framework.olap.errors import QueryProblem
+    from app_framework.olap.execution.cellstream import CellStream
+    from app_framework.olap.execution.drillthrough import Drillthrough, RowSet
+    from app_framework.olap.manager import Queryable
+    from app_framework.security.cube_rules import ReadablePart
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, eq=False)
+class RemoteCube:
+    """Has the members of `Queryable` and `BaseCube` that depend on rows."""
+
+    local: Queryable  # checks names
+    copies: CubeCopies
+    part: ReadablePart  # the other node applies it
+
+    async def query(self, query: CubeQuery) -> CellSet:
+        """Answer a query."""
+        started = time.perf_counter()
+        head, body = await self._send("query", query)
+        return read_cells(self.copies.name, head, body, milliseconds_since(started))
+
+    query_arrow = query
+
+    async def query_stream(self, query: CubeQuery) -> CellStream:
+        """Answer a query in batches of Arrow."""
+        return cell_stream(await self.query(query))
+
+    def query_sync(self, query: CubeQuery) -> CellSet:
+        """Answer a query, and block this thread until then."""
+        return self._run_from_thread(self.query(query))
+
+    async def explain(self, query: CubeQuery) -> dict[str, object]:
+        """Return how the other node answers a query."""
+        return dict((await self._send("explain", query))[0]["explanation"])
+
+    async def drillthrough(self, drillthrough: Drillthrough) -> RowSet:
+        """Return the rows that a cell counts."""
+        return read_rows(self.copies.name, *await self._send("drillthrough", drillthrough))
+
+    def drillthrough_sync(self, drillthrough: Drillthrough) -> RowSet:
+        """Return the rows that a cell counts, and block this thread until then."""
+        return self._run_from_thread(self.drillthrough(drillthrough))
+
+    async def members(self, level: str, **options: object) -> tuple[object, ...]:
+        """Return the members of a level."""
+        head, _ = await self._send("members", CubeQuery(["-"]), {"level": level, **options})
+        return mark_members(head["members"], head["missing"])
+
+    def check(self, query: CubeQuery, known: Sequence[QueryProblem] = ()) -> tuple[QueryProblem, ...]:
+        """Return the mistakes that this node can find. The other one knows its branches and versions."""
+        with suppress(ServiceUnavailableError):
+            return self.local.check(_without_state(query), known)
+        return tuple(known)
+
+    def check_drillthrough(self, cell: Drillthrough, known: Sequence[QueryProblem] = ()) -> tuple[QueryProblem, ...]:
+        """Return the mistakes in a drillthrough; see `check`."""
+        with suppress(ServiceUnavailableError):
+            return self.local.check_drillthrough(cell._with_filters(_without_state(cell.query)), known)
+        return tuple(known)
+
+    def versions(self, query: CubeQuery | None) -> Mapping[str, int]:
+        """Return the version that a query would read, as far as it is announced."""
+        status = self.copies.choose(query)
+        wanted, branch = (query.version, query.branch) if query else (None, MASTER)
+        version = wanted.get(status.node) if isinstance(wanted, Mapping) else wanted
+        return {status.node: version or status.versions.get(branch, 0)}
+
+    def tables(self, query: CubeQuery) -> frozenset[str]:
+        """Return all tables, so that no commit of this node counts as a newer version of an answer."""
+        return frozenset(self.copies.database.tables)
+
+    async def untouched(self, query: CubeQuery, since: int, changed: frozenset[str]) -> None:
+        """Return None: only another query shows whether an answer has changed."""
+
+    def _has_same_rows(self, query: CubeQuery, old: Mapping[str, int], new: Mapping[str, int]) -> bool:
+        return False
+
+    async def _catch_up(self, query: CubeQuery) -> None:
+        """Fetch the newest versions, because their announcement may arrive after a write was acknowledged."""
+        await self._send("status", query, {})
+
+    @property
+    def _condition(self) -> str:
+        status = self.copies.find_answering()
+        return f"{status.node} {status.cubes[self.copies.name]}" if status else "unavailable"
+
+    def _list_branches(self) -> Collection[str]:
+        status = self.copies.find_answering()
+        return status.versions.keys() - {MASTER} if status else ()
+
+    def _run_from_thread(self, work: Coroutine[Any, Any, T]) -> T:
+        return self.copies.cluster.run_from_thread(work)
+
+    async def _send(self, kind: str, read: Read, document: Any = None) -> tuple[Mapping[str, Any], bytes]:
+        copies, document = self.copies, read.to_dict() if document is None else document
+        request = Request(copies.name, kind, document, self.part, copies.model, copies.rules)
+        return await copies.cluster.forward(copies, request, read)
+
+
+def _without_state(query: CubeQuery) -> CubeQuery:
+    return query._copy_with(branch=MASTER, version=None, min_version={})

@@ -1,0 +1,72 @@
+"""Answers the reads that other nodes forward to the copy of this one."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING
+
+from app_framework.distribution.copies.cube_copies import OTHER_RULES, STATES, CubeCopies
+from app_framework.distribution.copies.messages import (
+    Request,
+    keep_own_version,
+    write_cells,
+    write_line,
+    write_problems,
+    write_rows,
+)
+from app_framework.distribution.errors import PartTooLargeError
+from app_framework.distribution.placement.copies import LOADING
+from app_framework.distribution.protocol.data_cube_requests import ANSWERS
+from app_framework.distribution.protocol.json_documents import write_json
+from app_framework.errors import ServiceUnavailableError
+from app_framework.olap.errors import QueryError
+from app_framework.olap.execution.drillthrough import read_drillthrough
+from app_framework.olap.freshness import list_marks
+from app_framework.olap.long_queries import LONG_BYTES, run_aside
+from app_framework.olap.query import CubeQuery
+
+if TYPE_CHECKING:
+    from app_framework.distribution.copies.cluster_copies import ClusterCopies
+    from app_framework.messaging import Call
+
+
+async def answer_call(cluster: ClusterCopies, call: Call) -> bytes:
+    """Answer a forwarded read with the local cube. It is never forwarded again."""
+    data = b"".join([piece async for piece in ANSWERS.unpack(cluster.messenger, call.data)])
+    is_long = len(data) > LONG_BYTES
+    request = await run_aside(lambda: Request.parse(data), if_long=is_long)
+    copies = cluster.cubes.get(request.cube)
+    if copies is None or copies.read_status().state not in STATES:
+        raise ServiceUnavailableError(f"it {LOADING}")
+    if not copies.fits(request.model, request.rules):
+        raise ServiceUnavailableError(f"it {OTHER_RULES}")
+    try:
+        pieces = await _read(copies, request, is_long=is_long)
+    except QueryError as error:
+        pieces = [write_problems(error)]
+    return await ANSWERS.pack(cluster.messenger, pieces)
+
+
+async def _read(copies: CubeCopies, request: Request, *, is_long: bool) -> list[bytes]:
+    def check_size(size: int) -> None:
+        if size > (limit := copies.cluster.limits.bytes_max):
+            raise PartTooLargeError(limit, copies.node, "bytes")
+
+    if request.kind == "status":
+        return [write_line(status=write_json(copies.cluster.read_status()).decode())]
+    cube = copies.restrict(request.part)
+    if request.kind == "members":
+        members = await cube.members(**request.document)
+        return [write_line(members=members, missing=list_marks(members))]
+    if request.kind == "drillthrough":
+        cell, problems = await run_aside(lambda: read_drillthrough(request.document), if_long=is_long)
+        if problems:
+            raise QueryError.of(problems)
+        with await cube.drillthrough(keep_own_version(cell, copies)) as rows:
+            return await asyncio.to_thread(write_rows, rows, check_size)
+    query = await run_aside(lambda: keep_own_version(CubeQuery.parse(request.document), copies), if_long=is_long)
+    if request.kind == "explain":
+        return [write_line(explanation=await cube.explain(query))]
+    if request.kind == "query":
+        return await asyncio.to_thread(write_cells, await cube.query_arrow(query))
+    raise ServiceUnavailableError("it runs an earlier release")
