@@ -402,7 +402,8 @@ def _cure(error: DatabaseError, *, configured: bool) -> str:
         return f"Free up space on the disk of {error.folder} and restart; the data is unchanged."
     if advice := advise_on_disk(Path(error.path)):
         return f"{advice}. The data is unchanged."
-    if isinstance(error, DamagedDatabaseError) or "orrupt" in error.reason:
+    is_other_file = "not a valid DuckDB" in error.reason
+    if (isinstance(error, DamagedDatabaseError) and not is_other_file) or "orrupt" in error.reason:
         return "Keep the file and the .wal file beside it, and start with a copy of your last backup."
     if not configured:
         return f"Correct that, or use another file than {Path(error.path).name}."

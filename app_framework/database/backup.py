@@ -16,8 +16,8 @@ from app_framework.database.database import Database
 from app_framework.database.versions.database_copy import read_copy
 from app_framework.errors import UserError
 
-VERIFY_BYTES = 512 << 20
-"""The memory with which a new copy is read back, beside that of the database."""
+VERIFY_BYTES_MIN = 512 << 20
+"""The least memory with which a new copy is read back. It may use a quarter of what the database has."""
 
 
 class DatabaseBackups(BackupSource):
@@ -39,7 +39,9 @@ class DatabaseBackups(BackupSource):
         if position == state:
             return BackupContent(state, is_incremental=True, is_empty=True)
         copy = await database.copy_to(path).wait()
-        await asyncio.to_thread(read_copy, path, memory_limit=VERIFY_BYTES)
+        await asyncio.to_thread(
+            read_copy, path, memory_limit=max(VERIFY_BYTES_MIN, database._engine._memory_limit // 4)
+        )
         file["isDerived"] = database._is_derived  # a commit may have come before the copy
         facts = {"rows": copy.rows, "tables": copy.tables}
         return BackupContent({**file, "version": copy.version, "branches": copy.branches}, facts)

@@ -5,7 +5,9 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping, Sequence
 from functools import partial
+from pathlib import Path
 
+from app_framework._internal.damage import find_loss
 from app_framework.boot import Health, HealthIndicator, Metrics
 from app_framework.database.database import Database
 from app_framework.database.feeding.table_feed import TableFeed
@@ -28,6 +30,8 @@ class DatabaseHealth(HealthIndicator):
         """Run an empty query, and return some facts about the database."""
         if damage := self._database._engine.damage:
             return Health.down(str(damage))
+        if self._database._file_id and (loss := find_loss(Path(self._database.path))):
+            return Health.down(f"the open file {self._database.path} {loss}. Run 'af backup' before the node stops")
         self._database.ping()
         running, capacity = self._database.load
         details = {

@@ -366,7 +366,7 @@ class DatabaseProperties(ConfigProperties, prefix="database"):
 
     path: Literal[":memory:"] | ConfigPath = Field(
         default=":memory:",
-        description="Database file, created if it does not exist. `:memory:` stores nothing on disk.",
+        description="Database file, which the first start creates. `:memory:` stores nothing on disk.",
     )
     tables: dict[str, TableProperties] = Field(default_factory=dict, description="Tables by name.")
     references: tuple[str, ...] = Field(

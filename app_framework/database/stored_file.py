@@ -35,6 +35,8 @@ def open_listed(open_database: Callable[[], Database], path: Path, inventory: In
         try:
             database = _open_with_id(open_database)
         except DamagedDatabaseError as error:
+            if known is None:  # the path may be that of any other file
+                raise
             damage = describe_corruption(error.reason)
         else:
             is_other = known is not None and not known.is_derived and known.id != database._file_id

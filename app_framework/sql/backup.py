@@ -24,7 +24,7 @@ from app_framework._internal.damage import (
     find_loss,
 )
 from app_framework._internal.disk import measure_with_logs, size_of
-from app_framework._internal.inventory import Inventory
+from app_framework._internal.inventory import Inventory, create_file_id
 from app_framework.backup.errors import DamagedSourceError
 from app_framework.backup.source import SQLITE, BackupContent, BackupSource, choose_sql_kind, compare_counts
 from app_framework.errors import UserError
@@ -86,6 +86,12 @@ class SqliteBackups(BackupSource):
         self._is_unused = file is None
         self.kind = choose_sql_kind(database)  # type: ignore[misc]  # each database has a kind of its own
         self._file = file
+        self._inode = self._find_inode()
+
+    def _find_inode(self) -> int:
+        with suppress(OSError):
+            return self._file.path.stat().st_ino if self._file else 0
+        return 0
 
     @override
     async def write(self, name: str, position: Mapping[str, Any] | None, path: Path) -> BackupContent:
@@ -95,7 +101,10 @@ class SqliteBackups(BackupSource):
     def _copy(self, path: Path) -> BackupContent:
         file = self._file
         assert file is not None
-        id_ = file.record()
+        # If the file is deleted while the node runs, the next connection creates another one.
+        inode = self._find_inode() or self._inode
+        if id_ := file.record(create_file_id() if self._inode not in (0, inode) else ""):
+            self._inode = inode
         with closing(sqlite3.connect(path, isolation_level=None)) as target:
             if find_loss(file.path) and file.inventory.find(file.kind, file.path) is None:
                 target.execute("VACUUM")  # the application has not connected yet, so its database is an empty one
@@ -107,10 +116,14 @@ class SqliteBackups(BackupSource):
                 target.execute("PRAGMA journal_mode=DELETE")
         if damage := find_damage(path, _check_file):
             raise DamagedSourceError(str(file.path), damage)
-        with path.open("rb") as copy:
-            position = {"id": id_, "sha256": hashlib.file_digest(copy, "sha256").hexdigest()}
         with closing(sqlite3.connect(path)) as connection:
-            return BackupContent(position, {**_count_rows(connection), "database": file.name})
+            counts = _count_rows(connection)
+        with path.open("rb") as copy:
+            digest = hashlib.file_digest(copy, "sha256").hexdigest()
+        # Without tables it may have been emptied, so it does not continue the backups that have some.
+        return BackupContent(
+            {"id": id_ if counts["tables"] else "", "sha256": digest}, {**counts, "database": file.name}
+        )
 
     @override
     async def can_restore(self, name: str) -> bool:

@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 import shutil
+import subprocess
+import sys
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from app_framework.cluster.store.snapshot import read_snapshot
+from app_framework.testing import ContextRunner
 from tests.acceptance.cluster import Cluster, ClusterNode, cluster, until
 from tests.acceptance.processes import af
-from tests.acceptance.trouble import SmallDisk, lasting_disk
+from tests.acceptance.trouble import _ALONE, SmallDisk, _may_mount, lasting_disk
 
 pytestmark = pytest.mark.acceptance
 
@@ -155,6 +158,22 @@ def test_a_node_starts_on_a_full_disk_again_and_again(tmp_path: Path) -> None:
             disk.clear()
             until(lambda: all(node.put(place, {"value": 2}).is_success for place in places), "it goes on", node.log)
             node.kill()
+
+
+@pytest.mark.parametrize("folder", ["data", "data/documents", "volume"])
+def test_a_read_only_folder_is_named_and_not_taken_for_damage(tmp_path: Path, folder: str) -> None:
+    if not _may_mount():
+        pytest.skip("this user may not mount a disk, not even in a namespace of its own")
+    settings = "{app.data-dir: data, server.port: 0, database.path: volume/a.duckdb, documents.databases: {Shop: {}}}"
+    (tmp_path / "application.yml").write_text(settings)
+    with ContextRunner().installed().directory(tmp_path).yaml(settings).run():
+        pass
+    script = f"mount --bind -o ro {folder} {folder} && exec '{sys.executable}' -m app_framework run"
+    ended = subprocess.run(
+        [*_ALONE, "sh", "-c", script], cwd=tmp_path, capture_output=True, text=True, timeout=60, check=False
+    )
+    assert "is read-only for this user: mount its disk for writing" in " ".join(ended.stderr.split()), ended.stderr
+    assert "damaged" not in ended.stderr
 
 
 def free_bytes(disk: SmallDisk) -> int:

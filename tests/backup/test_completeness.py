@@ -92,3 +92,16 @@ def test_the_last_backup_of_a_database_expires_after_its_recorded_deletion(tmp_p
             http.post("/databases", json={"name": "Shop"}).raise_for_status()
             node.back_up(2)
     assert len([*node.backups.glob("databases/Shop/*-full")]) == 2
+
+
+def test_files_that_are_replaced_while_the_node_runs_keep_their_last_backup(tmp_path: Path) -> None:
+    node = LoneNode(tmp_path, {})
+    node.write_notes()
+    with node.run() as http:
+        node.back_up()
+        (good,) = node.backups.glob("sql-main/shop/*")
+        node.sqlite.parent.rename(tmp_path / "unmounted")
+        node.write_notes()
+        node.back_up(3)
+        assert f"{good.name} is the last backup of a file that was replaced" in read_alarms(http)
+        assert "shop.duckdb is missing" in read_alarms(http)

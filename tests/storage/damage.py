@@ -110,6 +110,7 @@ class LoneNode:
         installed = [each.target for each in discover_starters().auto_configurations]
         self.runner = ContextRunner(auto=[*installed, SqlAutoConfiguration]).properties({
             "app.name": "shop",
+            "management.endpoint.health.show-details": "always",
             "server": {"enabled": True, "port": 0},
             "app.data-dir": str(self.data),
             "database.path": str(folder / "volume/shop.duckdb"),

@@ -205,3 +205,19 @@ def test_large_replicas_are_replaced_while_they_run(
         shutil.rmtree(kept)
     distribution.advance(5)
     assert not read_alarms(a.client)
+
+
+@pytest.mark.slow
+def test_a_damaged_replica_hands_over_the_changes_that_only_it_has(distribution: DistributionTestHelper) -> None:
+    a, b = distribution.cluster(Application("shop"), 2, properties={"documents.databases.Shop.replication-factor": 2})
+    a.client.put("/databases/Shop/docs/old", json={"value": "x" * 5000 + "value-" * 3000}).raise_for_status()
+    distribution.advance(2)
+    distribution.stop(b)
+    a.client.put("/databases/Shop/docs/new", json={}).raise_for_status()
+    (file,) = folder_of(a).glob(REPLICAS[0])
+    distribution.stop(a)
+    damage(file, "zeros", random.Random(0))
+    distribution.start(a, b)
+    distribution.advance(15)
+    assert any(folder_of(a).glob(f"documents/damaged/*/{file.name}"))
+    assert all(node.client.get(f"/databases/Shop/docs/{id_}").is_success for node in (a, b) for id_ in ("old", "new"))
