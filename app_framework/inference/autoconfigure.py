@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from app_framework._internal.clock import Clock
 from app_framework._internal.progress import progress
-from app_framework.boot import Availability, Environment, bean, configuration
+from app_framework.boot import ApplicationContext, Availability, Environment, bean, configuration
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.database.database import Database
 from app_framework.database.model.schema import Table
@@ -40,18 +40,23 @@ class InferenceConfiguration:
 
     @bean(background=True)
     async def loaded_files(
-        self, properties: DatabaseProperties, clock: Clock, environment: Environment, availability: Availability
+        self,
+        properties: DatabaseProperties,
+        clock: Clock,
+        environment: Environment,
+        availability: Availability,
+        context: ApplicationContext,
     ) -> AsyncIterator[LoadedFiles]:
         """The files. If columns need a type, they are loaded again with it, as a saved application will load them."""
         load = asynccontextmanager(DatabaseAutoConfiguration().database)
-        async with load(properties, clock, environment, availability, [], [], []) as database:
+        async with load(properties, clock, environment, availability, context, [], [], []) as database:
             typed = await database.submit_job(
                 lambda reader: _add_types(reader, database, properties), INFERENCE_S_MAX
             ).wait()
             if typed is None:
                 yield LoadedFiles(database, properties.declared())
                 return
-        async with load(typed, clock, environment, availability, [], [], []) as database:
+        async with load(typed, clock, environment, availability, context, [], [], []) as database:
             yield LoadedFiles(database, typed.declared())
 
     @bean
