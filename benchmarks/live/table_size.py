@@ -61,7 +61,7 @@ def compare_small_actions(ground: Ground) -> Iterator[Sequence[Case]]:
                         CubeQuery(["units"], ["shop"], where={"channel": {"not": ["channel 1"]}}),
                     )
                 ),
-                {"DuckDB alone": _time(partial(large.database.query, _EXCLUDING))},
+                {"SQL written by hand": _time(partial(large.database.query, _EXCLUDING))},
                 Target(1.5),
             ),
             large.compare_scenario("scenario-aggregate", "from an aggregate", large.covered, Target(3)),
@@ -78,7 +78,7 @@ class _Shop:
     def __init__(self, stack: ExitStack, rows: int) -> None:
         self.database = stack.enter_context(_open(stack.enter_context(write_sales(rows))))
         self._replacements = islice(generate_upserts(rows), 1, None, 2)
-        self.plain, self.covered = map(self._build_cube, ("none", [["shop"]]))
+        self.plain, self.covered = self._build_cube("none"), self._build_cube([["shop"]])
         self.covered.aggregates.advance().result()
         for name in ("offer", "draft"):
             self.database.create_branch(name, follow=True).result()

@@ -99,7 +99,7 @@ class TableReload:
         saved = Savepoint(cursor).save_rows(table.name)
         pairs = self._write_pairs(saved[self._row_tables[0]])
         hiding = [rows for rows in self._row_tables[2:] if ID in (e.name for e in cursor.describe(saved[rows]))]
-        new_id = f"nextval('{META}.rows')" if hiding and not table.key else "NULL"
+        new_id = f"nextval('{META}.rows')" if hiding else "NULL"  # without ids, queries of branches compare keys
         cursor.execute(
             f"CREATE TABLE {present_rows(table)} AS SELECT n.* EXCLUDE ({_EXISTS}),"
             f" if({self._same}, o.{_FROM}, {version}) AS {_FROM}, if({self._same}, o.{_ID}, {new_id}) AS {_ID}"

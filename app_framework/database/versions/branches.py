@@ -5,7 +5,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import partial
+from itertools import pairwise
 from typing import TYPE_CHECKING, Literal
 
 from app_framework.database.model.changes import Condition
@@ -37,6 +39,9 @@ if TYPE_CHECKING:
 MASTER = "master"
 """The branch that is read and written by default."""
 
+GAPS_MAX = 16
+"""The most ranges of ids that a scan tests. Unlike a join, they cost nothing in blocks without a hidden row."""
+
 _ADDED, _LEFT_OUT = "+", "~"
 _FOLLOWS = ">"
 """Precedes the name of a following branch in the names of its tables, which have other columns."""
@@ -49,9 +54,12 @@ class OwnRows:
     added: str
     hidden: str  # has the values of `columns` in the rows of master that the branch leaves out
     columns: Sequence[str]
+    ids: frozenset[int] | None = None  # the ids of these rows, if they are few
 
     def subtract(self, rows: str) -> str:
         """Return those of master's rows that the branch keeps. They must have their ids."""
+        if self.ids is not None and len(gaps := _write_gaps(self.ids)) <= GAPS_MAX:
+            return f"(FROM {rows} WHERE {quote(ID)} IS NULL OR {' OR '.join(gaps)})"
         return _match(rows, "ANTI", self.hidden, self.columns)
 
     def intersect(self, rows: str) -> str:
@@ -218,20 +226,26 @@ class Overlay:
     def _find_own_rows(self, table: TableSchema, changed: int, keys: HiddenKeys | None) -> OwnRows:
         """Return the changes to a table in the form that is fastest to read, which hides rows by their ids."""
         own, hidden = self._describe_own_rows(table), self._left_out(table)
-        if keys is None or ID in own.columns:
+        if keys is None:
             return own
+        numbered = f"SELECT {quote(ID)} FROM {hidden} WHERE {quote(ID)} IS NOT NULL LIMIT {IDS_MAX + 1}"
+        stored = keys.find_stored_ids(self.branch, table.name, partial(self._cursor.rows, numbered))
+        if ID in own.columns:
+            return replace(own, ids=stored)
 
         def read(since: int | None) -> list[Row]:
             rows = present_rows(table) if changed <= self.branch.base else rows_at(table, self.branch.base, ID, FROM)
             rows = rows if since is None else f"(FROM {rows} WHERE {quote(FROM)} > {since})"
-            further = _match(own.intersect(rows), "ANTI", self._left_out(table), [ID])
-            return self._cursor.rows(f"SELECT {quote(ID)} FROM {further} LIMIT {IDS_MAX + 1}")
+            rows = own.intersect(rows)
+            rows = _match(rows, "ANTI", self._left_out(table), [ID]) if stored is None else rows
+            found = self._cursor.rows(f"SELECT {quote(ID)} FROM {rows} LIMIT {2 * IDS_MAX + 1}")
+            return [row for row in found if row[0] not in (stored or ())]
 
         if (ids := keys.find_ids(self.branch, table.name, changed, read)) is None:
             return own
         if ids:
             hidden = f"(SELECT {quote(ID)} FROM {hidden} UNION ALL SELECT unnest(CAST('{sorted(ids)}' AS BIGINT[])))"
-        return OwnRows(own.added, hidden, [ID])
+        return OwnRows(own.added, hidden, [ID], None if stored is None else stored | ids)
 
     def _list_left_out_columns(self, table: TableSchema) -> str:
         return names([ID, *table.columns] if self.branch.follows else [ID])
@@ -287,6 +301,17 @@ class Trunk:
         version = (self.version,)
         self.inserted.add(table.name)
         self._cursor.append(present_rows(table), [*table.columns, FROM], [row + version for row in rows])
+
+
+def _write_gaps(ids: frozenset[int]) -> list[str]:
+    """Return a condition for each range of other ids.
+
+    >>> _write_gaps(frozenset({1, 2, 7}))
+    ['"#id" BETWEEN 3 AND 6', '"#id" > 7']
+    """
+    ends = [0, *sorted(ids)]
+    inner = [f"{quote(ID)} BETWEEN {low + 1} AND {high - 1}" for low, high in pairwise(ends) if high > low + 1]
+    return [*inner, f"{quote(ID)} > {ends[-1]}"]
 
 
 def _match(rows: str, join: Literal["SEMI", "ANTI"], hidden: str, columns: Sequence[str]) -> str:

@@ -1,4 +1,4 @@
-"""Finds the rows that master has written with keys which a following branch hides.
+"""The ids of the rows that a branch hides, including those that master has written with a following branch's keys.
 
 Comparing all keys in each query would take several times as long as the query. A branch stores the ids of the rows that
 it has replaced, so only the rows that master has written since are compared, each of them once.
@@ -29,6 +29,15 @@ class HiddenKeys:
         self._first = branch
         self._initial = {branch.base: frozenset[int]()} if is_new else {}
         self._found: dict[str, dict[int, frozenset[int] | None]] = {}  # by table and version of master
+        self._stored: dict[str, tuple[int, frozenset[int] | None]] = {}  # by table, with the branch's last change
+
+    def find_stored_ids(self, branch: Branch, table: str, read: Callable[[], Sequence[Row]]) -> frozenset[int] | None:
+        """Return the ids that the branch has stored, None if there are too many. They are read once after a write."""
+        written, known = branch._changed or branch.version, self._stored.get(table)
+        if known is None or known[0] != written:
+            ids = frozenset(whole(row[0]) for row in rows) if len(rows := read()) <= IDS_MAX else None
+            known = self._stored[table] = written, ids
+        return known[1]
 
     def find_ids(
         self, branch: Branch, table: str, changed: int, read: Callable[[int | None], Sequence[Row]]

@@ -195,8 +195,9 @@ class CalendarReader:
         reader, database = MemberReader(self.cursor, rows, self.choose), self.kept.database
         name, members, days = _name_calendar(plan, source, valued), None, None
         is_newest = self.branch == MASTER and not self.view.sources
-        if is_newest and (known := self.kept.members.get(name)) and known.hold.version <= self.view.version:
-            members = reader.correct(known.members, ChangedRows(database, known.hold.version, self.view))
+        if (is_newest or self.view._branch) and (known := self.kept.members.get(name)):
+            changed = ChangedRows(database, known.hold.version, self.view)
+            members = reader.correct(known.members, changed) if changed.is_readable else None
             days = known.days if members == known.members else None
         members = reader.read() if members is None else members
         if days is None and len(members) <= DAYS_MAX:

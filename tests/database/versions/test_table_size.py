@@ -12,6 +12,7 @@ from app_framework._internal.disk import size_of
 from app_framework.database import Database, DatabaseLimits, Delete, Insert, ModelError, Source, Table
 from app_framework.database.engine.duckdb import Engine
 from app_framework.database.model.changes import Condition
+from app_framework.olap import Cube, CubeDefinition, CubeQuery
 
 NOTES = Table("notes", columns={"shop": "bigint"})
 
@@ -75,3 +76,19 @@ def test_the_rows_of_a_frozen_branch_are_left_alone_until_it_is_deleted(tmp_path
         assert database.query(removed) == [(5,)]
         database.delete_branch("closed").result()
         assert database.query(removed) == [(0,)]
+
+
+def test_a_following_branch_compares_no_keys_after_a_reload(tmp_path: Path, statements: list[str]) -> None:
+    with Database.open(tmp_path / "a.duckdb", tables=[write_sales(tmp_path, 5)]) as database:
+        database.create_branch("plan", follow=True).result()
+        database.commit([Insert("sales", [{"id": 1, "shop": 100}])], branch="plan")
+    with Database.open(tmp_path / "a.duckdb", tables=[write_sales(tmp_path, 6, "5 - range")]) as database:
+        cube = Cube.of(
+            CubeDefinition.of("c", base="sales", dimensions={"I": ["id"]}, measures={"total": {"sum": "shop"}}),
+            database,
+        )
+        for _ in range(2):
+            statements.clear()
+            assert cube.query_sync(CubeQuery(["total"], branch="plan")).rows == [(111,)]
+        assert statements
+        assert not [sql for sql in statements if "JOIN" in sql]

@@ -74,6 +74,10 @@ class LiveShop:
         self._copy.execute(f"DELETE FROM {table} WHERE {where}")
         return Delete(table, Condition(where))
 
+    def replace_sale(self) -> Insert:
+        """Return a change of one of the first sales."""
+        return self._insert("sales", [self._make_sale(self.random.randrange(30))])
+
     def replace_rows(self, tables: dict[str, list[dict[str, object]]]) -> None:
         """Forget the changes so far, and go on with other rows."""
         for name, rows in tables.items():

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
@@ -10,7 +11,7 @@ import pyarrow as pa
 import pytest
 from pyarrow import csv
 
-from app_framework.database import Database, DatabaseLimits, Delete, Insert, Source
+from app_framework.database import Database, DatabaseLimits, Delete, Insert, Source, Table
 from app_framework.database.commits import key_index
 from app_framework.database.model.keys import with_keys
 from app_framework.database.versions import branches, hidden_keys
@@ -80,3 +81,32 @@ def test_answers_of_branches(seed: int, tmp_path: Path, monkeypatch: pytest.Monk
                         shop.check(query, 0, cube.query_sync(CubeQuery.parse({**query, "branch": name})).rows)
             hits += sum(each["hits"] for each in cube.aggregates.describe()["aggregates"])
     assert hits
+
+
+@pytest.mark.slow
+def test_a_key_counts_once_while_master_and_the_branch_rewrite_it() -> None:
+    with Database.open(tables=TABLES, references=REFERENCES, limits=DatabaseLimits(versions_kept=1)) as database:
+        database.commit([Insert("sales", [{"id": key, "n": 1} for key in range(8)])])
+        database.create_branch("plan", follow=True).result()
+        cube = Cube.of(CUBE, database)
+        with ThreadPoolExecutor(2) as readers:
+            answers = [readers.submit(cube.query_sync, CubeQuery(["units"], branch="plan")) for _ in range(60)]
+            for step, answer in enumerate(answers[::2]):
+                database.commit([Insert("sales", [{"id": step % 8, "n": 1}])], branch="master" if step % 3 else "plan")
+                answer.result()
+        assert {answer.result().rows[0] for answer in answers} == {(8,)}
+
+
+@pytest.mark.parametrize("follow", [True, False])
+def test_a_branch_corrects_the_calendar_of_master(follow: bool) -> None:
+    measures = {"lines": {"count": "*"}, "to_date": {"cumulative": "lines", "level": "date"}}
+    model = CubeDefinition.of("c", base="t", dimensions={"T": {"date": "day", "levels": ["date"]}}, measures=measures)
+    with Database.open(tables=[Table("t", columns={"id": "int", "day": "date"}, key="id")]) as database:
+        database.commit([Insert("t", [{"id": day, "day": f"2026-01-0{day}"} for day in (1, 3)])])
+        database.create_branch("plan", follow=follow).result()
+        database.commit([Insert("t", [{"id": 1, "day": "2026-01-04"}])], branch="plan")
+        database.commit([Insert("t", [{"id": 5, "day": "2026-01-05"}])])
+        cube = Cube.of(model, database)
+        cube.query_sync(CubeQuery(["to_date"], ["date"]))
+        rows = cube.query_sync(CubeQuery(["to_date"], ["date"], branch="plan")).rows
+        assert [(day.day, lines) for day, lines in rows] == [(3, 1), (4, 2), (5, 3)][: 3 if follow else 2]

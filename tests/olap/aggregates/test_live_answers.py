@@ -113,6 +113,13 @@ def test_answers_and_members_of_a_query_cube(seed: int, distribution: Distributi
             members = front.client.get("/cubes/world/members", params={"level": level}).json()["members"]
             shop.check({"measures": [], "levels": [level], "where": {}}, database.version, zip(members))
     assert count_hits(cube)
+    data.run(lambda: (cube.aggregates.advance().result(), database.create_branch("plan").result()))
+    data.run(lambda: database.commit([shop.replace_sale()], branch="plan"))
+    shop.record(0)
+    distribution.advance(0.1)
+    hits, query = count_hits(cube), {"measures": ["units"], "levels": ["item"], "where": {}, "branch": "plan"}
+    shop.check(query, 0, post(front.client, "world", query, as_arrow=False)[1])
+    assert count_hits(cube) > hits
 
 
 def test_each_version_of_commits_that_share_a_transaction(seed: int) -> None:

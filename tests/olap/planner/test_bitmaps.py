@@ -113,7 +113,7 @@ def test_only_new_rows_are_read_to_widen_the_range(monkeypatch: pytest.MonkeyPat
         assert cube.query_sync(CubeQuery(measures=["small"], branch=branch)).rows == [(4,)]
         [look] = [sql for sql in statements if "max(" in sql]
         assert not look.endswith('FROM "t"')
-        assert "ANTI JOIN" not in look
+        assert "UNION ALL" not in look
         assert any(", 0, 900)" in sql for sql in statements)
 
 
