@@ -23,6 +23,7 @@ from app_framework.engines.engine import CellEngine, EngineSettings
 from app_framework.engines.translation import EngineQuery
 from app_framework.olap import CubeQuery, Manager
 from app_framework.olap.autoconfigure import OlapAutoConfiguration
+from app_framework.security.autoconfigure import SecurityAutoConfiguration
 from app_framework.testing import ContextRunner
 from benchmarks.comparison import Case, Target
 from benchmarks.machine import resident_memory_mb
@@ -150,7 +151,7 @@ def record_queries(
         sent.append(query)
         return run(query, timeout_s, time_zone)
 
-    auto = [DatabaseAutoConfiguration, EnginesAutoConfiguration, OlapAutoConfiguration]
+    auto = [DatabaseAutoConfiguration, EnginesAutoConfiguration, OlapAutoConfiguration, SecurityAutoConfiguration]
     runner = ContextRunner(auto=auto).directory(ROOT / "sample_app").profiles("clickhouse")
     with patch.object(engine, "run", record), runner.override(CellEngine, engine).run() as context:
         ask_cube(context, question)  # also compares the keys

@@ -12,6 +12,7 @@ from app_framework.engines.autoconfigure import EnginesAutoConfiguration
 from app_framework.olap import Cube, CubeQuery, Manager
 from app_framework.olap.autoconfigure import OlapAutoConfiguration
 from app_framework.olap.errors import QueryError
+from app_framework.security.autoconfigure import SecurityAutoConfiguration
 from app_framework.testing import ContextRunner
 from app_framework.verify.conditions import in_json
 from app_framework.verify.questions import Topics
@@ -20,7 +21,7 @@ SAMPLE = Path(__file__).parents[2] / "sample_app"
 TABLES = ("flights", "airlines", "airports", "planes", "weather")
 PART = "flight % 20 = 0"
 """The condition on the flights that are used."""
-AUTO = [DatabaseAutoConfiguration, EnginesAutoConfiguration, OlapAutoConfiguration]
+AUTO = [DatabaseAutoConfiguration, EnginesAutoConfiguration, OlapAutoConfiguration, SecurityAutoConfiguration]
 runner = ContextRunner(auto=AUTO)
 on_node = runner.directory(SAMPLE).properties({"database.tables.flights.source.where": PART})
 
