@@ -22,6 +22,7 @@ from app_framework.database.commits.integrity import ReferenceCheck, check_rows
 from app_framework.database.commits.key_index import KeyIndexes
 from app_framework.database.commits.request import CommitRequest, RejectsRecorder, check_few_rows
 from app_framework.database.commits.writer import Writer
+from app_framework.database.engine.absent_tables import refuse_absent_tables
 from app_framework.database.engine.inline import InlinePool
 from app_framework.database.engine.postponed import PostponedStatements
 from app_framework.database.engine.query_pool import PendingResult, QueryPool
@@ -312,7 +313,16 @@ class Database:
         Raises:
             OverloadedError: too many queries are running or waiting.
         """
-        return self.submit_job(lambda cursor: cursor.rows(sql, parameters, rows_max), timeout_s)
+
+        def run(cursor: Cursor) -> list[Row]:
+            refuse_absent_tables(cursor, sql, self.tables.values())
+            return cursor.rows(sql, parameters, rows_max)
+
+        return self.submit_job(run, timeout_s)
+
+    def _submit_stored(self, sql: str) -> PendingResult[list[Row]]:
+        """Queue a query for which a table is empty if only other nodes have a copy."""
+        return self.submit_job(lambda cursor: cursor.rows(sql))
 
     def submit_job(self, job: Callable[[Cursor], T], timeout_s: float | None = None) -> PendingResult[T]:
         """Put a job into the queue that runs one or more statements with a cursor of its own."""

@@ -41,7 +41,7 @@ class DatabaseHealth(HealthIndicator):
             "version": self._database.version,
             "queries": f"{running} of {capacity}",
         }
-        if parts := {name: str(table.parts) for name, table in self._database.tables.items() if table.parts}:
+        if parts := {name: str(table._placement) for name, table in self._database.tables.items() if table._placement}:
             details["parts"] = parts
         if self._lakes:
             details["lakes"] = {feed.table: feed.report() for feed in self._lakes}

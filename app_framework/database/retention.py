@@ -140,7 +140,9 @@ class RowRetention(Retention):
     @override
     async def _find_latest_day(self, today: date) -> date | None:
         rows = f"{quote(self._table)} WHERE {self._write_before(today + timedelta(days=1))}"
-        ((latest,),) = await self._database.submit(f"SELECT CAST(max({self._column}) AS DATE) FROM {rows}").wait()
+        ((latest,),) = await self._database._submit_stored(
+            f"SELECT CAST(max({self._column}) AS DATE) FROM {rows}"
+        ).wait()
         return latest if isinstance(latest, date) else None
 
     @override

@@ -13,7 +13,7 @@ import contextlib
 import logging
 from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from types import MappingProxyType
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 from typing_extensions import override
 
@@ -136,7 +136,7 @@ class Distribution(CubeSource):
     @property
     def query_cubes(self) -> Mapping[str, QueryCube]:
         """The cubes that answer from the data cubes of all nodes, by name."""
-        return MappingProxyType(self._query_cubes)
+        return MappingProxyType({name: self._find_answering(cube) for name, cube in self._query_cubes.items()})
 
     def __iter__(self) -> Iterator[str]:
         yield from self.data_cubes
@@ -148,7 +148,7 @@ class Distribution(CubeSource):
         Raises:
             NotDistributedError: the cube is neither.
         """
-        found = self._data_cubes.get(name) or self._query_cubes.get(name)
+        found = self._data_cubes.get(name) or self.query_cubes.get(name)
         if found is None:
             raise NotDistributedError(name, near_matches(name, [*self]))
         return found
@@ -251,6 +251,10 @@ class Distribution(CubeSource):
             for name, declared in self._query_cubes_declared.items()
         ]
         return self._copies.take_over([*((instead.get(cube.name, cube), [cube]) for cube in cubes), *joining])
+
+    def _find_answering(self, cube: QueryCube) -> QueryCube:
+        """Return a query cube as the manager has it. Over whole copies, that is its proxy."""
+        return cast("QueryCube", self._copies.proxies.get(cube.name, cube)) if self._copies else cube
 
     @property
     def _copied(self) -> Mapping[str, CubeCopies]:

@@ -11,6 +11,7 @@ from threading import Event
 from typing import TYPE_CHECKING, cast
 
 from app_framework.database.errors import EngineError, QueryTimeoutError
+from app_framework.olap.base_cube import as_base
 from app_framework.olap.cube import Cube
 from app_framework.olap.errors import QueryError
 from app_framework.olap.query import CubeQuery
@@ -372,6 +373,9 @@ def verify(
     """
     if isinstance(cube, Cube) and cube.outside is not None:
         reason = f"its rows are in engine {cube.outside.engine!r}; `af engines check` compares it with DuckDB"
+        return Report(cube.name, seed, not_checked={cube.name: reason})
+    if not as_base(cube)._reads_here():
+        reason = "this node has no current copy of its rows; verify it on a node that has one"
         return Report(cube.name, seed, not_checked={cube.name: reason})
     with ExitStack() as opened:
         try:

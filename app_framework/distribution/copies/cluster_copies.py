@@ -39,7 +39,6 @@ if TYPE_CHECKING:
     from app_framework.cluster.store.interface import ConsensusStore
     from app_framework.database import Database
     from app_framework.distribution.limits import DistributionLimits
-    from app_framework.distribution.query_cube import QueryCube
     from app_framework.messaging import Messenger
     from app_framework.messaging.bus import Message
     from app_framework.olap.cube import Cube
@@ -70,7 +69,7 @@ class ClusterCopies:
         self.cubes: Mapping[str, CubeCopies] = {}
         self.statuses: Mapping[str, NodeStatus] = {}
         self.is_open = False
-        self._proxies: Mapping[str, CopiedCube] = {}
+        self.proxies: Mapping[str, CopiedCube] = {}
         self._beacon = Beacon[str](self.messenger, self.limits.heartbeat_s, self.limits.suspect_s)
         self._incarnation, self._numbers = uuid4().hex, count()
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -83,21 +82,13 @@ class ClusterCopies:
         """Return proxies for the cubes that read a copied table. Each cube comes with those that it consists of."""
         proxies = {}
         for local, facts in cubes:
-            known = self._proxies.get(local.name)
+            known = self.proxies.get(local.name)
             if known is not None and known._local is local and known._copies.facts == facts:
                 proxies[local.name] = known
             elif facts and (copies := CubeCopies(local, facts, self)).copied:
                 proxies[local.name] = CopiedCube(local, copies)
-        self._proxies, self.cubes = proxies, {name: each._copies for name, each in proxies.items()}
+        self.proxies, self.cubes = proxies, {name: each._copies for name, each in proxies.items()}
         return cast("Mapping[str, Queryable]", proxies)
-
-    @staticmethod
-    def is_assembled(cube: QueryCube) -> bool:
-        """Return whether a cube over several fact tables knows all of them, or was stopped on purpose."""
-        if (registry := cube._registry) is None:
-            return cube.state == "stopped"
-        view = registry.view.newest
-        return len(view.published) == len(cube.applications) and not view.unread
 
     # -- announcements -------------------------------------------------------------------------------------------------
 

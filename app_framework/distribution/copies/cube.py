@@ -42,6 +42,8 @@ class CopiedCube:
         part: the part that `local` shows.
     """
 
+    __slots__ = ("_copies", "_dates", "_local", "_remote")
+
     def __init__(self, local: Queryable, copies: CubeCopies, part: ReadablePart = WHOLE) -> None:
         self._local = local
         self._copies = copies
@@ -55,6 +57,7 @@ class CopiedCube:
     query_arrow = _route_request("query_arrow")
     query_stream = _route_request("query_stream")
     explain = _route_request("explain")
+    explain_sync = _route_request("explain_sync")
     drillthrough = _route_request("drillthrough")
     drillthrough_sync = _route_request("drillthrough_sync")
     check = _route_request("check")
@@ -99,6 +102,9 @@ class CopiedCube:
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._local, name)
+
+    def __setattr__(self, name: str, value: object) -> None:
+        object.__setattr__(self if name in CopiedCube.__slots__ else self._local, name, value)
 
     def __repr__(self) -> str:
         return repr(self._local)

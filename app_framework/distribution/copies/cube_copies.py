@@ -79,7 +79,7 @@ class CubeCopies:
     def _find_state(self) -> str:
         if self.node not in self.nodes:
             return "unlisted"
-        if self._query_cube is not None and not self.cluster.is_assembled(self._query_cube):
+        if self._query_cube is not None and _is_assembling(self._query_cube):
             return "loading"
         state, followed = "current", self.cluster.followed
         for name in self._tables:
@@ -195,6 +195,17 @@ def list_common_nodes(groups: Iterable[Collection[str]]) -> tuple[str, ...]:
     """Return the nodes that are in all groups; none without groups."""
     sets = [set(each) for each in groups]
     return tuple(sorted(set.intersection(*sets))) if sets else ()
+
+
+def _is_assembling(cube: QueryCube) -> bool:
+    """Return whether a cube over several fact tables waits for one of them. It reports lasting faults by itself."""
+    if (registry := cube._registry) is None or cube._own is None:
+        return cube.state != "stopped"
+    view = registry.view.newest
+    return any(
+        each.is_waiting or not (each.trouble or str(each.id) in view.published or str(each.id) in view.refused)
+        for each in cube._own.list_cubes()
+    )
 
 
 def _digest(*values: object) -> str:

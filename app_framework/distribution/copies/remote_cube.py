@@ -56,6 +56,10 @@ class RemoteCube:
         """Return how the other node answers a query."""
         return dict((await self._send("explain", query))[0]["explanation"])
 
+    def explain_sync(self, query: CubeQuery) -> dict[str, object]:
+        """Explain a query, and block this thread until then."""
+        return self._run_from_thread(self.explain(query))
+
     async def drillthrough(self, drillthrough: Drillthrough) -> RowSet:
         """Return the rows that a cell counts."""
         return read_rows(self.copies.name, *await self._send("drillthrough", drillthrough))

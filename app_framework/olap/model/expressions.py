@@ -90,7 +90,7 @@ class ExpressionReader:
         if not self.checks_rows:
             return
         try:
-            breaches = [str(row[0]) for row in self.database.query(constraint.sql)]
+            breaches = [str(row[0]) for row in self.database._submit_stored(constraint.sql).result()]
         except (EngineError, QueryTimeoutError) as error:
             self.add(path, "INVALID_EXPRESSION", f"the rows cannot be checked: {error}")
             return

@@ -14,6 +14,7 @@ from app_framework.database.model.quoting import quote
 from app_framework.olap.base_cube import as_base
 from app_framework.olap.cube import Cube
 from app_framework.olap.query import CubeQuery
+from app_framework.verify.aggregations import NotVerifiedError
 from app_framework.verify.columns import NaiveColumns
 from app_framework.verify.trees.naive_tree import NaiveTree, Node
 
@@ -84,6 +85,8 @@ def read_nodes(cube: Queryable, tree: NaiveTree, versions: Mapping[str, int] | N
         tables = [f"{quote(name)} AS (FROM {rows})" for name, rows in view.sources.items() if rows != quote(name)]
         return cursor.rows(f"WITH {', '.join(tables)} {tree.select}" if tables else tree.select)
 
+    if versions and cube.node not in versions:
+        raise NotVerifiedError(f"its tree was read on node {min(versions)!r}. Send the request to that node")
     database, version = cube.database, versions and versions[cube.node]
     job = database.submit_job(lambda cursor: database.read(cursor, partial(run, cursor), version or None, branch))
     return cast("list[Node]", job.result())

@@ -1,0 +1,48 @@
+"""Refuses SQL over a table that is empty on this node, because only other nodes have a copy."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from app_framework.errors import UserError
+
+if TYPE_CHECKING:
+    from app_framework.database.engine.duckdb import Cursor
+    from app_framework.database.model.schema import TableSchema
+
+
+@dataclass(eq=False)
+class AbsentTableError(UserError):
+    """Raised when a query names such a table."""
+
+    code = "CONFLICT"
+    table: str
+    nodes: tuple[str, ...]  # the nodes with a copy
+
+    def __str__(self) -> str:
+        return (
+            f"This node has no copy of table {self.table!r}, which is on {', '.join(self.nodes)}. Query a cube, or add"
+            f" this node to `distribution.placement.{self.table}.nodes`."
+        )
+
+
+def refuse_absent_tables(cursor: Cursor, sql: str, tables: Iterable[TableSchema]) -> None:
+    """Raise `AbsentTableError` if a query names a table of which this node has no copy."""
+    if absent := {each.name: each._copy.nodes for each in tables if each._copy and not each._copy.is_stored}:
+        named = {*_list_table_names(cursor.parse(sql))}
+        for name, nodes in absent.items():
+            if name.lower() in named:
+                raise AbsentTableError(name, nodes)
+
+
+def _list_table_names(tree: object) -> Iterator[str]:
+    left = [tree]
+    while left:
+        if isinstance(node := left.pop(), list):
+            left += node
+        elif isinstance(node, dict):
+            left += node.values()
+            if node.get("type") == "BASE_TABLE":
+                yield node["table_name"].lower()
