@@ -51,6 +51,7 @@ from app_framework.database.errors import (
     ModelError,
     ModelProblem,
     NewerFormatError,
+    ResultTooLargeError,
 )
 from app_framework.database.feeding.lake_feed import LakeFeed
 from app_framework.database.feeding.table_feed import FIRST_COPY_S, TableFeed
@@ -310,6 +311,16 @@ class DatabaseAutoConfiguration:
     def explain_model(self, error: ModelError, environment: Environment) -> FailureAnalysis:
         """Show every mistake in a model with its place."""
         return explain_model(error, environment)
+
+    @failure_analyzer
+    def explain_memory(self, error: ResultTooLargeError) -> FailureAnalysis | None:
+        """Name the settings that help if loading the tables or building the cubes has run out of memory."""
+        if error.limit is not None:
+            return None
+        return FailureAnalysis(
+            "The start needs more memory than the database may use.",
+            "Raise `database.memory-limit`, or lower `database.threads`.",
+        )
 
     @failure_analyzer
     def explain_database(self, error: DatabaseError, environment: Environment) -> FailureAnalysis:

@@ -10,7 +10,9 @@ import duckdb
 import pytest
 
 from app_framework.database import Database, DatabaseLimits, Delete, Insert, ResultTooLargeError, Source, Table
+from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.database.model.changes import Condition
+from app_framework.testing import ContextRunner
 
 pytestmark = pytest.mark.slow
 
@@ -63,6 +65,15 @@ def test_a_log_that_needs_more_than_the_limit_is_replayed(tmp_path: Path, table:
 def test_a_start_without_enough_memory_names_the_cure(tmp_path: Path, table: Table) -> None:
     with pytest.raises(ResultTooLargeError, match=r"The start needs more memory.*Raise the limit"):
         Database.open(tmp_path / "a.duckdb", tables=[table], limits=DatabaseLimits(threads=1, memory_limit=1_000_000))
+    assert table.source is not None
+    settings = {"database.memory-limit": "1MB", "database.tables.t.source.parquet": table.source.files[0]}
+    failure = (
+        ContextRunner([DatabaseAutoConfiguration])
+        .properties({**settings, "database.path": str(tmp_path / "b")})
+        .fails()
+    )
+    assert "The start needs more memory" in failure.description
+    assert "Raise `database.memory-limit`" in failure.action
 
 
 @pytest.mark.acceptance
