@@ -31,21 +31,31 @@ class LocalKeyError(UserError):
         )
 
 
-def require_proof(folder: Path, proof: str) -> None:
-    """Raise `LocalKeyError` unless a client has read the key in a data folder."""
+def provide_key(folder: Path) -> Path:
+    """Return the file with the key of a data folder, and create it if it is missing or damaged."""
     path = folder.absolute() / FILE
     if size_of(path) != KEY_BYTES or not any(path.read_bytes()):
         folder.mkdir(parents=True, exist_ok=True)
         replace_file(path, secrets.token_bytes(KEY_BYTES))
+    return path
+
+
+def require_proof(path: Path, proof: str) -> None:
+    """Raise `LocalKeyError` unless a client has read the key in a file."""
     if not (proof.isascii() and secrets.compare_digest(proof, _digest(path))):
         raise LocalKeyError(path)
 
 
 def find_proof(refusal: str) -> str:
     """Return the proof for the key that a refusal names; empty if it names none that this user can read."""
-    if (found := _NAMED.search(refusal)) and not found[1].startswith(("\\\\", "//")):  # never a network share
+    return read_proof(found[1]) if (found := _NAMED.search(refusal)) else ""
+
+
+def read_proof(file: str) -> str:
+    """Return the proof for the key in a file that a node has named; empty if this user cannot read it."""
+    if Path(file).name == FILE and not file.replace("\\", "/").startswith("//"):  # never a network share
         with suppress(OSError):
-            return _digest(Path(found[1]))
+            return _digest(Path(file))
     return ""
 
 

@@ -20,7 +20,7 @@ from app_framework.backup.errors import (
     blame_backup,
 )
 from app_framework.backup.installation import NodeInstallation
-from app_framework.backup.local_key import require_proof
+from app_framework.backup.local_key import provide_key
 from app_framework.backup.source import KIND, BackupContent, BackupSource
 from app_framework.backup.storage import UNFINISHED
 from app_framework.errors import FrameworkError, UserError
@@ -97,9 +97,9 @@ class NodeBackups:
         for source in self.sources.values():
             await source._check_majority()
 
-    def require_local_proof(self, proof: str) -> None:
-        """Raise `LocalKeyError` unless a client has shown that it can read the data folder."""
-        require_proof(self._folder.parent, proof)
+    def provide_key(self) -> Path:
+        """Return the file by which a client shows that it can read the data folder."""
+        return provide_key(self._folder.parent)
 
     def find_source(self, kind: str, name: str) -> BackupSource:
         """Return the source of an item.

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
 from app_framework.backup.errors import blame_backup
-from app_framework.backup.local_key import find_proof
+from app_framework.backup.local_key import find_proof, read_proof
 from app_framework.backup.repository import Backup, BackupRepository, hash_of, write_file as write_file
 from app_framework.backup.source import SQLITE, BackupContent, BackupSource, is_file_kind
 from app_framework.client.errors import ProblemError, problem_error
@@ -53,7 +53,9 @@ class InterruptedRestoreError(InterruptedTransferError):
         )
 
 
-def back_up(client: Client, repository: BackupRepository, kind: str, name: str, *, incremental: bool) -> Backup:
+def back_up(
+    client: Client, repository: BackupRepository, kind: str, name: str, *, incremental: bool, key_file: str = ""
+) -> Backup:
     """Receive the backup of one thing, store it in a repository, and return it.
 
     Args:
@@ -62,9 +64,11 @@ def back_up(client: Client, repository: BackupRepository, kind: str, name: str, 
         kind: the kind of the thing.
         name: its name.
         incremental: whether to write only what has changed since the newest backup, if there is one.
+        key_file: the file with the key of the client's node, if it needs one. Other nodes name theirs when they refuse.
     """
+    first = {"proof": proof} if is_file_kind(kind) and kind != "nodes" and (proof := read_proof(key_file)) else {}
     try:
-        return _receive(client, repository, kind, name, {}, incremental=incremental)
+        return _receive(client, repository, kind, name, first, incremental=incremental)
     except ProblemError as error:
         if not (proof := find_proof(error.detail)):
             raise

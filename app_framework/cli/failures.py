@@ -71,10 +71,11 @@ def report(error: Exception, *, debug: bool) -> int:
 
 def _words(error: Exception) -> tuple[str, str]:
     from app_framework._internal.disk import (
+        LostFileError,
         is_full,  # it loads asyncio, which would be a fifth of the time of `af --help`
     )
 
-    if isinstance(error, CommandError):
+    if isinstance(error, CommandError | LostFileError):
         return error.description, error.action
     if isinstance(error, click.ClickException):
         context = getattr(error, "ctx", None)

@@ -2,13 +2,19 @@
 
 from __future__ import annotations
 
+import asyncio
 import random
 import re
 import shutil
+from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
 
+from app_framework import component
+from app_framework.errors import ServiceUnavailableError
+from app_framework.messaging import Messages, message, on_message
+from app_framework.sql import transaction
 from tests.storage.damage import SHOP, LoneNode, af, damage, fill, find_refused, read_alarms
 from tests.web.document_nodes import until
 
@@ -105,3 +111,39 @@ def test_files_that_are_replaced_while_the_node_runs_keep_their_last_backup(tmp_
         node.back_up(3)
         assert f"{good.name} is the last backup of a file that was replaced" in read_alarms(http)
         assert "shop.duckdb is missing" in read_alarms(http)
+
+
+@message("orders.placed")
+@dataclass
+class OrderPlaced:
+    number: int
+
+
+def test_waiting_events_are_delivered_after_a_restore(tmp_path: Path) -> None:
+    billed, is_open = [], False
+
+    @component
+    class Invoices:
+        @on_message(durable="invoices")
+        async def bill(self, order: OrderPlaced) -> None:
+            if not is_open:
+                raise ServiceUnavailableError("the bank is closed")
+            billed.append(order.number)
+
+    async def publish() -> None:
+        async with transaction():
+            await node.context[Messages].publish(OrderPlaced(7))
+
+    node = LoneNode(tmp_path, {"security.users.ada": {"password": "her-password", "roles": ["admin"]}})
+    node.runner = node.runner.sources(Invoices)
+    with node.run() as http:
+        asyncio.run_coroutine_threadsafe(publish(), node.context._loop).result()
+        assert http.post("/backups/sql-main/shop", json={}).status_code == 401
+        assert http.post("/backups/sql-main/shop", json={}, auth=("ada", "her-password")).is_success
+        node.back_up()
+    shutil.rmtree(node.sqlite.parent)
+    assert "app.db is missing" in node.runner.properties({"database.path": ":memory:"}).fails().description
+    shutil.rmtree(node.data)
+    is_open = True
+    with node.run({"backup.restore-from": str(node.backups)}):
+        until(lambda: billed == [7], "the event is delivered")

@@ -265,6 +265,6 @@ def find_expected_outcome(key: str, starters: set[str]) -> str:
     """Without its starter, a setting is refused, unless it is not about security and 0.3 started with it."""
     if not find_missing(SAMPLES[key].starters, starters):
         return "effect"
-    accepted_with = {"backup": "web", "documents": "studio", "management": "", "server.answer-cache": "web"}
+    accepted_with = {"backup": "web|sql", "documents": "studio", "management": "", "server.answer-cache": "web"}
     needed = "database" if key.startswith("database.tables") else accepted_with.get(key)
     return "refusal" if needed is None or find_missing(needed, starters) else "warning"

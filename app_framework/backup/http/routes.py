@@ -20,6 +20,7 @@ from starlette.responses import Response, StreamingResponse
 
 from app_framework._internal.features import Feature
 from app_framework.backup.errors import ItemExistsError, NodeWithoutBackupsError, NothingToBackUpError
+from app_framework.backup.local_key import require_proof
 from app_framework.backup.node import NodeBackups
 from app_framework.backup.repository import NODES, choose_file_name, hash_of
 from app_framework.backup.source import BackupContent
@@ -80,6 +81,8 @@ class BackupHead(RequestBody):
         "contents": [{"kind": str, "name": str}],
         "deleted": [str],
         "to": str,
+        "node": str,
+        "keyFile": str,
         "installation": {"id": str, "restoredFrom": str, "isUpgraded": bool},
     },
     "NO_QUORUM",
@@ -111,9 +114,20 @@ async def list_contents(
     contents = [*await backups.contents(), *((kind, name) for kind in kinds for name in nodes or [backups.node])]
     found = await backups.installation.find()
     installation = {"id": found.id, "restoredFrom": found.restored_from, "isUpgraded": found.is_upgraded}
+    needs_key = request.scope[REQUEST_CONTEXT].principal is None
+    key = str(backups.provide_key()) if needs_key and any(each._is_private for each in backups.sources.values()) else ""
     listed = [{"kind": kind, "name": name} for kind, name in contents]
     deleted = await backups._list_deleted_ids()
-    return json_response({"contents": listed, "deleted": deleted, "to": backups.address, "installation": installation})
+    return json_response(
+        {
+            "contents": listed,
+            "deleted": deleted,
+            "to": backups.address,
+            "node": backups.node,
+            "keyFile": key,
+            "installation": installation,
+        }
+    )
 
 
 @router.post("/backups/nodes/{node}")
@@ -146,7 +160,7 @@ async def back_up(kind: OtherKind, name: str, request: Request, backups: Backups
         return forwarded
     body = await _read_request(request)
     if backups.find_source(kind, name)._is_private and request.scope[REQUEST_CONTEXT].principal is None:
-        backups.require_local_proof(body.proof)
+        require_proof(backups.provide_key(), body.proof)
     return await send_backup(backups, kind, name, body)
 
 

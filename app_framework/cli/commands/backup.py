@@ -63,9 +63,10 @@ def _create(
                 )
         mark_deleted(repository, contents, listed.get("deleted", ()), datetime.now(UTC))
         for kind, name in wanted:
+            key_file = listed["keyFile"] if name == listed.get("node") else ""
             try:
                 with progress(f"Backing up {kind}/{name}"):
-                    done.append(back_up(client, repository, kind, name, incremental=incremental))
+                    done.append(back_up(client, repository, kind, name, incremental=incremental, key_file=key_file))
             except Exception as error:
                 problem = problem_of(error)
                 if problem is None:
