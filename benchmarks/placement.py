@@ -1,10 +1,10 @@
-"""A table with two copies on three nodes: the cost of a dashboard, the rows and memory of a node, and the failover."""
+"""A table on three nodes, divided or whole: the cost of queries, the rows and memory of a node, and the failover."""
 
 from __future__ import annotations
 
 import time
 from collections.abc import Iterator, Sequence
-from concurrent.futures import ProcessPoolExecutor
+from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
@@ -34,6 +34,10 @@ CUBE = {
     "dimensions": {level.title(): [level] for chart in CHARTS for level in chart},
     "measures": {"amount": {"sum": "amount"}, "sold": {"count": "*"}},
 }
+WHOLE = {"nodes": [*LAYOUT.nodes], "copies": "all"}
+SMALL = [CubeQuery(["amount", "sold"], ["kind"], where={"month": month}) for month in range(12)]
+READING_S = 6
+"""The time for which nodes are read after a kill. It covers the detection of the failure, and an election."""
 
 
 @contextmanager
@@ -81,6 +85,65 @@ def placed_nodes(ground: Ground, trials: int, tell: Tell) -> Sequence[Figure]:
         ),
         Figure("… exact answers after `kill -9` of a node", pauses, "s", Bound(5)),
     ]
+
+
+@contextmanager
+def whole_copies(ground: Ground) -> Iterator[Sequence[Case]]:
+    """Compare the processor time of three simulated nodes with whole copies with that of a node without placement."""
+    with _write_sales(ground) as file, DistributionTestHelper() as distribution:
+        settings = _configure(file) | {
+            "database.tables.few": {"source": {"parquet": file, "where": "id < 1000"}},
+            "schemas.Few": {"base": "few", "cubes": {"few": CUBE}},
+        }
+        del settings["distribution.placement.sales"]
+        placed = {name: {"distribution.placement": {"sales": WHOLE, "few": WHOLE}} for name in LAYOUT.nodes}
+        copy, *_, single = distribution.cluster(app, {**placed, "single": {}}, properties=settings)
+
+        def ask_each(node: Any, queries: Sequence[CubeQuery]) -> Any:
+            async def ask() -> Sequence[object]:
+                return [await node[Manager].query("few", each) for each in queries]
+
+            return node.run(ask())
+
+        def ask_all(node: Any, queries: Sequence[CubeQuery]) -> Any:
+            return node.run(node[Manager].query_all([("sales", each) for each in queries]))
+
+        yield [
+            replace(_case("", title, queries, partial(ask, copy), ("one node", partial(ask, single)), 1.1), name=name)
+            for name, title, queries, ask in (
+                ("whole-copies-small", "12 queries of 1,000 rows with whole copies", SMALL, ask_each),
+                ("whole-copies-dashboard", "dashboard with whole copies", DASHBOARD, ask_all),
+            )
+        ]
+
+
+def copied_nodes(ground: Ground, trials: int, tell: Tell) -> Sequence[Figure]:
+    """Kill the real node to which a fourth one forwards, while all others are read."""
+    failures, pauses = [], []
+    with _write_sales(ground) as file, RealDistribution(Path(file).parent) as distribution:
+        nodes = distribution.cluster(app, 4, properties=_configure(file) | {"distribution.placement.sales": WHOLE})
+        for _ in range(trials):
+            distribution.start()
+            (killed,) = nodes[-1].client.post("/cubes/sales/query", json={"measures": ["sold"]}).json()["versions"]
+            with ThreadPoolExecutor() as threads:
+                reading = [threads.submit(_keep_reading, each, ground.rows) for each in nodes if each.name != killed]
+                distribution.kill(killed)
+                reads = [read for each in reading for read in each.result()]
+            failures.append(sum(not is_exact for is_exact, _ in reads))
+            pauses.append(max(seconds for _, seconds in reads))
+            tell(f"{failures[-1]} of {len(reads)} reads failed around the end of {killed}")
+    return [
+        Figure("Whole copies: reads that fail on other nodes after `kill -9`", [sum(failures)], "", Bound(0)),
+        Figure("… slowest read, including those that were forwarded to the dead node", pauses, "s", Bound(5)),
+    ]
+
+
+def _keep_reading(node: Any, rows: int) -> list[tuple[bool, float]]:
+    """Return for each read whether it succeeded, and its duration."""
+    reads, end_s = [], time.monotonic() + READING_S
+    while (began_s := time.monotonic()) < end_s:
+        reads.append((_is_exact(node, rows), time.monotonic() - began_s))
+    return reads
 
 
 @contextmanager

@@ -41,7 +41,7 @@ from benchmarks.memory import memory_after_a_small_start, memory_after_the_suite
 from benchmarks.messages import messenger_request
 from benchmarks.periods import along_time
 from benchmarks.pivot import pivot_changes
-from benchmarks.placement import placed_dashboard, placed_nodes
+from benchmarks.placement import copied_nodes, placed_dashboard, placed_nodes, whole_copies
 from benchmarks.query_cubes import processor_time
 from benchmarks.readers import readers_and_writer
 from benchmarks.relational import relational_copy
@@ -241,12 +241,15 @@ thread. The processor time of the node includes HTTP, and that of DuckDB does no
 Two data nodes are processes with one engine thread and half of the {rows} rows each. They answer over NATS to a query
 cube in the measuring process. The reference is a cube in that process with all rows and two threads. A data node that
 joins is timed until its rows appear in the answers of the query cube. Processor time is that of two data nodes and the
-query cube together, all in one process. A placed table has two copies on three nodes.""",
+query cube together, all in one process. A placed table has two copies on three nodes. Whole copies are on three
+simulated nodes, and their reference is a fourth one without placement.""",
         {
             "distributed": Comparison(two_nodes, 40),
             "query-cubes": Comparison(processor_time),
             "placed-dashboard": Comparison(placed_dashboard),
             "placed-nodes": Experiment(placed_nodes, 3),
+            "whole-copies": Comparison(whole_copies),
+            "copied-nodes": Experiment(copied_nodes, 3),
             "partials": Comparison(large_partials),
             "late-node": Experiment(late_nodes, 2),
             "helper-tests": Experiment(helper_tests, 1),

@@ -51,6 +51,8 @@ def test_distributed_cubes_are_measured_alone_when_they_are_named() -> None:
         "query-cubes",
         "placed-dashboard",
         "placed-nodes",
+        "whole-copies",
+        "copied-nodes",
         "partials",
         "late-node",
         "helper-tests",
