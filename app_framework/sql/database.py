@@ -32,6 +32,7 @@ from app_framework.sql.session_classes import AsyncModelSession
 from app_framework.sql.session_makers import AsyncSessionMaker, SessionMaker
 from app_framework.sql.sqlite import READ_ONLY, WRITES_FIRST as WRITES_FIRST, SqliteFile
 from app_framework.sql.sqlite_source import require_file
+from app_framework.sql.switchover import CONNECTION_AGE_S_MAX, ServerRole
 from app_framework.sql.transactions import Transaction, note_commit
 from app_framework.sql.waiting import spare_thread
 
@@ -126,6 +127,7 @@ class SqlDatabase:
         self._after_use: Callable[[], object] | None = None  # called when a connection returns, until it succeeds
         self._is_sqlite = settings.url.get_backend_name() == "sqlite"
         self._file = SqliteFile(settings.section, settings.pool_timeout_s)
+        self._role = ServerRole(settings.section, settings.url)
         self._bound_to: AsyncConnection | Connection | None = None
         self._background_write = threading.Lock()  # held by threads that write unless a test is running
         if self._is_sqlite and settings.creates_file and not str(settings.url.database).startswith("file:"):
@@ -276,6 +278,7 @@ class SqlDatabase:
             "max_overflow": 0,
             "pool_timeout": self.settings.pool_timeout_s,
             "pool_pre_ping": True,  # the server may have been restarted
+            "pool_recycle": -1 if self._is_sqlite else CONNECTION_AGE_S_MAX,
             "pool_logging_name": self.settings.section,
             "hide_parameters": True,  # the values of a statement stay out of the log
             "connect_args": arguments,
@@ -299,6 +302,7 @@ class SqlDatabase:
             mysql.guard_transactions(engine, self.settings.section)
         event.listen(engine, "after_cursor_execute", count_write)
         _recognize_lost_servers(engine, self.settings.section)
+        self._role.watch(engine)
         if self.settings.slow_s:
             _log_slow_statements(engine, self.settings)
 

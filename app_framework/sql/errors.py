@@ -10,6 +10,7 @@ FrameworkError
 └── ServiceUnavailableError
     ├── BusyDatabaseError          another transaction writes to an SQLite file; also an `OperationalError`
     ├── NoFreeConnectionError      all connections are in use; names the property
+    ├── ReadOnlyDatabaseError      the server accepts no writes, as during a switchover; also an `OperationalError`
     └── UnreachableDatabaseError   a database accepts no connection, or has ended one; also an `OperationalError`
 """
 
@@ -18,7 +19,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from sqlalchemy.exc import OperationalError
+from sqlalchemy.exc import InternalError, OperationalError
 
 from app_framework.errors import FrameworkError, RolledBackError, ServiceUnavailableError
 
@@ -108,6 +109,24 @@ class BusyDatabaseError(OperationalError, ServiceUnavailableError):
             f"the SQLite database is locked: another transaction in `{self.section}` has written since this one began "
             f"to read, or has kept the lock for longer than `{self.section}.pool-timeout`. Try again"
         )
+
+
+class ReadOnlyDatabaseError(OperationalError, InternalError, ServiceUnavailableError):
+    """Raised when a write reaches a read-only server. Its bases are the errors that the drivers have for that.
+
+    Args:
+        section: the section of the database.
+        reason: the error of the driver.
+    """
+
+    code = ServiceUnavailableError.code
+
+    def __init__(self, section: str, reason: BaseException) -> None:
+        super().__init__(None, None, reason)
+        self.section = section
+
+    def __str__(self) -> str:
+        return f"the database of `{self.section}` is read-only now. Try again when its address leads to the primary"
 
 
 class UnreachableDatabaseError(OperationalError, ServiceUnavailableError):

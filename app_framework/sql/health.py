@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 class SqlHealth(HealthIndicator):
-    """UP while the database answers. UNKNOWN while all connections are in use."""
+    """UP while the database answers, unless it has begun to refuse writes. UNKNOWN while all connections are in use."""
 
     def __init__(self, database: SqlDatabase) -> None:
         self._database = database
@@ -30,7 +30,10 @@ class SqlHealth(HealthIndicator):
             return Health.unknown(reason=str(error), system=system)
         except (SQLAlchemyError, OSError) as error:
             return Health.down(getattr(error, "orig", None) or error, system=system)
-        return Health.up(system=system)
+        role, section = self._database._role, self._database.settings.section
+        if role.has_lost_primary:
+            return Health.down(f"the server has become read-only. Let {section}.url lead to the primary", system=system)
+        return Health.up(system=system, readOnly=True) if role.is_read_only else Health.up(system=system)
 
 
 class SqlTablesHealth(HealthIndicator):

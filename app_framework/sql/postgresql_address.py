@@ -9,6 +9,7 @@ PgBouncer, gives each transaction another connection, which lacks the statement 
 
 from __future__ import annotations
 
+import os
 from collections.abc import Collection
 from typing import Any
 from urllib.parse import urlencode
@@ -24,6 +25,7 @@ LOST_SERVER = {
     "tcp_user_timeout": 60_000,  # milliseconds
 }
 """Parameters of libpq that end a connection within a minute if the server is gone without a word."""
+SERVER_CHOICE = "target_session_attrs"
 SSL_MODES = ("disable", "allow", "prefer", "require", "verify-ca", "verify-full")
 
 _OF_SQLALCHEMY = {"host", "port", "plugin"}
@@ -35,7 +37,7 @@ _IN_ASYNCPG_ADDRESS = {
 }
 _OF_ASYNCPG = {
     *("user", "password", "passfile", "database", "service", "servicefile", "dsn", "ssl", "command_timeout"),
-    *("target_session_attrs", "krbsrvname", "gsslib"),
+    *(SERVER_CHOICE, "krbsrvname", "gsslib"),
 }
 _ASYNCPG_NUMBERS = {
     *("timeout", "statement_cache_size", "prepared_statement_cache_size"),
@@ -83,6 +85,13 @@ def convert_for_libpq(url: URL) -> URL:
     _read_ssl(given)
     query = {name: url.query.get(name, given[name]) for name in sorted(given.keys() & _libpq_names())}
     return url.set(drivername="postgresql+psycopg", query=query)
+
+
+def has_open_choice(url: URL) -> bool:
+    """Return whether an address has several hosts, and does not say which of them to use."""
+    hosts = ",".join(url.normalized_query.get("host", [url.host or ""]))
+    is_chosen = SERVER_CHOICE in url.query or "PGTARGETSESSIONATTRS" in os.environ
+    return url.get_backend_name() == "postgresql" and "," in hosts and not is_chosen
 
 
 def _for_psycopg(given: dict[str, str], wait_s: int) -> dict[str, Any]:

@@ -201,7 +201,6 @@ class PostgresQuery(TableQuery):
     """A query of PostgreSQL, which sends many rows as text, with all their digits."""
 
     def _begin(self, connection: Connection) -> None:
-        # After SQLAlchemy's option, the connection would begin its transactions READ WRITE, which a standby refuses.
         connection.execute(text("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY"))
         connection.execute(text(_NOTATION))
 

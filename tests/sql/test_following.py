@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import logging
-import shutil
-import tempfile
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -33,8 +31,8 @@ from app_framework.sql.health import SqlTablesHealth
 from app_framework.sql.table_query import PostgresQuery
 from app_framework.sql.tables import SqlTables
 from app_framework.testing import ContextRunner, fresh_database
-from app_framework.testing.sql import PostgresServer
 from tests.examples import sample
+from tests.sql.replication import run_server
 from tests.sql.test_tables import copying, rows, until
 
 ROWS = "INSERT INTO orders SELECT i, i FROM generate_series(1, 199, 6) AS i"
@@ -568,27 +566,9 @@ def test_af_migrate_upgrades_released_triggers_before_it_migrates(source: Source
 # -- other servers -----------------------------------------------------------------------------------------------------
 
 
-@contextmanager
-def running(*settings: str, copy_of: PostgresServer | None = None, options: tuple[str, ...] = ()) -> Iterator[Any]:
-    """Yield a new server, or one that is started from a base backup of another."""
-    with tempfile.TemporaryDirectory(prefix="pg-") as folder:
-        server = PostgresServer(Path(folder))
-        if copy_of is not None:
-            shutil.rmtree(Path(folder, "data"))
-            program = server._program.with_name("pg_basebackup")
-            server._run(program, "-d", copy_of.address, "-D", "data", "-c", "fast", "--no-sync", *options)
-        with Path(folder, "data", "postgresql.conf").open("a", encoding="utf-8") as file:
-            file.writelines(f"{each}\n" for each in settings)
-        server.start()
-        try:
-            yield server
-        finally:
-            server.stop()
-
-
 @pytest.mark.acceptance
 def test_a_standby_yields_each_change_once(full_reads: list[str], caplog: pytest.LogCaptureFixture) -> None:
-    with running() as first, running(copy_of=first, options=("-R",)) as second:
+    with run_server() as first, run_server(copy_of=first, options=("-R",)) as second:
         primary, standby = Source(first.address), Source(second.address)
         primary.create()
         until(lambda: standby.run("SELECT count(*) FROM pg_trigger") == [(5,)])
@@ -610,7 +590,7 @@ def test_a_standby_yields_each_change_once(full_reads: list[str], caplog: pytest
 @pytest.mark.acceptance
 @pytest.mark.parametrize("shape", ["plain", "partitioned"])
 def test_a_logical_subscriber_can_be_followed(shape: str) -> None:
-    with running("wal_level = logical") as server, fresh_database(server.address) as address:
+    with run_server("wal_level = logical") as server, fresh_database(server.address) as address:
         publisher, subscriber = Source(server.address), Source(address)
         publisher.run(PLAIN, "CREATE PUBLICATION shop FOR TABLE orders")
         publisher.run("SELECT pg_create_logical_replication_slot('shop', 'pgoutput')")
