@@ -70,6 +70,12 @@ async def wait_briefly(event: asyncio.Event, seconds: float) -> None:
             await event.wait()
 
 
+def is_cancelling() -> bool:
+    """Return whether the current task was cancelled, and not only something that it waits for."""
+    current = asyncio.current_task()
+    return current is None or current.cancelling() > 0
+
+
 def loop_time_s() -> float:
     """Return the time of the event loop, which tests can control."""
     return asyncio.get_running_loop().time()

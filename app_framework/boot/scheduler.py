@@ -13,8 +13,10 @@ from datetime import datetime, timedelta
 from logging import getLogger
 from typing import Protocol
 
+from app_framework._internal.background import is_cancelling
 from app_framework._internal.clock import Clock
 from app_framework._internal.error_monitors import report_error
+from app_framework._internal.job_exits import contain_exit
 from app_framework.boot.decorators import ScheduledMark
 from app_framework.boot.events import Events, Ready
 from app_framework.boot.lifecycle import Lifecycle
@@ -42,7 +44,7 @@ class TaskClaim(Protocol):
     interrupted: str
 
     async def finish(self, *, failed: bool) -> None:
-        """Record that the run has ended."""
+        """Record that the run has ended. If it has failed because its task is cancelled, it counts as interrupted."""
 
 
 class TaskClaims(Protocol):
@@ -257,9 +259,7 @@ class Scheduler(Lifecycle):
         task.runs += 1
         try:
             async with task.turn:
-                answer = task.run() if inspect.iscoroutinefunction(task.run) else await asyncio.to_thread(task.run)
-                if inspect.isawaitable(answer):  # also that of an `async def` behind an ordinary decorator
-                    await answer
+                await contain_exit(_call(task.run))
         except Exception as error:
             report_error(error)
             task.failures += 1
@@ -304,3 +304,14 @@ class Scheduler(Lifecycle):
         with suppress(TimeoutError):
             await asyncio.wait_for(self._stopping.wait(), seconds)
         return self._stopping.is_set()
+
+
+async def _call(run: Callable[[], object]) -> None:
+    try:
+        answer = run() if inspect.iscoroutinefunction(run) else await asyncio.to_thread(run)
+        if inspect.isawaitable(answer):  # also that of an `async def` behind an ordinary decorator
+            await answer
+    except asyncio.CancelledError as error:
+        if is_cancelling():
+            raise
+        raise RuntimeError("the task awaited something that was cancelled") from error

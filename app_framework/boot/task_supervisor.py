@@ -11,6 +11,7 @@ from datetime import datetime
 from enum import StrEnum
 from logging import getLogger
 
+from app_framework._internal.background import is_cancelling
 from app_framework._internal.clock import Clock
 from app_framework._internal.error_monitors import report_error
 from app_framework.boot.decorators import BackgroundTaskMark
@@ -203,7 +204,7 @@ class TaskSupervisor(Lifecycle):
             if self._failures is not None:
                 self._failures.add(1, task.name)
             limit = task.mark.max_restarts
-            is_ending = self._is_stopping or _is_cancelled()  # the work may fail while it handles its cancellation
+            is_ending = self._is_stopping or is_cancelling()  # the work may fail while it handles its cancellation
             if is_ending or (limit is not None and task.failures_in_a_row > limit):
                 break
             first_s = task.mark.delay.total_seconds()
@@ -235,18 +236,12 @@ async def _failure(work: Callable[[], Awaitable[object]]) -> Exception | None:
             raise TypeError("a background task must be an `async def`, because only that can be cancelled")
         await answer
     except asyncio.CancelledError as error:
-        if _is_cancelled():
+        if is_cancelling():
             raise
         return RuntimeError(f"something that it waited for was cancelled{f': {error}' if str(error) else ''}")
     except Exception as error:
         return error
     return None
-
-
-def _is_cancelled() -> bool:
-    """Return whether the current task was cancelled, and not only something that it waits for."""
-    current = asyncio.current_task()
-    return current is None or current.cancelling() > 0
 
 
 def _log_failure(task: BackgroundTask, consequence: str, error: Exception | None) -> None:

@@ -9,7 +9,7 @@ from contextlib import suppress
 from datetime import datetime
 from typing import Any
 
-from app_framework._internal.background import BackgroundTasks
+from app_framework._internal.background import BackgroundTasks, is_cancelling
 from app_framework._internal.clock import Clock, SystemClock
 from app_framework.cluster.errors import ConflictError
 from app_framework.cluster.state.clocks import ClockComparison, ClusterClock, CompareClocks
@@ -125,6 +125,8 @@ class ClusterTaskClaim:
     async def finish(self, *, failed: bool) -> None:
         """Store the result of the run, and release the lease."""
         self._tasks.cancel()
+        if failed and is_cancelling():  # the lease runs out as after a crash, since a thread goes on until the exit
+            return
         with suppress(ConflictError, FrameworkError):
             await self._write("failed" if failed else "done")
         await self._lease.release()

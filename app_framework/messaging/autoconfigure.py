@@ -193,9 +193,19 @@ class MessagingAutoConfiguration:
         return messengers.default
 
     @bean(on_component(Messengers))
-    def message_drain(self, messengers: Messengers, properties: MessagingProperties) -> MessageDrain:
+    def message_drain(
+        self, messengers: Messengers, properties: MessagingProperties, environment: Environment
+    ) -> MessageDrain:
         """Wait for running handlers when the node stops."""
-        return MessageDrain(messengers, properties.drain_timeout.total_seconds())
+        drain_s = properties.drain_timeout.total_seconds()
+        phase_s = environment.bind(AppProperties).lifecycle.timeout_per_phase.total_seconds()
+        if drain_s > phase_s and environment.contains("messaging.drain-timeout"):
+            _logger.warning(
+                "messaging.drain-timeout is %g s, but app.lifecycle.timeout-per-phase cuts it short after %g s. Raise "
+                "that too, and the time that systemd, Docker or Kubernetes waits before it kills the process",
+                *(drain_s, phase_s),
+            )
+        return MessageDrain(messengers, drain_s)
 
     @bean(on_component(Messengers))
     def handler_shutdown(self, drain: MessageDrain) -> HandlerShutdown:

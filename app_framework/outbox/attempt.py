@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import concurrent.futures
 import contextvars
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
 from functools import partial
 from typing import Any
@@ -14,6 +14,7 @@ from sqlalchemy.pool import PoolProxiedConnection
 from sqlalchemy.util import await_only
 
 from app_framework._internal.daemon_threads import DaemonThread
+from app_framework._internal.job_exits import contain_exit
 from app_framework.boot.units.functions import call_in_thread
 from app_framework.outbox.limits import SharedLimits
 from app_framework.sql.connection_guard import GUARD, cut_connection
@@ -54,7 +55,12 @@ class Attempt:
         self._connections: list[PoolProxiedConnection] = []
         self._is_admitted = self._is_overdue = self._is_abandoned = False
 
-    async def run(self, work: Callable[[], Awaitable[None]]) -> None:
+    @property
+    def has_running_thread(self) -> bool:
+        """True while the listener's thread runs, also after the attempt was cancelled."""
+        return self._thread_ended is not None and not self._thread_ended.done()
+
+    async def run(self, work: Callable[[], Coroutine[Any, Any, None]]) -> None:
         """Do the work of the attempt, in a task of its own.
 
         Raises:
@@ -64,7 +70,7 @@ class Attempt:
         self._timer = self._loop.call_later(self._timeout_s, self._expire)
         try:
             async with self._deadline:
-                await work()
+                await contain_exit(work())
         except Exception:
             if not self._deadline.expired():
                 raise

@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator
 from typing import TYPE_CHECKING
 
 from app_framework._internal.lazy_exports import lazy_exports
+from app_framework._internal.private_state import PrivateState
 from app_framework.boot import (
     ApplicationContext,
     ConditionContext,
@@ -67,7 +68,7 @@ class OutboxAutoConfiguration:
         from app_framework.outbox.publisher import Outbox
         from app_framework.outbox.sessions import Sessions
         from app_framework.outbox.subscriptions import Subscriptions
-        from app_framework.outbox.tables import check_writable, is_forbidden, prepare_tables
+        from app_framework.outbox.tables import check_writable, is_forbidden
         from app_framework.sql.properties import MAIN
 
         database, subscriptions = databases[MAIN], Subscriptions.of(context)
@@ -77,11 +78,12 @@ class OutboxAutoConfiguration:
             raise ConfigurationError(
                 [ConfigProblem("bad-value", mistake, context.environment.origin(key), (), action, key=key)]
             )
+        sessions = Sessions(database)
         try:
-            await prepare_tables(database)
+            await sessions.prepare()
             if context._is_node:
-                await database.run(check_writable)
-            await database.run(subscriptions.record if context._is_node else subscriptions.read)
+                await sessions.run(check_writable)
+            await sessions.run(subscriptions.record if context._is_node else subscriptions.read)
         except Exception as error:
             if not is_forbidden(error):
                 raise
@@ -94,7 +96,6 @@ class OutboxAutoConfiguration:
             _logger.warning("%s", problem)  # all listeners are switched off, and it may never publish for them
             yield None
             return
-        sessions = Sessions(database)
         try:
             yield Outbox(context.application_name, sessions, subscriptions, properties)
         finally:
@@ -108,6 +109,7 @@ class OutboxAutoConfiguration:
         messenger: Messenger,
         properties: MessagingProperties,
         metrics: Metrics | None,
+        private: list[PrivateState],
     ) -> DurableEvents | None:
         """The delivery of stored events."""
         from app_framework.outbox.health import add_metrics
@@ -115,7 +117,7 @@ class OutboxAutoConfiguration:
 
         if outbox is None:
             return None
-        events = DurableEvents(outbox, context, messenger, properties)
+        events = DurableEvents(outbox, context, messenger, properties, private)
         if metrics is not None:
             add_metrics(metrics, events)
         return events

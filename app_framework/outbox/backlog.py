@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Collection
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import Any
 
 import sqlalchemy as sa
 
 from app_framework.outbox.queue import unpark_next
+from app_framework.outbox.retirement import IS_SET_ASIDE
 from app_framework.outbox.tables import delayed, deliveries
 
 LETTERS_SHOWN = 100
@@ -31,11 +32,12 @@ class Backlog:
     age_s: float = 0.0  # the age of the oldest waiting one
     error: str | None = None  # that of one which will be tried again
     delayed: int = 0  # the events that are not due yet, which do not count as waiting
+    set_aside: dict[str, int] = field(default_factory=dict)  # the events of retired types, by type
 
     @property
     def total(self) -> int:
         """The number of all stored events."""
-        return self.waiting + self.dead + self.delayed
+        return self.waiting + self.dead + self.delayed + sum(self.set_aside.values())
 
 
 def count_backlogs(connection: sa.Connection, application: str, now_s: float) -> dict[str, Backlog]:
@@ -55,9 +57,12 @@ def count_backlogs(connection: sa.Connection, application: str, now_s: float) ->
         target: Backlog(waiting, dead, active, running, max(0.0, now_s - (oldest_s or now_s)), error)
         for target, waiting, dead, active, running, oldest_s, error in found
     }
-    later = sa.select(delayed.c.target, count()).where(delayed.c.application == application).group_by(delayed.c.target)
-    for target, number in connection.execute(later):
-        backlogs[target] = replace(backlogs.get(target, Backlog()), delayed=number)
+    groups = (delayed.c.target, delayed.c.type)
+    later = sa.select(*groups, count(), count().filter(IS_SET_ASIDE)).where(delayed.c.application == application)
+    for target, subject, number, retired in connection.execute(later.group_by(*groups)):
+        before = backlogs.get(target, Backlog())
+        set_aside = before.set_aside | ({subject: retired} if retired else {})
+        backlogs[target] = replace(before, delayed=before.delayed + number - retired, set_aside=set_aside)
     return backlogs
 
 

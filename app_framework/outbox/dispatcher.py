@@ -61,6 +61,7 @@ class Dispatcher:
         self._sessions, self._limits, self._clock, self._poll_s = sessions, limits, queue.clock, poll_s
         self._claimed: deque[Claim] = deque()  # those that wait for a worker
         self._returned: list[Claim] = []  # those that have to be released
+        self._in_threads: set[int] = set()  # the ids of those whose threads outlive the stop
         self._tasks = BackgroundTasks(f"durable events for {target.name}")
         self._workers: set[asyncio.Task[None]] = set()
         self._overdue: set[asyncio.Task[None]] = set()  # former workers, which wait for their threads
@@ -104,8 +105,9 @@ class Dispatcher:
             if busy := self._workers | self._overdue:
                 await asyncio.wait(busy, timeout=drain_timeout_s)
         finally:
+            self._returned += self._claimed
+            self._claimed.clear()
             await self._tasks.stop()
-        self._returned += self._claimed
         await self.release_claims()
 
     async def release_claims(self) -> None:
@@ -113,8 +115,11 @@ class Dispatcher:
         claims, self._returned = self._returned, []
         if claims:
             try:
-                await self._sessions.commit(self._queue.release, claims)
+                await self._sessions.commit(self._queue.release, claims, self._in_threads)
                 self.wake()
+            except asyncio.CancelledError:
+                self._returned += claims
+                raise
             except Exception as error:
                 self._returned += [each for each in claims if each.claimed_until > self._clock.now_s()]
                 _logger.warning("events for %s cannot be released now: %s", self.target.name, describe_error(error))
@@ -138,7 +143,7 @@ class Dispatcher:
                 cancelled = RuntimeError("the listener awaited something that was cancelled")
                 await self._fail(claim, error if isinstance(error, Exception) else cancelled)
             else:
-                self.outcomes["delivered"] += 1
+                self.outcomes["delivered"] += self.target.takes(claim.type)
                 return following
             finally:
                 self.running.discard(claim.id)
@@ -265,7 +270,11 @@ class Dispatcher:
                 self._changed.set()
 
         attempt = Attempt(target.name, timeout_s, self._limits, keep_claim, free_place)
-        await attempt.run(partial(target.deliver, claim, attempt, complete))
+        try:
+            await attempt.run(partial(target.deliver, claim, attempt, complete))
+        finally:
+            if self._is_stopping and attempt.has_running_thread:
+                self._in_threads.add(claim.id)
         return following
 
     async def _fail(self, claim: Claim, error: Exception) -> None:

@@ -17,6 +17,7 @@ from app_framework.outbox.backlog import (
     retry_dead_letters,
 )
 from app_framework.outbox.publisher import FORWARD, Outbox
+from app_framework.outbox.retirement import count_events, discard_events, find_users
 from app_framework.outbox.service import COUNTED_PER_S, DurableEvents
 
 ID_DIGITS_MAX = 18
@@ -41,6 +42,7 @@ class MessagesHealth(HealthIndicator):
         problems = {
             "unserved": self._outbox.list_unserved(),
             "expired": sorted(self._outbox.subscriptions.expired),
+            "blocked": list(self._outbox.find_blocking_types()),
             "overdue": sorted(+self._outbox.overdue),
         }
         return Health.up(
@@ -54,7 +56,10 @@ class MessagesHealth(HealthIndicator):
 
 
 class MessagesEndpoint(Endpoint):
-    """Lists backlogs and dead letters. POST takes ``retry`` or ``discard`` with an id or a target, or ``retire``."""
+    """Lists backlogs and dead letters. POST takes ``retry`` or ``discard`` with an id or a target, or ``retire``.
+
+    ``type`` limits ``retire`` and ``discard`` to one type of a listener.
+    """
 
     id = "messages"
     selectors = "id"
@@ -79,6 +84,7 @@ class MessagesEndpoint(Endpoint):
                 "running": each.running,
                 "delayed": each.delayed,
                 "dead": each.dead,
+                **({"setAside": each.set_aside} if each.set_aside else {}),
                 "oldestAgeSeconds": round(each.age_s, 3),
                 "error": "an attempt is running beyond its timeout" if self._outbox.overdue[name] else each.error,
             }
@@ -89,9 +95,17 @@ class MessagesEndpoint(Endpoint):
 
     @override
     async def write(self, request: EndpointRequest) -> EndpointResponse:
-        match list(request.body.items()) if isinstance(request.body, dict) and not request.selector else None:
+        match sorted(request.body.items()) if isinstance(request.body, dict) and not request.selector else None:
             case [("retire", str() as name)]:
                 return await self._retire(name)
+            case [("retire", str() as name), ("type", str() as subject)]:
+                return await self._retire(name, subject)
+            case [("discard", str() as name), ("type", str() as subject)]:
+                if subject not in self._list_retired(target := await self._find_target(name)):
+                    raise InvalidBodyError(
+                        f"{subject[:100]!r} is not a retired type of {name!r}, so its events are kept"
+                    )
+                return await self._discard_types(target, {subject})
             case [("retry" | "discard" as action, int() | str() as given)]:
                 chosen = given if isinstance(given, str) and not given.isdecimal() else _read_id(str(given))
             case _:
@@ -104,6 +118,8 @@ class MessagesEndpoint(Endpoint):
             count = await self._sessions.commit(retry_dead_letters, self._application, chosen)
         elif isinstance(chosen, str) and chosen not in (*self._outbox.names, *self._outbox.served):
             count = await self._sessions.commit(discard_target, self._application, chosen)
+        elif isinstance(chosen, str) and await self._count_events(chosen, retired := self._list_retired(chosen)):
+            return await self._discard_types(chosen, retired)  # the dead letters of its other types are still wanted
         else:
             count = await self._sessions.commit(discard_dead_letters, self._application, chosen)
         if isinstance(chosen, int) and not count:
@@ -112,17 +128,42 @@ class MessagesEndpoint(Endpoint):
             self._outbox.on_commit(name)
         return EndpointResponse({"retried" if action == "retry" else "discarded": count})
 
-    async def _retire(self, name: str) -> EndpointResponse:
-        target, subscriptions, subjects = await self._find_target(name), self._outbox.subscriptions, None
+    async def _retire(self, name: str, only: str | None = None) -> EndpointResponse:
+        target, subscriptions = await self._find_target(name), self._outbox.subscriptions
         if target.startswith(FORWARD):
             raise InvalidBodyError(f"{name!r} is not a listener. Remove it from messaging.forward instead")
-        is_active = any(subscriptions.find_target(each.options.durable) == target for each in subscriptions.active)
-        if is_active and not (subjects := subscriptions.list_dropped_types(target)):
-            raise InvalidBodyError(f"the application still has the listener {name!r}. Remove it, then retire it")
-        types = subjects or [subject for subject, each in subscriptions.by_subject.items() if target in each]
-        await self._sessions.commit(subscriptions.retire, target, subjects)
+        users = find_users(subscriptions, self._outbox.running, target)
+        chosen = subscriptions.list_unretired(target) | subscriptions.list_retired(target) | users.keys()
+        if only is not None:
+            if only not in chosen:
+                raise UnknownNameError("type", only, sorted(chosen))
+            chosen = {only}
+        types = chosen - users.keys()
+        if chosen and not types:
+            raise InvalidBodyError(
+                f"the application still has the listener {name!r} for {', '.join(sorted(chosen))}, on "
+                f"{', '.join(sorted({users[each] for each in chosen}))}. Deploy a version without it, then retire it"
+            )
+        expected = [subscriptions.expected_types, *(each.expected for each in self._outbox.running)]
+        unwanted = {subject for each in expected for subject in each.get(target, ())}
+        changed = len(types & subscriptions.list_unretired(target))
+        await self._sessions.commit(subscriptions.retire, target, types, unwanted)
         await self._outbox.count_backlogs()
-        return EndpointResponse({"retired": len(types), "types": sorted(types)})
+        left = {each: count for each in sorted(types) if (count := await self._count_events(target, {each}))}
+        kept = sorted(subscriptions.list_unretired(target))
+        return EndpointResponse({"retired": changed, "types": sorted(types), "kept": kept, "left": left})
+
+    async def _discard_types(self, target: str, types: set[str]) -> EndpointResponse:
+        count = await self._sessions.commit(discard_events, self._application, target, types)
+        self._outbox.on_commit(target)
+        return EndpointResponse({"discarded": count, "types": sorted(types)})
+
+    async def _count_events(self, target: str, types: set[str]) -> int:
+        return await self._sessions.read(count_events, self._application, target, types) if types else 0
+
+    def _list_retired(self, target: str) -> set[str]:
+        subscriptions = self._outbox.subscriptions
+        return subscriptions.list_retired(target) - find_users(subscriptions, self._outbox.running, target).keys()
 
     async def _find_target(self, name: str) -> str:
         backlogs, subscriptions = await self._outbox.count_backlogs(), self._outbox.subscriptions

@@ -1,19 +1,20 @@
 """Shows that a process is alive, and what it works on. Its claims hold while it has a row in `af_processes`.
 
 No clock decides about that. A process removes the rows that have not changed during several of its own beats in a row,
-so neither a wrong clock nor an outage of the database makes a living process look dead.
+so neither a wrong clock nor an outage of the database makes a living process look dead. It spares those whose
+job may be holding the GIL.
 """
 
 from __future__ import annotations
 
 import asyncio
 import concurrent.futures
-import json
 import logging
 import threading
 import time
 import uuid
-from collections.abc import Callable, Iterable
+import weakref
+from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass, replace
 from typing import Any
@@ -22,8 +23,11 @@ import sqlalchemy as sa
 from typing_extensions import override
 
 from app_framework._internal.daemon_threads import DaemonThread
+from app_framework._internal.private_state import PrivateState
 from app_framework.outbox.clock import DatabaseClock
-from app_framework.outbox.tables import processes
+from app_framework.outbox.processes import RECENT_S, ProcessLock, ProcessRecord, may_be_busy, name_process
+from app_framework.outbox.sessions import Sessions
+from app_framework.outbox.tables import add_schema, processes
 from app_framework.sql.database import SqlDatabase
 
 _logger = logging.getLogger(__name__)
@@ -31,14 +35,13 @@ _logger = logging.getLogger(__name__)
 BEAT_S = 2.0
 SILENT_BEATS = 5
 """The number of beats after which a silent process counts as dead."""
-RECENT_S = 30.0
-"""The age up to which reports trust a row. After a crash, nobody may be left to remove it."""
 ID_CHARS = 32
 
+_INSTANCES: weakref.WeakKeyDictionary[SqlDatabase, str] = weakref.WeakKeyDictionary()
 _row = processes.c
-_BEAT = sa.text(
+_BEAT = (
     "INSERT INTO af_processes VALUES (:id, :application, :work, 0, :now) "
-    "ON CONFLICT (id) DO UPDATE SET beats = af_processes.beats + 1, seen = excluded.seen"
+    "ON CONFLICT (id) DO UPDATE SET beats = af_processes.beats + 1, seen = excluded.seen, work = excluded.work"
 )
 _OTHERS = processes.select().where(_row.application == sa.bindparam("application"), _row.id != sa.bindparam("id"))
 
@@ -47,7 +50,7 @@ _OTHERS = processes.select().where(_row.application == sa.bindparam("application
 class Peer:
     """Another process of the application."""
 
-    work: list[str]
+    record: ProcessRecord
     beats: int
     is_older: bool  # whether it had a row when this process started
     is_stale: bool  # whether its last beat was long ago then, and none has followed
@@ -64,26 +67,33 @@ class Heartbeat:
         on_departure: called on the event loop when one of them has stopped or died.
     """
 
-    def __init__(self, application: str, database: SqlDatabase, clock: DatabaseClock) -> None:
+    def __init__(
+        self, application: str, sessions: Sessions, clock: DatabaseClock, private: Sequence[PrivateState]
+    ) -> None:
         self.id = uuid.uuid4().hex
         self.peers: dict[str, Peer] = {}
         self.on_departure: Callable[[], None] = lambda: None
-        self._database, self._clock = database, clock
+        self._sessions, self._database, self._clock, self._private = sessions, sessions.database, clock, private
+        self._lock = ProcessLock(self.id)
+        self._keeps_row = False
         self._values = {"id": self.id, "application": application}
         self._loop = asyncio.get_running_loop()
         self._stopping = threading.Event()
         self._thread: threading.Thread | None = None
         self._last_s: float | None = None
 
-    async def start(self, work: Iterable[str]) -> None:
-        """Make the first beat, with the names of the targets or tasks of this process, and go on in the background."""
-        self._values["work"] = json.dumps(sorted(work))
+    async def start(self, record: ProcessRecord) -> None:
+        """Make the first beat, which publishes the record of this process, and go on in the background."""
+        self._record = replace(record, name=name_process(), instance=_INSTANCES.setdefault(self._database, self.id))
         first: concurrent.futures.Future[None] = concurrent.futures.Future()
 
         def run() -> None:
             with closing(asyncio.new_event_loop()) as loop:  # for drivers such as asyncpg
                 loop.set_default_executor(_SameThread())
-                loop.run_until_complete(self._run(first))
+                try:
+                    loop.run_until_complete(self._run(first))
+                finally:
+                    self._lock.release()
 
         self._thread = DaemonThread(run, "heartbeat", self._stopping.set)
         self._thread.start()
@@ -93,8 +103,9 @@ class Heartbeat:
             self._stopping.set()
             raise
 
-    async def stop(self) -> None:
-        """Remove the row, which frees all claims of this process."""
+    async def stop(self, *, keeps_row: bool = False) -> None:
+        """Remove the row, which frees all claims of this process. If it is kept, they end as after a crash."""
+        self._keeps_row = keeps_row
         self._stopping.set()
         if self._thread is not None:
             await asyncio.to_thread(self._thread.join, self._database.settings.pool_timeout_s)
@@ -114,38 +125,49 @@ class Heartbeat:
             except Exception as error:
                 _logger.debug("the heartbeat was not stored: %s", error)
                 self._forget_silence()
-        with suppress(Exception):  # otherwise, the other processes remove it
-            await self._execute(own, lambda each: each.execute(processes.delete().where(_row.id == self.id)))
+        if not self._keeps_row:
+            with suppress(Exception):  # otherwise, the other processes remove it
+                await self._execute(own, lambda each: each.execute(processes.delete().where(_row.id == self.id)))
         await own.close()
 
     async def _execute(self, own: SqlDatabase, work: Callable[[sa.Connection], object]) -> None:
         with self._database._background_write:
             if self._database._bound_to is None:
-                await own.run(work, isolation_level="AUTOCOMMIT")  # a frozen process must hold no lock
+                # A frozen process must hold no lock on a row.
+                await own.run(work, isolation_level="AUTOCOMMIT", **self._sessions.options)
 
     def _beat(self, connection: sa.Connection) -> None:
         self._clock.adjust(connection)
         now_s, is_first = self._clock.now_s(), self._last_s is None
         # Reading comes first, so that two processes never both take the other for the older one.
         rows = connection.execute(_OTHERS, self._values).all()
-        connection.execute(_BEAT, {**self._values, "now": now_s})
+        self._record.has_lock = self._lock.hold(connection)
+        connection.execute(add_schema(connection, _BEAT), {**self._values, "now": now_s, "work": self._record.encode()})
         if self._last_s is not None and time.monotonic() - self._last_s > BEAT_S * SILENT_BEATS / 2:
             self._forget_silence()  # whatever has held up this process may have held up the others
         self._last_s, peers = time.monotonic(), {}
         for row in rows:
             if (peer := self.peers.get(row.id)) is None:
-                peer = Peer(json.loads(row.work), row.beats, is_older=is_first, is_stale=row.seen < now_s - RECENT_S)
+                record, late_s = ProcessRecord.decode(row.work), now_s - row.seen - RECENT_S
+                is_stale = late_s > 0 and not may_be_busy(connection, row.id, record, late_s)
+                peer = Peer(record, row.beats, is_older=is_first, is_stale=is_stale)
             elif peer.beats == row.beats:
                 peer.missed += 1
             else:
                 peer.beats, peer.missed, peer.is_confirmed, peer.is_stale = row.beats, 0, True, False
-            if peer.missed < SILENT_BEATS:
+            late_s = (peer.missed - SILENT_BEATS) * BEAT_S
+            if late_s < 0 or may_be_busy(connection, row.id, ProcessRecord.decode(row.work), late_s):
                 peers[row.id] = peer
             else:
                 connection.execute(processes.delete().where(_row.id == row.id, _row.beats == row.beats))
+                ProcessLock(row.id).remove_leftover(connection)
         departed, self.peers = self.peers.keys() - peers.keys(), peers
         if departed:
             self._loop.call_soon_threadsafe(self.on_departure)
+        living = (each.record for each in peers.values() if each.is_confirmed or not each.is_older)
+        others = [each.name for each in living if each.instance != self._record.instance]
+        for state in self._private:
+            self._loop.call_soon_threadsafe(state.note_peers, self.id, others)
 
     def _forget_silence(self) -> None:
         for peer in self.peers.values():
@@ -160,9 +182,3 @@ class _SameThread(concurrent.futures.ThreadPoolExecutor):
         result: concurrent.futures.Future[Any] = concurrent.futures.Future()
         result.set_result(call(*args, **kwargs))
         return result
-
-
-def list_served(connection: sa.Connection, application: str, now_s: float) -> set[str]:
-    """Return the targets and tasks that running processes work on."""
-    query = sa.select(_row.work).where(_row.application == application, _row.seen > now_s - RECENT_S)
-    return {name for work in connection.scalars(query) for name in json.loads(work)}

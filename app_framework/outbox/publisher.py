@@ -22,10 +22,11 @@ from app_framework.messaging.typed.headers import ID_CHARS_MAX
 from app_framework.messaging.typed.message_type import DECLARED_TYPES, InvalidMessageError, MessageType
 from app_framework.messaging.typed.messages import Envelope, EventStore, read_trace
 from app_framework.outbox.backlog import Backlog, count_backlogs, list_dead_letters
-from app_framework.outbox.heartbeat import list_served
+from app_framework.outbox.processes import ProcessRecord, list_running, list_served
+from app_framework.outbox.retirement import list_blocking_types
 from app_framework.outbox.sessions import Sessions
 from app_framework.outbox.subscriptions import FRESH_S, Subscription, Subscriptions
-from app_framework.outbox.tables import clean_text, delayed, deliveries, make_digest
+from app_framework.outbox.tables import add_schema, clean_text, delayed, deliveries, make_digest
 from app_framework.sql.savepoints import insert_at_commit
 
 FORWARD = "forward:"
@@ -34,7 +35,7 @@ KEY_CHARS_SHOWN = 200
 
 _INSERT = deliveries.insert().inline()
 _DELAY = delayed.insert().inline()
-_REMEMBER = sa.text("INSERT INTO af_received VALUES (:event, :expires) ON CONFLICT DO NOTHING RETURNING event")
+_REMEMBER = "INSERT INTO af_received VALUES (:event, :expires) ON CONFLICT DO NOTHING RETURNING event"
 
 
 @dataclass(eq=False)
@@ -53,7 +54,8 @@ class Outbox(EventStore):
     """The durable events of one application.
 
     Attributes:
-        served: the targets that running processes delivered at the latest count.
+        running: the processes of the application at the latest count.
+        served: the targets that they deliver.
         overdue: the number of threads of this process that run beyond their timeout, by target.
         backlogs: the result of the latest count.
         on_commit: called with the name of each target that has a new event.
@@ -64,10 +66,12 @@ class Outbox(EventStore):
     ) -> None:
         self.application, self.sessions = application, sessions
         self.subscriptions, self.clock = subscriptions, subscriptions.clock
+        self.running: list[ProcessRecord] = []
         self.served: set[str] = set()
         self.overdue: Counter[str] = Counter()
         self.backlogs: dict[str, Backlog] = {}
         self.on_commit: Callable[[str], None] = lambda _: None
+        self._last_insert = _INSERT.execution_options(**sessions.options)
         self._loop = asyncio.get_running_loop()
         self._keep_ids_s = properties.durable.keep_ids.total_seconds()
         self._reads_streams = bool(properties.streams)
@@ -148,12 +152,14 @@ class Outbox(EventStore):
     async def count_backlogs(self) -> dict[str, Backlog]:
         """Return the current backlog of each target, also of those that no longer exist."""
 
-        def count(connection: sa.Connection) -> tuple[set[str], dict[str, Backlog]]:
+        def count(connection: sa.Connection) -> tuple[list[ProcessRecord], dict[str, Backlog]]:
             self.subscriptions.read(connection)
             now_s = self.clock.now_s()
-            return list_served(connection, self.application, now_s), count_backlogs(connection, self.application, now_s)
+            running = list_running(connection, self.application, now_s)
+            return running, count_backlogs(connection, self.application, now_s)
 
-        self.served, counted = await self.sessions.read(count)
+        self.running, counted = await self.sessions.read(count)
+        self.served = list_served(self.running)
         self.backlogs = dict.fromkeys([*self.names, *sorted(self.subscriptions.expired)], Backlog()) | counted
         return self.backlogs
 
@@ -167,6 +173,11 @@ class Outbox(EventStore):
         return [
             name for name, each in self.backlogs.items() if name not in self.served and (each.total or name not in idle)
         ]
+
+    def find_blocking_types(self) -> dict[str, list[str]]:
+        """Return the types whose events hold back their keys, because no worker has a method for them, by target."""
+        found = {each: list_blocking_types(self.subscriptions, self.running, each) for each in sorted(self.served)}
+        return {target: types for target, types in found.items() if types}
 
     async def list_dead_letters(self, *, after: int = 0, only: int | None = None) -> list[dict[str, Any]]:
         """Return the first dead letters after an id, or a single one."""
@@ -205,7 +216,7 @@ class Outbox(EventStore):
         if delay_s:
             connection.execute(_DELAY, [{**row, "due": row["due"] + delay_s} for row in rows])
         elif connection.dialect.name == "postgresql":
-            insert_at_commit(connection, _INSERT, rows)
+            insert_at_commit(connection, self._last_insert, rows)
         else:  # SQLite has one writer at a time
             connection.execute(_INSERT, rows)
         if listeners and (receivers or self._reads_streams):  # it may come back
@@ -215,7 +226,7 @@ class Outbox(EventStore):
         """Record the id of an event, and return whether it is new."""
         expires_s = self.clock.now_s() + delay_s + self._keep_ids_s
         values = {"event": make_digest(self.application, subject, event), "expires": expires_s}
-        return connection.scalar(_REMEMBER, values) is not None
+        return connection.scalar(add_schema(connection, _REMEMBER), values) is not None
 
     def _make_rows(
         self, keys: Mapping[str, str | None], event: str, subject: str, payload: bytes, trace: Mapping[str, str]

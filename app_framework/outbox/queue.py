@@ -23,6 +23,8 @@ Claim: TypeAlias = "sa.Row[Any]"
 
 CRASHES_TOLERATED = 2
 """The number of takeovers in a row after which an event is suspected of crashing its process."""
+EXIT_S = 10.0
+"""The time that a stopped process gets to exit, before others repeat what its threads are still doing."""
 ERROR_CHARS_MAX = 2_000
 FORGOTTEN_MAX = 5_000
 """The number of ids that one transaction removes."""
@@ -221,11 +223,14 @@ class Queue:
         change = _END_CLAIM.values(error=clean_text(error, ERROR_CHARS_MAX), takeovers=0, **state)
         return bool(connection.execute(change, {"row": claim.id, "token": claim.claim}).rowcount)
 
-    def release(self, connection: sa.Connection, claims: Sequence[Claim]) -> None:
-        """Give claims back without counting them as attempts."""
+    def release(self, connection: sa.Connection, claims: Sequence[Claim], in_threads: Collection[int]) -> None:
+        """Give claims back without counting them as attempts. Those with the ids `in_threads` wait for the exit."""
         self.prepare(connection)
-        change = _END_CLAIM.values(due=_row.created, attempts=_row.attempts - 1)
-        connection.execute(change, [{"row": each.id, "token": each.claim} for each in claims])
+        ready = _END_CLAIM.values(due=_row.created, attempts=_row.attempts - 1)
+        later = ready.values(due=self.clock.now_s() + EXIT_S, error="its process was stopped (messaging.drain-timeout)")
+        for change, waits in ((ready, False), (later, True)):
+            if rows := [{"row": each.id, "token": each.claim} for each in claims if (each.id in in_threads) == waits]:
+                connection.execute(change, rows)
 
     def skip_pauses(self, connection: sa.Connection, targets: Sequence[str]) -> None:
         """Make the deliveries that wait for their next attempt ready now."""

@@ -5,15 +5,18 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import suppress
 
 from sqlalchemy import Connection
 from typing_extensions import override
 
 from app_framework._internal.background import BackgroundTasks, wait_briefly
 from app_framework._internal.clock import RetentionClock
+from app_framework._internal.private_state import PrivateState
 from app_framework.boot import ApplicationContext, Lifecycle
-from app_framework.boot.events import Started
+from app_framework.boot.config.app_properties import AppProperties
+from app_framework.boot.events import Started, Stopping
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.properties import MessagingProperties
 from app_framework.messaging.typed.listeners import PHASE, Listener, bind_listeners
@@ -23,14 +26,18 @@ from app_framework.outbox.dispatcher import WINDOW_MAX, Dispatcher, describe_err
 from app_framework.outbox.heartbeat import Heartbeat
 from app_framework.outbox.inbox import Inbox, name_inbox
 from app_framework.outbox.limits import ConnectionBudget, HungThreads, SharedLimits
+from app_framework.outbox.processes import ProcessRecord
 from app_framework.outbox.publisher import FORWARD, Outbox
 from app_framework.outbox.queue import Queue, forget_ids
+from app_framework.outbox.retirement import find_users, restore_events
 from app_framework.outbox.targets import ListenerTarget, ReceiverTarget, Target
 
 _logger = logging.getLogger(__name__)
 
 FORGET_INTERVAL_S = 600.0
 """The pause before expired ids are removed. It also follows the start, when the clock may not be set yet."""
+RELEASE_S = 2.0
+"""The time at the end of a stop for giving back claims."""
 COUNTED_PER_S = 5_000
 """The metrics of a large backlog are refreshed less often, so that counting it costs the same at any size."""
 
@@ -41,7 +48,12 @@ class DurableEvents(Lifecycle):
     phase = PHASE + 1  # durable listeners stop first, so that the others hear what they publish
 
     def __init__(
-        self, outbox: Outbox, context: ApplicationContext, messenger: Messenger, properties: MessagingProperties
+        self,
+        outbox: Outbox,
+        context: ApplicationContext,
+        messenger: Messenger,
+        properties: MessagingProperties,
+        private: Sequence[PrivateState],
     ) -> None:
         self.outbox = outbox
         self.dispatchers: dict[str, Dispatcher] = {}
@@ -49,7 +61,7 @@ class DurableEvents(Lifecycle):
         self._sessions = outbox.sessions
         timeout_s = properties.durable.timeout.total_seconds()
         lease_s = timeout_s + max(timeout_s / 5, 1.0)
-        self._heartbeat = Heartbeat(outbox.application, outbox.sessions.database, outbox.clock)
+        self._heartbeat = Heartbeat(outbox.application, outbox.sessions, outbox.clock, private)
         self._queue = Queue(outbox.application, self._heartbeat.id, outbox.clock, lease_s, idle_s=lease_s)
         self._delays = Delays(self._queue)
         self._retention_clock = RetentionClock(outbox.clock)
@@ -57,7 +69,7 @@ class DurableEvents(Lifecycle):
         self.inbox = Inbox(outbox, messenger, properties)
         self._tasks = BackgroundTasks("durable events")
         self._loops: list[asyncio.Task[None]] = []
-        self._warned: set[tuple[str, bool, bool]] = set()
+        self._warned: set[object] = set()
         self._stopping = asyncio.Event()
 
     @override
@@ -74,8 +86,16 @@ class DurableEvents(Lifecycle):
         for target in targets:
             self.dispatchers[target.name] = Dispatcher(target, self._queue, self._sessions, limits, self._poll_s)
         self.outbox.on_commit, self._heartbeat.on_departure = self.wake, self._look_for_takeovers
-        await self._heartbeat.start(self.dispatchers)
+        record = ProcessRecord(
+            sorted(self.dispatchers),
+            types=subscriptions.own_types,
+            expected=subscriptions.expected_types,
+            timeout_s=max((each.timeout_s for each in targets if isinstance(each, ListenerTarget)), default=0.0),
+        )
+        await self._heartbeat.start(record)
         try:
+            await self.outbox.count_backlogs()
+            await self._undo_retirements()
             if self._heartbeat.peers or not subscriptions.is_first:  # there may be other publishers
                 await asyncio.sleep(max(0.0, subscriptions.known_at_s - time.monotonic()))
             await self._warn_of_stranded_events()
@@ -85,18 +105,23 @@ class DurableEvents(Lifecycle):
             await self._heartbeat.stop()
             raise
         self._context.events.listen(Started, self._begin)  # listeners may need components of later phases
+        self._context.events.listen(Stopping, self._plan_drain)
 
     @override
     async def stop(self) -> None:
         self._stopping.set()
-        for each in self.dispatchers.values():
-            each.request_stop()
+        self._begin_drain()
         try:
             await self.inbox.stop()
-            await asyncio.gather(*self._loops)
+            if self._loops:
+                await asyncio.wait(self._loops)
         finally:
             try:
                 await self._tasks.stop()
+                with suppress(TimeoutError):  # a stop that is cut short costs no attempt either
+                    async with asyncio.timeout(RELEASE_S):
+                        for each in self.dispatchers.values():
+                            await each.release_claims()
             finally:
                 await self._heartbeat.stop()
 
@@ -138,7 +163,8 @@ class DurableEvents(Lifecycle):
             if durable.deliver is None or each.options.durable in durable.deliver:
                 by_target.setdefault(subscriptions.find_target(each.options.durable), []).append(each)
         return [
-            ListenerTarget(name, by_target[name], self._context, self._sessions, durable) for name in sorted(by_target)
+            ListenerTarget(name, by_target[name], self._context, self._sessions, subscriptions, durable)
+            for name in sorted(by_target)
         ]
 
     def _begin(self, _: Started) -> None:
@@ -147,6 +173,21 @@ class DurableEvents(Lifecycle):
         loops |= {step.__name__: self._repeat(step) for step in (self._poll, self._watch_backlogs)}
         loops["_forget_ids"] = self._repeat(self._forget_ids, FORGET_INTERVAL_S)
         self._loops = [self._tasks.start(loop, name) for name, loop in loops.items()]
+
+    def _plan_drain(self, _: Stopping) -> None:
+        """Begin the drain in time, even if scheduled runs and requests use up most of the stop before this phase."""
+        lifecycle = self._context.environment.bind(AppProperties).lifecycle
+        drain_s = min(self._properties.drain_timeout, lifecycle.timeout_per_phase).total_seconds()
+
+        async def begin_later() -> None:
+            await wait_briefly(self._stopping, lifecycle.stop_s - drain_s - RELEASE_S)
+            self._begin_drain()
+
+        self._tasks.start(begin_later(), "drain")
+
+    def _begin_drain(self) -> None:
+        for each in self.dispatchers.values():
+            each.request_stop()
 
     async def _repeat(self, step: Callable[[], Awaitable[float]], pause_s: float = 0) -> None:
         """Run a step, which returns the pause before the next one, until the stop."""
@@ -184,7 +225,8 @@ class DurableEvents(Lifecycle):
 
     async def _watch_backlogs(self) -> float:
         rows = sum(each.total for each in (await self.outbox.count_backlogs()).values())
-        self._warn_of_unserved_targets()
+        await self._undo_retirements()
+        self._warn_of_problems()
         revived = [await self.revive(name) for name in self.dispatchers]
         return 1.0 if any(revived) else max(1.0, self._poll_s, rows / COUNTED_PER_S)
 
@@ -192,33 +234,57 @@ class DurableEvents(Lifecycle):
         has_more = await self._sessions.commit(forget_ids, self._retention_clock.now_s())
         return self._poll_s if has_more else FORGET_INTERVAL_S
 
-    def _warn_of_unserved_targets(self) -> None:
+    async def _undo_retirements(self) -> None:
+        """Subscribe again to the types that this process takes, and deliver their events that were set aside."""
+        outbox = self.outbox
+        if names := outbox.subscriptions.list_wrongly_retired():
+            await self._sessions.run(outbox.subscriptions.record)
+            text = "%s was retired, but this process has it and has subscribed again. Events in between may be missing"
+            _logger.warning(text, ", ".join(map(repr, names)))
+        for name, backlog in outbox.backlogs.items():
+            if name in self.dispatchers and (
+                types := [*filter(self.dispatchers[name].target.takes, backlog.set_aside)]
+            ):
+                await self._sessions.commit(restore_events, outbox.application, name, types)
+
+    def _warn_of_problems(self) -> None:
+        problems = dict([*self._describe_unserved_targets(), *self._describe_blocking_types()])
+        for state, text in problems.items():
+            if state not in self._warned:
+                _logger.warning("%s", text)
+        self._warned = set(problems)
+
+    def _describe_unserved_targets(self) -> Iterator[tuple[object, str]]:
         outbox, subscriptions = self.outbox, self.outbox.subscriptions
-        unserved = (each for each in outbox.list_unserved() if each not in self.dispatchers)
-        states = {(each, each in subscriptions.expired, bool(outbox.backlogs[each].total)) for each in unserved}
-        for target, is_expired, _ in sorted(states - self._warned):
-            name = subscriptions.find_name(target)
-            if is_expired:
+        for target in sorted(outbox.list_unserved() - self.dispatchers.keys()):
+            name, count = subscriptions.find_name(target), outbox.backlogs[target].total
+            if target in subscriptions.expired:
                 advice = f"Its subscription has expired, so no more are stored. Start it, or: af messages retire {name}"
+            elif find_users(subscriptions, outbox.running, target):
+                advice = "Start a process that has this listener"
             elif target in outbox.names:
                 advice = f"Start a process that has this listener. If it was removed, run: af messages retire {name}"
             else:
                 advice = f"Restore it until they are delivered, or delete them: af messages discard {name}"
-            text = "%d events wait for %r, which no running process delivers. %s"
-            _logger.warning(text, outbox.backlogs[target].total, name, advice)
-        self._warned = states
+            text = f"{count} events wait for {name!r}, which no running process delivers. {advice}"
+            yield (target, advice, bool(count)), text
+
+    def _describe_blocking_types(self) -> Iterator[tuple[object, str]]:
+        outbox, subscriptions = self.outbox, self.outbox.subscriptions
+        for target, types in outbox.find_blocking_types().items():
+            name, users = subscriptions.find_name(target), find_users(subscriptions, outbox.running, target)
+            for subject in types:
+                advice = (
+                    f"The code on {users[subject]} has one, so deploy the same version everywhere"
+                    if subject in users
+                    else f"If it was removed or rolled back, run: af messages retire {name} --type {subject}"
+                )
+                text = f"{name!r} is subscribed to {subject}, for which no running worker has a method"
+                yield (target, subject, subject in users), f"{text}. Such events hold back their keys. {advice}"
 
     async def _warn_of_stranded_events(self) -> None:
         outbox = self.outbox
-        await outbox.count_backlogs()
-        self._warn_of_unserved_targets()
-        for target, dispatcher in self.dispatchers.items():
-            if dropped := outbox.subscriptions.list_dropped_types(target):
-                _logger.warning(
-                    "%r is subscribed to %s, for which this version has no method. Such events hold back their keys. "
-                    "If no newer version takes them, run: af messages retire %s",
-                    *(dispatcher.target.label, ", ".join(dropped), dispatcher.target.label),
-                )
+        self._warn_of_problems()
         for name in await self._sessions.read(
             list_former_names, outbox.application, outbox.names, outbox.clock.now_s()
         ):

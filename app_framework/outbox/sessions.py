@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 from functools import cached_property, partial
-from typing import Concatenate, ParamSpec, TypeVar
+from typing import Any, Concatenate, ParamSpec, TypeVar
 
 from sqlalchemy import Connection
 from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.orm import Session
 
 from app_framework.boot.units.functions import call_in_thread
+from app_framework.outbox.tables import prepare_tables, use_own_schema
 from app_framework.sql.connection_guard import GUARD
 from app_framework.sql.database import SqlDatabase, has_async_driver, has_blocking_driver
 from app_framework.sql.errors import TransactionError
@@ -26,6 +27,7 @@ class Sessions:
 
     def __init__(self, database: SqlDatabase) -> None:
         self.database = database
+        self.options: dict[str, Any] = {}  # the execution options with which statements find the tables
         self._has_async = has_async_driver(database.settings.url)
         self._has_blocking = has_blocking_driver(database.settings.url)
 
@@ -33,6 +35,14 @@ class Sessions:
     def is_in_test(self) -> bool:
         """True within `rolled_back`, where all work shares one connection, so nothing may run in the background."""
         return self.database._bound_to is not None
+
+    async def prepare(self) -> None:
+        """Find, create or upgrade the tables."""
+        self.options = await prepare_tables(self.database)
+
+    async def run(self, work: Callable[[Connection], T], **options: object) -> T:
+        """Call a function that commits by itself, outside of the current transaction."""
+        return await self.database.run(work, **self.options, **options)
 
     async def read(self, work: Callable[Concatenate[Connection, P], T], *args: P.args, **kwargs: P.kwargs) -> T:
         """Call a function in a new transaction that takes no write lock."""
@@ -45,9 +55,10 @@ class Sessions:
         try:
             if self._has_async:
                 async with self._spare.async_engine.connect() as connection:
+                    await connection.execution_options(**self.options)
                     await connection.run_sync(work)
             else:
-                await self._spare.run(work)
+                await self._spare.run(work, **self.options)
         finally:
             GUARD.reset(token)
 
@@ -78,7 +89,8 @@ class Sessions:
         self._require_one_writer(running.whole)
 
         def call(session: Session) -> T:
-            return work(session.connection(), *args, **kwargs)
+            with use_own_schema(connection := session.connection(), self.options):
+                return work(connection, *args, **kwargs)
 
         if not self.prefers_blocking(default=False):
             return await self.database.async_session.run_sync(call)
@@ -89,10 +101,11 @@ class Sessions:
         """Do the same with the `Session`, in a thread."""
         if (running := current_transaction()) is None:
             with transaction():
-                work(self.database.session.connection())
+                self.join_in_thread(work)
         else:
             self._require_one_writer(running.whole)
-            work(self.database.session.connection())
+            with use_own_schema(connection := self.database.session.connection(), self.options):
+                work(connection)
 
     def prefers_blocking(self, *, default: bool) -> bool:
         """Return whether `Session` is the one to use. `default` decides if the transaction has used neither."""

@@ -9,7 +9,7 @@ from __future__ import annotations
 import logging
 import math
 import time
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Any
@@ -27,7 +27,7 @@ from app_framework.messaging.typed.declarations import (
 )
 from app_framework.messaging.typed.message_type import MessageType
 from app_framework.outbox.clock import DatabaseClock
-from app_framework.outbox.tables import subscriptions
+from app_framework.outbox.tables import add_schema, subscriptions
 
 _logger = logging.getLogger(__name__)
 
@@ -36,6 +36,8 @@ FRESH_S = 2.0
 EXPECTED_S = 86_400.0
 """The time for which events are stored for a listener of another profile that has never started."""
 RETIRED = 0.0
+UNWANTED = 0.0
+"""The `since` of a type that was retired although the code has it in another profile. It is not expected again."""
 
 _row = subscriptions.c
 _READ = subscriptions.select().where(_row.application == sa.bindparam("own")).order_by(_row.since)
@@ -44,8 +46,8 @@ _ADD = (
     "(:application, :name, :type, :target, :key, :json_key, :has_secrets, :since, :until) "
     "ON CONFLICT (application, name, type) DO "
 )
-_EXPECT = sa.text(_ADD + "NOTHING")
-_SUBSCRIBE = sa.text(
+_EXPECT = _ADD + "UPDATE SET since = excluded.since, until = excluded.until WHERE af_subscriptions.until = 0"
+_SUBSCRIBE = (
     _ADD + "UPDATE SET key = excluded.key, json_key = excluded.json_key, has_secrets = excluded.has_secrets, "
     "since = excluded.since, until = NULL"
 )
@@ -106,6 +108,16 @@ class Subscriptions:
         """The targets for which events are stored."""
         return sorted({target for each in self.by_subject.values() for target in each})
 
+    @property
+    def own_types(self) -> dict[str, list[str]]:
+        """The subjects that the listeners of this process take, by target."""
+        return self._group_types(self.active)
+
+    @property
+    def expected_types(self) -> dict[str, list[str]]:
+        """The same for its listeners of other profiles."""
+        return self._group_types(self.expected)
+
     def knows(self, name: str) -> bool:
         """Return whether a listener has ever had this name."""
         return name in self._targets
@@ -122,9 +134,27 @@ class Subscriptions:
         """Return whether any listener reads secrets from the events of a type."""
         return any(row.has_secrets for row in self._rows if row.type == subject)
 
-    def list_dropped_types(self, target: str) -> list[str]:
-        """Return the subjects that are stored for a target, although this version has no method for them."""
-        return [subject for subject, each in self.by_subject.items() if target in each and not each[target].kind]
+    def list_stored(self, target: str) -> set[str]:
+        """Return the subjects whose events are stored for a target."""
+        return {subject for subject, each in self.by_subject.items() if target in each}
+
+    def list_unretired(self, target: str) -> set[str]:
+        """Return the subjects to which a target is subscribed, also if that has expired."""
+        return {row.type for row in self._rows if row.target == target and row.until != RETIRED}
+
+    def list_retired(self, target: str) -> set[str]:
+        """Return the subjects that were retired for a target."""
+        return {row.type for row in self._rows if row.target == target} - self.list_unretired(target)
+
+    def list_wrongly_retired(self) -> list[str]:
+        """Return the listeners of this process that have a retired type, as after a command during its start."""
+        retired = {(row.name, row.type) for row in self._rows if row.until == RETIRED}
+        unwanted = {(row.name, row.type) for row in self._rows if row.since == UNWANTED}
+        active, expected = (
+            {(each.options.durable, each.kind.subject) for each in listeners}
+            for listeners in (self.active, self.expected)
+        )
+        return sorted({name for name, _ in retired & (active | (expected - unwanted))})
 
     def read(self, connection: sa.Connection) -> None:
         """Renew the copy."""
@@ -166,18 +196,32 @@ class Subscriptions:
             until = None if is_active else now_s + EXPECTED_S
             values = {"key": kind.key, "json_key": kind.json_key, "has_secrets": kind.has_secrets, "until": until}
             row = stored.get((name, kind.subject))
-            if row is None or (is_active and any(row._mapping[field] != values[field] for field in values)):
+            if (
+                row is None
+                or (row.until == RETIRED and row.since != UNWANTED)  # a version that was rolled back is here again
+                or (is_active and any(row._mapping[field] != values[field] for field in values))
+            ):
                 names = {"application": self._application, "name": name, "target": self.find_target(name)}
-                statement = _SUBSCRIBE if is_active else _EXPECT
+                statement = add_schema(connection, _SUBSCRIBE if is_active else _EXPECT)
                 connection.execute(statement, {**values, **names, "type": kind.subject, "since": now_s})
                 newest_s = now_s
         connection.commit()
         self.known_at_s = time.monotonic() + FRESH_S - max(now_s - newest_s, 0)
+        self.read(connection)
 
-    def retire(self, connection: sa.Connection, target: str, subjects: Sequence[str] | None) -> None:
-        """Store no more events of some or all types for a target. Those that wait are kept."""
+    def retire(
+        self, connection: sa.Connection, target: str, subjects: Collection[str], unwanted: Collection[str]
+    ) -> None:
+        """Store no more events of some types for a target. Those that wait are kept. See also `UNWANTED`."""
         change = subscriptions.update().where(_row.application == self._application, _row.target == target)
-        connection.execute((change.where(_row.type.in_(subjects)) if subjects else change).values(until=RETIRED))
+        since = sa.case((_row.type.in_(sorted(unwanted)), UNWANTED), else_=_row.since)
+        connection.execute(change.where(_row.type.in_(sorted(subjects))).values(until=RETIRED, since=since))
+
+    def _group_types(self, listeners: Sequence[Declaration]) -> dict[str, list[str]]:
+        found: dict[str, list[str]] = {}
+        for each in listeners:
+            found.setdefault(self.find_target(each.options.durable), []).append(each.kind.subject)
+        return found
 
     @cached_property
     def _expiry_clock(self) -> RetentionClock:

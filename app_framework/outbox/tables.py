@@ -20,13 +20,18 @@ import hashlib
 import json
 import sqlite3
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from functools import lru_cache
+from typing import Any
 
 import sqlalchemy as sa
 
 from app_framework.sql.database import WRITES_FIRST, SqlDatabase
 
 metadata = sa.MetaData()
+SCHEMA_MAP = "schema_translate_map"
+"""The execution option that gives these tables their schema, whatever `search_path` or map a session has."""
 
 
 def _partial_index(name: str, *columns: str, where: str, unique: bool = False) -> sa.Index:
@@ -94,7 +99,7 @@ processes = sa.Table(
     metadata,
     sa.Column("id", sa.Text, primary_key=True),
     sa.Column("application", sa.Text, nullable=False),
-    sa.Column("work", sa.Text, nullable=False),  # a JSON list of its targets or tasks
+    sa.Column("work", sa.Text, nullable=False),  # see `ProcessRecord`
     sa.Column("beats", sa.BigInteger, nullable=False),
     sa.Column("seen", sa.Double, nullable=False),
 )
@@ -112,7 +117,11 @@ versions = sa.Table("af_outbox_versions", metadata, sa.Column("version", sa.Inte
 
 _LIST_GRANTS = sa.text(
     "SELECT privilege_type, CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END "
-    "FROM pg_class, aclexplode(coalesce(relacl, acldefault('r', relowner))) WHERE oid = 'af_deliveries'::regclass"
+    "FROM pg_class, aclexplode(coalesce(relacl, acldefault('r', relowner))) WHERE oid = to_regclass(:name)"
+)
+_FIND_SCHEMA = sa.text(
+    "SELECT (SELECT nspname FROM pg_class JOIN pg_namespace ON pg_namespace.oid = relnamespace "
+    "WHERE pg_class.oid = to_regclass('af_outbox_versions')), current_schema()"
 )
 
 
@@ -120,8 +129,9 @@ def _add_job_tables(connection: sa.Connection) -> None:
     """Add the tables of version 2. Each user gets its rights for the deliveries, so that it still starts."""
     metadata.create_all(connection, added := [delayed, subscriptions, processes, schedules])
     if connection.dialect.name == "postgresql":
-        for right, user in connection.execute(_LIST_GRANTS).all():
-            grant = f"GRANT {right} ON {', '.join(each.name for each in added)} TO {user}"
+        prefix = _write_prefix(connection)
+        for right, user in connection.execute(_LIST_GRANTS, {"name": prefix + deliveries.name}).all():
+            grant = f"GRANT {right} ON {', '.join(prefix + each.name for each in added)} TO {user}"
             connection.exec_driver_sql(grant, execution_options={"no_parameters": True})
 
 
@@ -129,11 +139,15 @@ UPGRADES: list[Callable[[sa.Connection], object]] = [_add_job_tables]
 """The steps from version 1 on. They only add, because nodes of the previous release still use the tables."""
 
 
-async def prepare_tables(database: SqlDatabase) -> None:
-    """Create or upgrade the tables. If they are current, this needs no lock and no right to change tables."""
-    current = len(UPGRADES) + 1
-    if await database.run(_read_version) >= current:
-        return
+async def prepare_tables(database: SqlDatabase) -> dict[str, Any]:
+    """Create or upgrade the tables, and return the execution options with which statements find them.
+
+    If the tables are current, this needs no lock and no right to change tables.
+    """
+    current, schema = len(UPGRADES) + 1, await database.run(_find_schema)
+    options = {SCHEMA_MAP: {None: schema} if schema else None}
+    if await database.run(_read_version, **options) >= current:
+        return options
     from app_framework.sql.migrations.locks import lock_tables  # it loads Alembic
 
     is_cancelled = threading.Event()
@@ -146,13 +160,47 @@ async def prepare_tables(database: SqlDatabase) -> None:
                 connection.execute(versions.insert(), {"version": current})
 
     try:
-        await database.run(upgrade, **{WRITES_FIRST: True})
+        await database.run(upgrade, **options, **{WRITES_FIRST: True})
     finally:
         is_cancelled.set()
+    return options
+
+
+@contextmanager
+def use_own_schema(connection: sa.Connection, options: dict[str, Any]) -> Iterator[None]:
+    """Apply those options for a while to a connection of the application, which may belong to a tenant."""
+    before = connection.get_execution_options().get(SCHEMA_MAP)
+    connection.execution_options(**options)
+    try:
+        yield
+    finally:
+        connection.execution_options(schema_translate_map=before)
+
+
+def add_schema(connection: sa.Connection, statement: str) -> sa.TextClause:
+    """Return an INSERT in plain SQL, which ignores those options, with the schema before its table."""
+    return _parse_text(statement.replace("INTO ", "INTO " + _write_prefix(connection).replace(":", "\\:"), 1))
+
+
+_parse_text = lru_cache(maxsize=64)(sa.text)
+
+
+def _write_prefix(connection: sa.Connection) -> str:
+    schema = connection.schema_for_object(deliveries)
+    return '"' + schema.replace('"', '""') + '".' if schema else ""
+
+
+def _find_schema(connection: sa.Connection) -> str | None:
+    if connection.dialect.name != "postgresql":
+        return None
+    found_now, _ = connection.execute(_FIND_SCHEMA).one()
+    connection.exec_driver_sql("SET LOCAL search_path TO DEFAULT")  # an earlier user may have left a tenant's
+    found, default = connection.execute(_FIND_SCHEMA).one()
+    return next((str(each) for each in (found, found_now, default) if each), None)
 
 
 def _read_version(connection: sa.Connection) -> int:
-    if not sa.inspect(connection).has_table(versions.name):
+    if not sa.inspect(connection).has_table(versions.name, connection.schema_for_object(versions)):
         return 0
     return connection.scalar(sa.select(sa.func.max(versions.c.version))) or 0
 

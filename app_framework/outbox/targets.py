@@ -27,7 +27,9 @@ from app_framework.messaging.typed.listeners import Listener
 from app_framework.messaging.typed.message_type import INVALID_PAYLOAD, InvalidMessageError
 from app_framework.outbox.attempt import OVERDUE_FACTOR, Attempt
 from app_framework.outbox.queue import Claim, Queue
+from app_framework.outbox.retirement import set_aside
 from app_framework.outbox.sessions import Sessions
+from app_framework.outbox.subscriptions import Subscriptions
 from app_framework.outbox.tables import deliveries
 from app_framework.sql.errors import BusyDatabaseError, TransactionError
 from app_framework.sql.transactions import READS_ONLY, current_transaction, rollback_only, transaction
@@ -43,6 +45,7 @@ JITTER = 1.2
 REVIVED_MAX = 256
 
 _row = deliveries.c
+_IS_UNREADABLE = _row.error.like(f"{INVALID_PAYLOAD}%") | _row.error.like("FrameworkError: '%' has no method for %")
 
 
 class UndeliverableError(FrameworkError):
@@ -60,6 +63,10 @@ class Target(ABC):
         self.attempts = ATTEMPTS
         self.timeout_s = self.longest_s = properties.timeout.total_seconds()  # the latter includes overdue threads
         self.pause_s_max = PAUSE_S_MAX * JITTER
+
+    def takes(self, subject: str) -> bool:
+        """Return whether this process can deliver a type."""
+        return True
 
     def choose_timeout(self, claim: Claim) -> float:
         """Return the time limit for an attempt."""
@@ -93,7 +100,7 @@ class Target(ABC):
 class ListenerTarget(Target):
     """The methods with one `durable` name."""
 
-    is_refused = _row.error.like(f"{INVALID_PAYLOAD}%") | _row.error.like("FrameworkError: '%' has no method for %")
+    is_refused = _IS_UNREADABLE
 
     def __init__(
         self,
@@ -101,6 +108,7 @@ class ListenerTarget(Target):
         listeners: Sequence[Listener],
         context: ApplicationContext,
         sessions: Sessions,
+        subscriptions: Subscriptions,
         properties: DurableProperties,
     ) -> None:
         super().__init__(name, properties)
@@ -116,12 +124,19 @@ class ListenerTarget(Target):
         is_sqlite = sessions.database.settings.url.get_backend_name() == "sqlite"
         self._readers = {each for each in listeners if is_sqlite and getattr(each.function, READS_ONLY, False)}
         self._unreadable: set[int] = set()  # the refused deliveries that this version cannot read either
-        self._context, self._sessions = context, sessions
+        self._retired: set[str] = set()  # the retired types when those were read
+        self._context, self._sessions, self._subscriptions = context, sessions, subscriptions
         self._delivery = context.definition_of(Delivery).name
 
     @override
     async def deliver(self, claim: Claim, attempt: Attempt, complete: Completion) -> None:
-        if (listener := self._listeners.get(claim.type)) is None:  # during an upgrade, another node may have one
+        if (listener := self._listeners.get(claim.type)) is None:
+            if claim.type in self._subscriptions.list_retired(self.name):
+                attempt.skip_budget()
+                async with transaction(new=True):
+                    await self._sessions.join(set_aside, claim)
+                    return await complete()
+            # During an upgrade, another process may have a method.
             raise FrameworkError(f"{self.label!r} has no method for {claim.type!r} in this version of the application")
         # The first claim that expired proves nothing, because other events were running in the same process.
         if claim.takeovers > 1 and claim.attempts > listener.options.attempts:
@@ -139,17 +154,25 @@ class ListenerTarget(Target):
             return await self._call(listener, message, claim, attempt, complete, may_write=True)
 
     @override
+    def takes(self, subject: str) -> bool:
+        return subject in self._listeners
+
+    @override
     def choose_timeout(self, claim: Claim) -> float:
         return self._timeouts.get(claim.type, self.timeout_s)
 
     @override
     def find_revivable(self, connection: sa.Connection, queue: Queue) -> list[int]:
+        if (retired := self._subscriptions.list_retired(self.name) - self._listeners.keys()) != self._retired:
+            self._retired, self._unreadable = retired, set()
+            self.is_refused = _IS_UNREADABLE | (_row.type.in_(sorted(retired)) & _row.error.is_not(None))
         refused = set(connection.scalars(self._select_refused(queue)))
         self._unreadable &= refused
         if ids := sorted(refused - self._unreadable)[:REVIVED_MAX]:
             for row in connection.execute(sa.select(_row.id, _row.type, _row.body).where(_row.id.in_(ids))):
                 try:
-                    self._listeners[row.type].kind.decode(row.body)
+                    if row.type not in retired:
+                        self._listeners[row.type].kind.decode(row.body)
                 except Exception:
                     self._unreadable.add(row.id)
         return [each for each in ids if each not in self._unreadable]

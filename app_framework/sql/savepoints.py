@@ -164,7 +164,8 @@ def _before_commit(session: FollowedSession) -> None:
         session.flush()
         rows, session._last_rows = session._last_rows, []
         for statement, group in groupby(rows, key=lambda each: each[0]):
-            session.connection().execute(statement, [row for _, row in group])
+            options = statement.get_execution_options()  # passed here, they override those of the connection
+            session.connection().execute(statement, [row for _, row in group], execution_options=options)
     session._is_committing = True
 
 

@@ -42,7 +42,7 @@ def arm(step: str) -> None:
 
     @sa.event.listens_for(sa.Engine, "before_cursor_execute" if moment == "before" else "after_cursor_execute")
     def watch(connection: sa.Connection, _: object, statement: str, *__: object) -> None:
-        if statement.startswith(start) and random.random() < 0.5:
+        if statement.replace("public.", "").startswith(start) and random.random() < 0.5:
             connection.info["is_last"] = moment == "committed" or die()
 
     @sa.event.listens_for(sa.Pool, "checkin")

@@ -89,34 +89,41 @@ def retry(connection: Connection, chosen: str, base_path: str, app: str | None) 
 
 @command.command("discard")
 @_CHOSEN
+@click.option("--type", "subject", metavar="SUBJECT", help="Delete only the events of this retired type.")
 @connecting
 @_BASE_PATH
 @_APP
 @DEBUG
-def discard(connection: Connection, chosen: str, base_path: str, app: str | None) -> None:
+def discard(connection: Connection, chosen: str, subject: str | None, base_path: str, app: str | None) -> None:
     """Delete a dead letter, or all those of a target.
 
     Later events of the same key are then delivered. Of a retired listener or a removed receiver, the waiting and
-    delayed events are deleted, too.
+    delayed events are deleted, too. While a listener has events of retired types, only these are deleted.
     """
-    count = _call(connection, base_path, app, body={"discard": chosen})["discarded"]
-    click.echo(f"Discarded {count:,} event{'' if count == 1 else 's'}.")
+    done = _call(connection, base_path, app, body={"discard": chosen} | ({} if subject is None else {"type": subject}))
+    count, types = done["discarded"], ", ".join(done.get("types", ()))
+    click.echo(f"Discarded {count:,} event{'' if count == 1 else 's'}{f' of {types}' if types else ''}.")
 
 
 @command.command("retire")
 @click.argument("name")
+@click.option("--type", "subject", metavar="SUBJECT", help="Retire only this type of the listener.")
 @connecting
 @_BASE_PATH
 @_APP
 @DEBUG
-def retire(connection: Connection, name: str, base_path: str, app: str | None) -> None:
+def retire(connection: Connection, name: str, subject: str | None, base_path: str, app: str | None) -> None:
     """Stop storing events for a listener that was removed.
 
-    Its waiting events are kept. If the application still has the listener, only the types that it no longer takes
-    are retired.
+    A type that any running process still takes is never retired. Waiting events are kept, but no longer hold back
+    their keys. They are delivered if the listener takes their type again.
     """
-    types = ", ".join(_call(connection, base_path, app, body={"retire": name})["types"])
-    click.echo(f"Retired {name}{f' for {types}' if types else ''}. To delete what is left: af messages discard {name}")
+    done = _call(connection, base_path, app, body={"retire": name} | ({} if subject is None else {"type": subject}))
+    types, kept = ", ".join(done["types"]), ", ".join(done.get("kept", ()))
+    click.echo(f"Retired {name}{f' for {types}' if types else ''}.{f' It still takes {kept}.' if kept else ''}")
+    for each, count in done.get("left", {}).items():
+        events = f"{count:,} event{' is' if count == 1 else 's are'}"
+        click.echo(f"{events} kept. If {each} will never return: af messages discard {name} --type {each}")
 
 
 def _call(
@@ -131,7 +138,9 @@ def _call(
             return client.get_json(path, here=True) if body is None else client.post_json(path, body, here=True)
     except CommandRefusedError as error:
         problem = problem_of(error.__cause__ or error)
-        if problem is not None and problem.detail.startswith(("there is no dead letter", "there is no target")):
+        if problem is not None and problem.detail.startswith(
+            ("there is no dead letter", "there is no target", "there is no type")
+        ):
             error.action = "List them: af messages"
         elif problem is not None and problem.code == "NOT_FOUND":
             error.action = (
@@ -165,6 +174,8 @@ def _describe_target(target: Mapping[str, Any]) -> list[str]:
     error = target["error"] if target["known"] else "the application has no such target"
     if not (error or target.get("served", True)):
         error = "no running process delivers it"
+    if not error and (set_aside := target.get("setAside")):
+        error = "retired and set aside: " + ", ".join(f"{count:,} of {each}" for each, count in set_aside.items())
     # Nodes of 0.4 report only the first.
     counts = [f"{target[name]:,}" if name in target else "-" for name in ("waiting", "running", "delayed")]
     return [target["name"], *counts, age, f"{target['dead']:,}", _shorten(error)]

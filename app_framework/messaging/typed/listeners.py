@@ -16,6 +16,7 @@ from urllib.parse import quote
 
 from app_framework._internal.current_user import NoUser, acting_as
 from app_framework._internal.error_monitors import report_error
+from app_framework._internal.job_exits import contain_exit
 from app_framework._internal.trace import TRACEPARENT
 from app_framework.boot import ApplicationContext, Lifecycle
 from app_framework.boot.assembly import method_requirements
@@ -151,7 +152,7 @@ class Listeners(Lifecycle):
         with listener.begin_span(arrived.headers), acting_as(NoUser.APPLICATION):
             message = listener.kind.decode(arrived.data)
             async with self._context.unit() as scope:
-                result = await listener.call(message, scope)
+                result = await contain_exit(listener.call(message, scope))
                 if listener.answer is not None:
                     check_size(answer := listener.answer.encode(result), self._messenger)  # before the commit
                     return answer

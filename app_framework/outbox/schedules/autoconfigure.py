@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from app_framework._internal.lazy_exports import lazy_exports
+from app_framework._internal.private_state import PrivateState
 from app_framework.boot import ApplicationContext, ConditionContext, Outcome, auto_configuration, bean, on_condition
 from app_framework.boot.decorators import ScheduledMark, marked_attributes
 from app_framework.boot.scheduler import Replicas, TaskClaims
@@ -31,9 +32,11 @@ class SchedulesAutoConfiguration:
     """Runs each task with `once_per_cluster` in one of the processes that share the database of `sql.url`."""
 
     @bean
-    async def sql_replicas(self, context: ApplicationContext, databases: dict[str, SqlDatabase]) -> Replicas:
+    async def sql_replicas(
+        self, context: ApplicationContext, databases: dict[str, SqlDatabase], private: list[PrivateState]
+    ) -> Replicas:
         """The processes of this application, as the database knows them."""
         from app_framework.outbox.schedules.claims import SqlReplicas
         from app_framework.sql.properties import MAIN
 
-        return SqlReplicas(context.application_name, databases[MAIN])
+        return SqlReplicas(context.application_name, databases[MAIN], private)

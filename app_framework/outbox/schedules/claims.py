@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import os
-import socket
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from datetime import datetime
@@ -16,12 +14,14 @@ import sqlalchemy as sa
 from sqlalchemy.exc import SQLAlchemyError
 from typing_extensions import override
 
-from app_framework._internal.background import BackgroundTasks, begin_again
+from app_framework._internal.background import BackgroundTasks, begin_again, is_cancelling
+from app_framework._internal.private_state import PrivateState
 from app_framework.boot.scheduler import Replicas, TaskClaims
 from app_framework.outbox.clock import AHEAD_S, DatabaseClock
 from app_framework.outbox.heartbeat import BEAT_S, Heartbeat
+from app_framework.outbox.processes import ProcessRecord, name_process
 from app_framework.outbox.sessions import Sessions
-from app_framework.outbox.tables import is_forbidden, prepare_tables, processes, schedules
+from app_framework.outbox.tables import add_schema, is_forbidden, processes, schedules
 from app_framework.sql.database import SqlDatabase
 
 _logger = logging.getLogger(__name__)
@@ -31,19 +31,22 @@ ChooseDue: TypeAlias = "Callable[[sa.Row[Any]], float | None]"
 
 TASK = "task:"
 """The start of the name of a task in the work of a process."""
+BUSY_S = 600.0
+"""The longest time for which a process that holds the GIL keeps its runs. Tasks have no timeout of their own."""
 
 _row = schedules.c
 _LAST_RUN = sa.select(schedules, sa.exists().where(processes.c.id == _row.process).label("is_alive"))
-_ADD = sa.text("INSERT INTO af_schedules VALUES (:application, :task, 0, 0, 0, '', '') ON CONFLICT DO NOTHING")
+_ADD = "INSERT INTO af_schedules VALUES (:application, :task, 0, 0, 0, '', '') ON CONFLICT DO NOTHING"
 
 
 class SqlReplicas(Replicas):
     """The processes of an application that share a database. It is also their `TaskClaims`."""
 
-    def __init__(self, application: str, database: SqlDatabase) -> None:
+    def __init__(self, application: str, database: SqlDatabase, private: Sequence[PrivateState]) -> None:
         self.clock = DatabaseClock()
-        self._application, self._database, self._sessions = application, database, Sessions(database)
-        self._heartbeat = Heartbeat(application, database, self.clock)
+        self._application, self._sessions = application, Sessions(database)
+        self._heartbeat = Heartbeat(application, self._sessions, self.clock, private)
+        self._open_runs = 0
         self._unregistered: Sequence[str] = ()
         self._registering = asyncio.Lock()
         self._retries = BackgroundTasks("scheduled tasks")
@@ -62,13 +65,14 @@ class SqlReplicas(Replicas):
     @override
     async def leave(self) -> None:
         await self._retries.stop()
-        await self._heartbeat.stop()
+        # The thread of an interrupted run goes on until the exit, so other processes must not repeat it at once.
+        await self._heartbeat.stop(keeps_row=self._open_runs > 0)
 
     @override
     async def is_first(self, task: str) -> bool | None:
         await self._register()
         peers = self._heartbeat.peers.values()
-        older = [each for each in peers if each.is_older and not each.is_stale and TASK + task in each.work]
+        older = [each for each in peers if each.is_older and not each.is_stale and TASK + task in each.record.work]
         return None if older and not any(each.is_confirmed for each in older) else not older
 
     @override
@@ -96,10 +100,10 @@ class SqlReplicas(Replicas):
     async def _register(self) -> None:
         async with self._registering:
             if tasks := sorted(self._unregistered):
-                await prepare_tables(self._database)
+                await self._sessions.prepare()
                 rows = [{"application": self._application, "task": each} for each in tasks]
-                await self._sessions.commit(lambda connection: connection.execute(_ADD, rows))
-                await self._heartbeat.start(TASK + each for each in tasks)
+                await self._sessions.commit(lambda connection: connection.execute(add_schema(connection, _ADD), rows))
+                await self._heartbeat.start(ProcessRecord([TASK + each for each in tasks], timeout_s=BUSY_S))
                 self._unregistered = ()
 
     async def _claim(self, task: str, choose: ChooseDue) -> SqlTaskClaim | None:
@@ -110,11 +114,12 @@ class SqlReplicas(Replicas):
         last = await self._sessions.read(lambda connection: connection.execute(_LAST_RUN.where(is_task)).one())
         if (due_s := choose(last)) is None:
             return None
-        place = f"{socket.gethostname()} (process {os.getpid()})"
+        place = name_process()
         values = {"due": due_s, "began": self.clock.now_s(), "process": self._heartbeat.id, "running_on": place}
         change = schedules.update().where(is_task)
         if not await self._update(change.where(_row.runs == last.runs).values(runs=last.runs + 1, **values)):
             return None
+        self._open_runs += 1
         end = change.where(_row.runs == last.runs + 1).values(running_on="")
         return SqlTaskClaim(self._find_interrupted(last), partial(self._end_run, end))
 
@@ -125,6 +130,7 @@ class SqlReplicas(Replicas):
         async def end() -> None:
             await self._update(change)
 
+        self._open_runs -= 1
         try:
             await end()
         except SQLAlchemyError:  # until it is recorded, no other process runs the task
@@ -132,7 +138,7 @@ class SqlReplicas(Replicas):
 
     async def _update(self, change: sa.Update) -> int:
         # Without a transaction, a frozen process holds no lock.
-        return await self._database.run(lambda each: each.execute(change).rowcount, isolation_level="AUTOCOMMIT")
+        return await self._sessions.run(lambda each: each.execute(change).rowcount, isolation_level="AUTOCOMMIT")
 
 
 @dataclass(slots=True)
@@ -143,5 +149,6 @@ class SqlTaskClaim:
     end: Callable[[], Awaitable[None]]
 
     async def finish(self, *, failed: bool) -> None:
-        """Record that the run has ended."""
-        await self.end()
+        """Record that the run has ended, unless a stop has interrupted it."""
+        if not (failed and is_cancelling()):
+            await self.end()
