@@ -223,6 +223,13 @@ def test_decisions_that_two_earlier_disks_lack_are_kept_by_the_third(third: str,
                 node.kill_machine()
             operate(c, command)
             until(lambda: (rules(c), read_names(c, names)) == ({"new"}, names), "everything is back", nodes.describe)
+            if third == "keeps running":  # once is enough
+                new = [nodes.start(name, "--peer", c.url, HEALTH) for name in ("node4", "node5")]
+                for node in new:
+                    node.ready()
+                nodes.until_tolerates(1)
+                assert min(take_names(new[0], "new").values()) > max((names | later).values())
+                assert not any("another history" in health(node) for node in (c, *new))
         else:
             operate(c, command)
             saved = (c.folder / "data/conflicts/earlier-disks.jsonl").read_text()
