@@ -201,6 +201,7 @@ def test_nothing_that_a_disk_still_had_is_lost(seed: int, tmp_path: Path, monkey
             distribution.chaos(
                 "40s", [*writers, clients.check_total], faults=[each for each in KINDS if each != "restore"]
             )
+            assert not any("another history" in node.client.get("/actuator/health").text for node in nodes)
             # When all nodes were off, none can tell whether a write that only one of them has was acknowledged.
             were_off = any("stop all" in each for each in distribution._cluster.struck.values())
             for key, step in clients.in_conflicts().items():
