@@ -355,6 +355,7 @@ def open_database(name: str, environment: Environment, *, creates_file: bool = T
             own.pool_timeout.total_seconds(),
             own.slow_statement.total_seconds(),
             creates_file,
+            own.migration_lock_wait.total_seconds(),
         )
     )
 

@@ -57,6 +57,7 @@ class DatabaseSettings:
     pool_timeout_s: float = 10.0  # how long work waits for a free connection
     slow_s: float = 1.0  # statements that take longer are logged; 0 for none
     creates_file: bool = True  # whether a missing SQLite file is created
+    migration_lock_wait_s: float = 120.0  # how long a blocked migration keeps trying
 
 
 def read_address(address: str, password: str | None = None, folder: Path = Path()) -> URL:

@@ -21,7 +21,7 @@ SYSTEMS = ("mysql", "mariadb")
 
 _ROLLS_BACK = (1020, 1206, 1213)
 """The numbers of errors that undo the whole transaction: outdated snapshot, too many locks and deadlock."""
-_LOCK_WAIT_TIMEOUT = 1205
+LOCK_WAIT_TIMEOUT = 1205
 _IN_TRANSACTION = 1
 """The flag in the status that the server sends after a successful statement."""
 _HAS_WRITTEN = "app_framework.has_written"
@@ -88,7 +88,7 @@ def _has_ended(connection: Connection, error: BaseException) -> bool:
     was_open = getattr(driver, "server_status", 0) & _IN_TRANSACTION
     try:
         with closing(connection.connection.cursor()) as cursor:
-            if number == _LOCK_WAIT_TIMEOUT:
+            if number == LOCK_WAIT_TIMEOUT:
                 cursor.execute("SELECT @@innodb_rollback_on_timeout")
                 if cursor.fetchall()[0][0]:
                     return True

@@ -63,6 +63,14 @@ def refuse_aborted(connection: Connection, section: str, *, always_asks: bool = 
         raise AbortedTransactionError(section) from failure
 
 
+def is_in_transaction(connection: Connection) -> bool:
+    """Return whether the server has an open transaction. SQLAlchemy does not notice a COMMIT in plain SQL."""
+    driver: Any = connection.connection.driver_connection
+    if hasattr(driver, "is_in_transaction"):
+        return bool(driver.is_in_transaction())
+    return bool(driver.info.transaction_status) if hasattr(driver, "info") else not driver.autocommit
+
+
 def _refuses_statements(connection: Connection) -> bool:
     try:
         connection.exec_driver_sql("SELECT 1")

@@ -49,6 +49,9 @@ class ConnectionProperties(ConfigProperties):
         description="Folder of the migrations. Default: `migrations` next to the application's module, and "
         "`migrations/crm` for the database `crm`.",
     )
+    migration_lock_wait: Duration = Field(
+        default="2m", description="How long a migration keeps trying to lock tables that other transactions use."
+    )
     slow_statement: Duration = Field(
         default="1s", description="Statements that take longer are logged, without their parameters; 0 logs none."
     )

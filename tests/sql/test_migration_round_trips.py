@@ -231,7 +231,7 @@ def describe(engine: sa.Engine, schema: str | None) -> dict[str, object]:
     """Return what PostgreSQL knows about the tables, without the defaults, which have several spellings."""
     inspector = sa.inspect(engine)
     found: dict[str, object] = {"enums": sorted((each["name"], each["labels"]) for each in inspector.get_enums("*"))}  # type: ignore[attr-defined]
-    for name in set(inspector.get_table_names(schema)) - {"alembic_version"}:
+    for name in set(inspector.get_table_names(schema)) - {"alembic_version", "af_migrations"}:
         for each in inspector.get_columns(name, schema):
             found[f"{name}.{each['name']}"] = (
                 repr(each["type"]),

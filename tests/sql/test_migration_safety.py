@@ -339,7 +339,7 @@ def test_migrations_of_autogenerate_still_run(each: Project) -> None:
     for models in (first, second):
         with each.engine.connect() as connection:
             context = MigrationContext.configure(
-                connection, opts={"include_name": lambda n, *_: n != "alembic_version"}
+                connection, opts={"include_name": lambda n, *_: n not in ("alembic_version", "af_migrations")}
             )
             steps = produce_migrations(context, models).upgrade_ops
             assert steps is not None

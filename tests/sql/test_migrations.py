@@ -61,7 +61,7 @@ def write(address: str, folder: Path, found: MetaData, message: str) -> Path:
 
 
 def tables(context: ApplicationContext) -> set[str]:
-    return set(inspect(context[Engine]).get_table_names())
+    return set(inspect(context[Engine]).get_table_names()) - {"af_migrations"}
 
 
 @pytest.mark.slow

@@ -89,12 +89,8 @@ def check(selection: Selection, database: str | None) -> None:
 @_DATABASE
 def status(selection: Selection, database: str | None) -> None:
     """List applied and pending migrations."""
-
-    async def read(migrations: Migrations) -> list[str]:
-        missing = await migrations.missing()
-        return [f"{'missing' if each in missing else 'done'}: {each}" for each in migrations.all()]
-
-    click.echo("\n".join(_with_migrations(selection, database, read)) or "There are no migrations.")
+    states = _with_migrations(selection, database, lambda migrations: migrations._list_states())
+    click.echo("\n".join(states) or "There are no migrations.")
 
 
 @command.command("down", **TAKES_SETTINGS)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from alembic import context
 from alembic.operations import ops
 
+from app_framework.sql.migrations.own_environment import hide_own_tables
 from app_framework.sql.migrations.postgresql_operations import PostgresqlOperations
 from app_framework.sql.migrations.sqlite_operations import SqliteOperations
 
@@ -19,6 +20,7 @@ def run() -> None:
         process_revision_directives=_drop_indexes_with_tables,
     )
     migration = context.get_context()
+    hide_own_tables(migration)
     # A subclass with `__dialect__` would be registered for the whole process, also for other users of Alembic.
     if connection.dialect.name == "sqlite":
         migration.impl.__class__ = SqliteOperations

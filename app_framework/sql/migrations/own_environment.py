@@ -21,9 +21,11 @@ from alembic.runtime.migration import MigrationContext
 from sqlalchemy import URL, Connection, Engine, event
 
 from app_framework.sql.errors import MigrationError
+from app_framework.sql.migrations.applied import APPLIED_TABLE
+from app_framework.sql.migrations.lock_waits import LockWaits
 from app_framework.sql.migrations.reflection import OUTBOX_TABLES
 from app_framework.sql.mysql import convert_for_pymysql
-from app_framework.sql.postgresql_address import convert_for_libpq
+from app_framework.sql.postgresql_address import SERVER_CHOICE, convert_for_libpq, has_open_choice
 from app_framework.sql.sqlite import READS
 
 ADVICE = 'Let env.py connect to context.config.get_main_option("sqlalchemy.url")'
@@ -63,6 +65,8 @@ class OwnEnvironment:
             url = url.set(drivername="sqlite+aiosqlite" if is_async else "sqlite")
         elif not is_async:
             url = convert_for_pymysql(url)
+        if has_open_choice(url):
+            url = url.update_query_dict({SERVER_CHOICE: "read-write"})
         return convert_for_libpq(url).render_as_string(hide_password=False)
 
     def find_settings(self) -> Path | None:
@@ -76,7 +80,7 @@ class OwnEnvironment:
         return None
 
     @contextmanager
-    def confine_to(self, connection: Connection) -> Iterator[None]:
+    def confine_to(self, connection: Connection, waits: LockWaits | None = None) -> Iterator[None]:
         """Refuse to migrate, or to write to, any other database than that of a connection. It needs Alembic's lock.
 
         Raises:
@@ -84,7 +88,7 @@ class OwnEnvironment:
         """
         if not event.contains(Engine, "before_cursor_execute", _before_statement):
             event.listen(Engine, "before_cursor_execute", _before_statement)
-        guard = _Guard(self, connection)
+        guard = _Guard(self, connection, waits)
         connection.commit()  # scripts expect a connection without a transaction, and no lock on an SQLite file
         _Guard.active, token = guard, _is_inside.set(True)
         # Alembic's template calls it, which would close the application's handlers and disable its loggers.
@@ -107,10 +111,11 @@ class _Guard:
 
     active: ClassVar[_Guard | None] = None
 
-    def __init__(self, environment: OwnEnvironment, connection: Connection) -> None:
+    def __init__(self, environment: OwnEnvironment, connection: Connection, waits: LockWaits | None) -> None:
         self.refusal: MigrationError | None = None
         self._environment = environment
         self._connection = connection
+        self._waits = waits
         if not connection.in_transaction():
             connection.begin()
         self._identity = _identify(connection)
@@ -140,7 +145,9 @@ class _Guard:
                 f"{self._schema}. Give both the same search_path"
             )
         self._checked = migration
-        _hide_outbox(migration)
+        hide_own_tables(migration)
+        if self._waits is not None:
+            self._waits.watch(connection)
         self._environment.version_table = {
             "version_table": migration.version_table,
             "version_table_schema": migration.version_table_schema,
@@ -162,11 +169,11 @@ class _Guard:
         raise self.refusal
 
 
-def _hide_outbox(migration: MigrationContext) -> None:
-    """Keep Alembic from proposing to drop the tables of durable events."""
+def hide_own_tables(migration: MigrationContext) -> None:
+    """Keep Alembic from proposing to drop the framework's tables."""
     include = migration.opts.get("include_name") or (lambda *_: True)
     migration.opts["include_name"] = lambda name, kind, parents: (
-        not (kind == "table" and name in OUTBOX_TABLES) and include(name, kind, parents)
+        not (kind == "table" and name in (APPLIED_TABLE, *OUTBOX_TABLES)) and include(name, kind, parents)
     )
 
 

@@ -10,6 +10,7 @@ from typing import Any
 import sqlalchemy as sa
 from sqlalchemy.exc import SAWarning
 
+from app_framework.sql.migrations.applied import APPLIED_TABLE, VERSION_TABLE
 from app_framework.sql.migrations.column_types import ColumnType, RawType, generalize_type
 from app_framework.sql.migrations.schema import (
     ColumnSchema,
@@ -31,7 +32,6 @@ from app_framework.sql.migrations.sql_text import (
 )
 from app_framework.sql.migrations.sqlite_definition import Clause, TableDefinition
 
-VERSION_TABLE = "alembic_version"
 OUTBOX_TABLES = (
     "af_deliveries",
     "af_received",
@@ -72,7 +72,7 @@ def reflect_tables(
     These are views, partitions, virtual tables, the tables of extensions, and inheriting tables without a model.
     """
     tables: list[TableStructure] = []
-    others: set[tuple[str | None, str]] = {(None, name) for name in (VERSION_TABLE, *OUTBOX_TABLES)}
+    others: set[tuple[str | None, str]] = {(None, name) for name in (VERSION_TABLE, APPLIED_TABLE, *OUTBOX_TABLES)}
     with warnings.catch_warnings(action="ignore", category=SAWarning):  # about types that SQLAlchemy does not know
         if connection.dialect.name == SQLITE:
             tables += _reflect_sqlite(connection, others)
