@@ -4,17 +4,22 @@ from __future__ import annotations
 
 import inspect
 import re
-from contextlib import closing
+from contextlib import closing, suppress
+from logging import getLogger
 from typing import Any
 
 from sqlalchemy import URL, Connection, Engine, event
 from sqlalchemy.engine import ExceptionContext
 from sqlalchemy.exc import DBAPIError
+from sqlalchemy.pool import ConnectionPoolEntry
 
 from app_framework.sql.checkpoints import ROLLED_BACK_BY, refuse_rolled_back
 from app_framework.sql.errors import TransactionError
-from app_framework.sql.savepoints import _USERS, _WRITES, COMMENTS
+from app_framework.sql.mysql_statements import Effect, read_effect, read_keyword
+from app_framework.sql.savepoints import _USERS
 from app_framework.sql.sqlite import READ_ONLY
+
+_logger = getLogger(__name__)
 
 SYSTEMS = ("mysql", "mariadb")
 """The names of the dialects."""
@@ -24,15 +29,10 @@ _ROLLS_BACK = (1020, 1206, 1213)
 LOCK_WAIT_TIMEOUT = 1205
 _IN_TRANSACTION = 1
 """The flag in the status that the server sends after a successful statement."""
-_HAS_WRITTEN = "app_framework.has_written"
+_NO_SUCH_SAVEPOINT = 1305
+_WRITES = "app_framework.writes"
+_HAS_TABLE_LOCKS = "app_framework.has_table_locks"
 _ROLLBACK_TO = re.compile(r"ROLLBACK TO SAVEPOINT\b")
-_COMMITS = re.compile(
-    rf"{COMMENTS}((?:create|drop)(?!\s+(?:or\s+replace\s+)?(?:temporary|prepare)\b)|alter|rename|truncate|grant|revoke"
-    r"|lock|flush|optimize|repair|check|analyze(?=\s+(?:local\s+|no_write_to_binlog\s+)?table)"
-    r"|begin(?!\s+not\b)|start\s+transaction)\b",
-    re.IGNORECASE,
-)
-"""Statements before which the server commits."""
 
 
 def guard_transactions(engine: Engine, section: str) -> None:
@@ -40,18 +40,27 @@ def guard_transactions(engine: Engine, section: str) -> None:
 
     @event.listens_for(engine, "begin")
     def begun(connection: Connection) -> None:
-        connection.info[ROLLED_BACK_BY], connection.info[_HAS_WRITTEN] = None, False
+        connection.info[ROLLED_BACK_BY], connection.info[_WRITES] = None, _PendingWrites(section)
         if connection.get_execution_options().get(READ_ONLY):
             connection.exec_driver_sql("START TRANSACTION READ ONLY")
 
     @event.listens_for(engine, "before_cursor_execute", retval=True)
     def sending(connection: Connection, _cursor: object, statement: str, values: Any, *_: object) -> tuple[str, Any]:
-        if connection.info.get(ROLLED_BACK_BY) and _ROLLBACK_TO.match(statement):
+        writes: _PendingWrites = connection.info[_WRITES]
+        writes.ask_server(connection)
+        if (connection.info.get(ROLLED_BACK_BY) or writes.ended_by) and _ROLLBACK_TO.match(statement):
             return "DO 0", values  # the savepoint is gone, and an error about that would hide the cause
         refuse_rolled_back(connection, section)
         if vars(connection).get(_USERS):  # migrations, for example, cannot avoid such commits
-            _refuse_implicit_commit(connection, statement, section)
+            writes.admit(connection, statement)
         return statement, values
+
+    @event.listens_for(engine, "after_cursor_execute")
+    def sent(connection: Connection, cursor: Any, statement: str, *_: object) -> None:
+        writes: _PendingWrites = connection.info[_WRITES]
+        if writes.is_in_doubt and cursor.description is None:  # another statement would discard unread results
+            writes.ask_server(connection)
+            writes.refuse_ended()
 
     @event.listens_for(engine, "handle_error")
     def failed(context: ExceptionContext) -> None:
@@ -65,19 +74,99 @@ def guard_transactions(engine: Engine, section: str) -> None:
 
     @event.listens_for(engine, "commit")
     def committing(connection: Connection) -> None:
-        if not connection.invalidated and connection.info.get(ROLLED_BACK_BY):
+        if connection.invalidated:
+            return
+        writes: _PendingWrites = connection.info[_WRITES]
+        writes.ask_server(connection)
+        if connection.info.get(ROLLED_BACK_BY) or writes.ended_by:
             connection.connection.rollback()  # SQLAlchemy takes the transaction for ended
             refuse_rolled_back(connection, section)
+            writes.refuse_ended()
+
+    @event.listens_for(engine, "rollback")
+    def rolling_back(connection: Connection) -> None:
+        if not connection.invalidated and _WRITES in connection.info:
+            with suppress(connection.dialect.loaded_dbapi.Error):
+                connection.info[_WRITES].ask_server(connection)  # for the log
+
+    @event.listens_for(engine, "checkin")
+    def returned(_: object, entry: ConnectionPoolEntry) -> None:
+        if entry.info.pop(_HAS_TABLE_LOCKS, False):  # they outlast a rollback, but not the connection
+            entry.invalidate()
 
 
-def _refuse_implicit_commit(connection: Connection, statement: str, section: str) -> None:
-    if not (found := _COMMITS.match(statement)):
-        connection.info[_HAS_WRITTEN] |= _WRITES.match(statement) is not None
-    elif connection.info[_HAS_WRITTEN] or connection.get_execution_options().get(READ_ONLY):
-        raise TransactionError(
-            f"{found[1].upper()} would commit a part of the transaction in `{section}`, as MySQL and MariaDB do before "
-            "such statements. Run it in a migration, or in a transaction of its own"
+class _PendingWrites:
+    """Keeps the writes of a session from being committed before their transaction ends.
+
+    After a write, only statements that are known not to commit are sent. For all unusual ones, the server tells
+    whether the transaction is still the same: it forgets its savepoints when one ends.
+
+    Attributes:
+        ended_by: the first word of the statement that has ended the transaction after a write.
+        is_in_doubt: whether the server has yet to be asked about the last statement.
+    """
+
+    def __init__(self, section: str) -> None:
+        self.ended_by = self._keyword = ""
+        self.is_in_doubt = self._has_written = self._has_savepoint = False
+        self._section = section
+
+    def admit(self, connection: Connection, statement: str) -> None:
+        """Prepare for a statement, or refuse it."""
+        self.refuse_ended()
+        if (effect := read_effect(statement)) <= Effect.WRITES:
+            self._has_written |= effect is Effect.WRITES
+            return
+        self._keyword = read_keyword(statement)
+        if (self._has_written or connection.get_execution_options().get(READ_ONLY)) and _is_open(connection):
+            if effect is not Effect.HIDDEN:
+                raise TransactionError(
+                    f"{self._keyword} would commit a part of the transaction in `{self._section}`, or end it in "
+                    "another way, on MySQL and MariaDB. Run it in a migration, or in a transaction of its own"
+                )
+            _send(connection, "SAVEPOINT af_same_transaction")
+            self._has_savepoint = True
+        if self._keyword in ("LOCK", "UNLOCK"):
+            connection.info[_HAS_TABLE_LOCKS] = self._keyword == "LOCK"
+        self.is_in_doubt = effect is not Effect.CONTROLS or ";" in statement.rstrip("; \n")
+
+    def ask_server(self, connection: Connection) -> None:
+        """Find out what the last statement has done to the transaction."""
+        if not self.is_in_doubt or connection.info.get(ROLLED_BACK_BY):
+            return
+        had_savepoint, self._has_savepoint, self.is_in_doubt = self._has_savepoint, False, False
+        if not had_savepoint:
+            self._has_written = _is_open(connection)
+            return
+        try:
+            _send(connection, "RELEASE SAVEPOINT af_same_transaction")
+        except connection.dialect.loaded_dbapi.Error as error:
+            self.ended_by = self._keyword
+            if read_error_number(error) != _NO_SUCH_SAVEPOINT:
+                raise
+            _logger.error("%s", self._describe_end())
+
+    def refuse_ended(self) -> None:
+        """Fail if a statement has ended the transaction."""
+        if self.ended_by:
+            raise TransactionError(self._describe_end())
+
+    def _describe_end(self) -> str:
+        return (
+            f"{self.ended_by} has ended the transaction in `{self._section}`, so its earlier writes may be stored "
+            "without the later ones. Run it in a transaction of its own"
         )
+
+
+def _is_open(connection: Connection) -> bool:
+    """Ask the server whether a transaction is open. Drivers read its status only from answers without rows."""
+    _send(connection, "DO 0")
+    return bool(getattr(connection.connection.driver_connection, "server_status", _IN_TRANSACTION) & _IN_TRANSACTION)
+
+
+def _send(connection: Connection, statement: str) -> None:
+    with closing(connection.connection.cursor()) as cursor:
+        cursor.execute(statement)
 
 
 def _has_ended(connection: Connection, error: BaseException) -> bool:
@@ -92,12 +181,10 @@ def _has_ended(connection: Connection, error: BaseException) -> bool:
                 cursor.execute("SELECT @@innodb_rollback_on_timeout")
                 if cursor.fetchall()[0][0]:
                     return True
-            if not was_open or not vars(connection).get(_USERS):
-                return False
-            cursor.execute("DO 0")  # an error has no status. A procedure, for example, may have rolled back before it
+        # A procedure, for example, may have rolled back before its error.
+        return bool(was_open and vars(connection).get(_USERS)) and not _is_open(connection)
     except connection.dialect.loaded_dbapi.Error:
         return True
-    return not getattr(driver, "server_status", 0) & _IN_TRANSACTION
 
 
 def read_error_number(error: BaseException) -> object:

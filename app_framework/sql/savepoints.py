@@ -22,10 +22,10 @@ else:
 
 DATABASE = "app_framework.database"
 """The key in `Session.info` with the name of the database, for messages."""
-COMMENTS = r"(?:\s|--[^\n]*\n|/\*(?s:.*?)\*/)*+"
+COMMENTS = r"(?:\s|(?:--|#)[^\n]*\n|/\*(?s:.*?)\*/)*+"
 
 _WRITES = re.compile(
-    rf"{COMMENTS}(?:insert|update|delete|merge|replace|truncate|create|alter|drop|call|do"
+    rf"{COMMENTS}(?:insert|update|delete|merge|replace|truncate|create|alter|drop|call|do|load\s+(?:data|xml)"
     r"|with\b(?s:.*)[()]\s*(?:insert|update|delete|merge))\b",
     re.IGNORECASE,
 )

@@ -14,6 +14,7 @@ from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.orm import Session
 
 from app_framework.boot import ApplicationContext
+from app_framework.errors import ServiceUnavailableError
 from app_framework.sql import TransactionError, transaction, transactional
 from app_framework.sql.autoconfigure import SqlAutoConfiguration
 from app_framework.testing import ContextRunner
@@ -163,3 +164,74 @@ def test_a_statement_that_would_commit_earlier_writes_is_refused(context: Applic
         work("INSERT INTO steps VALUES (1)", statement)
     work(statement, "INSERT INTO steps VALUES (2)", "CREATE TEMPORARY TABLE scratch (id integer)")
     assert read_steps(context[Engine]) == [2]
+
+
+STATEMENTS = [
+    *("# clear it\nTRUNCATE counters", "/*!40000 ALTER TABLE counters ENABLE KEYS */", "ANALYZE TABLE counters"),
+    *("SET @a = 1, autocommit = 1", "SET STATEMENT max_statement_time = 9 FOR TRUNCATE counters", "RESET QUERY CACHE"),
+    *("EXECUTE IMMEDIATE 'TRUNCATE counters'", "COMMIT AND CHAIN", "CHECK TABLE counters", "LOCK TABLES steps WRITE"),
+    *("(SELECT '; COMMIT') -- ; DROP\n", "WITH a AS (SELECT 1) SELECT * FROM a", "SET @a = 'autocommit = 1'", "DO 1"),
+    *("SHOW TABLES", "ANALYZE SELECT 1", "CREATE/**/TEMPORARY TABLE a (id int)", "DROP TEMPORARY TABLE IF EXISTS b"),
+    *("EXECUTE IMMEDIATE 'SELECT 1'", "BEGIN NOT ATOMIC DELETE FROM counters; END", "CHECKSUM TABLE counters"),
+]
+
+
+@on_mariadb
+def test_exactly_the_statements_with_which_the_server_commits_are_refused(context: ApplicationContext) -> None:
+    plain, session = create_engine(context[Engine].url, poolclass=NullPool), context[Session]
+    for statement in STATEMENTS:
+        with plain.connect() as connection:
+            connection.execute(step(1))
+            connection.execute(text(statement))
+        commits = bool(read_steps(plain))
+        run(plain, "DELETE FROM steps")
+        with pytest.raises((TransactionError, KeyError)) as failure, transaction():  # noqa: PT012
+            session.execute(text("# first\nREPLACE steps VALUES (1) RETURNING id"))
+            session.execute(text(statement))
+            raise KeyError
+        assert (failure.type is TransactionError, read_steps(plain)) == (commits, []), statement
+
+
+@on_mariadb
+@pytest.mark.parametrize("body", ["ROLLBACK", "COMMIT; DELETE FROM counters", "SELECT 1; TRUNCATE counters"])
+@pytest.mark.parametrize("goes_on", [False, True])
+def test_the_server_tells_that_a_procedure_has_ended_the_transaction(
+    context: ApplicationContext, body: str, goes_on: bool
+) -> None:
+    run(context[Engine], f"CREATE OR REPLACE PROCEDURE tidy() BEGIN {body}; END")
+
+    @transactional
+    async def work(*statements: object) -> None:
+        for each in statements:
+            with suppress(TransactionError):
+                await context[AsyncSession].execute(each)
+
+    with pytest.raises(TransactionError, match="CALL has ended the transaction"):
+        context.call(work(step(1), text("CALL tidy()"), *[step(2)] * goes_on))
+    context.call(work(text("CALL tidy()"), step(3)))
+    assert read_steps(context[Engine]) == ([3] if body == "ROLLBACK" else [1, 3])
+
+
+@on_mariadb
+def test_failed_work_leaves_no_table_locked(context: ApplicationContext) -> None:
+    with pytest.raises(TransactionError, match="UNLOCK would commit"), transaction():  # noqa: PT012
+        for each in ("TRUNCATE counters", "TRUNCATE steps", "LOCK TABLES steps WRITE", step(1).text, "UNLOCK TABLES"):
+            context[Session].execute(text(each))
+    run(plain := create_engine(context[Engine].url, poolclass=NullPool), "LOCK TABLES steps WRITE WAIT 20")
+    assert read_steps(plain) == []
+
+
+@on_mariadb
+def test_a_read_only_server_is_unavailable_for_writes(context: ApplicationContext) -> None:
+    root = context[Engine]
+    run(root, "CREATE OR REPLACE USER clerk@localhost", "GRANT ALL ON steps TO clerk@localhost")
+    with runner.properties({"sql.url": root.url.set(username="clerk").render_as_string()}).run() as clerk:
+        run(clerk[Engine], step(1).text)
+        run(root, "SET GLOBAL read_only = 1")
+        try:
+            with pytest.raises(ServiceUnavailableError, match="read-only"):
+                run(clerk[Engine], step(2).text)
+        finally:
+            run(root, "SET GLOBAL read_only = 0")
+        run(clerk[Engine], step(3).text)
+    assert read_steps(root) == [1, 3]
