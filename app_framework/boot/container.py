@@ -22,6 +22,7 @@ from app_framework.errors import FrameworkError
 if TYPE_CHECKING:
     from dependency_injector import containers
 
+    from app_framework.boot.injector.local_resources import LocalResources
     from app_framework.boot.injector.running import RunningContainer
 
 _logger = getLogger(__name__)
@@ -74,6 +75,8 @@ class AbsentComponentError(FrameworkError):
 
 CURRENT_REQUEST: ContextVar[Mapping[str, object]] = ContextVar("components of the request")
 """The components of the current request, by name."""
+LOCAL_RESOURCES = "context-local resources"
+"""The key among them for those of dependency-injector."""
 
 
 class ComponentStore:
@@ -111,19 +114,23 @@ class ComponentStore:
         """Call the factory and return its result: the component, or a coroutine or generator that produces it."""
         return self.wiring.definitions[name].factory(**self.arguments(name, self.get))
 
-    async def provide(self, name: str) -> Any:
+    async def provide(self, name: str, unit: LocalResources | None = None) -> Any:
         """Return a component, and wait for it if it comes from an asynchronous provider."""
         provider = self.providers.get(name)
         if provider is None or provider.kind is FactoryKind.VALUE:
             return self.get(name)
-        return await self._find_source(provider).provide(provider)
+        return await self._find_source(provider).provide(provider, unit)
 
-    async def provide_arguments(self, name: str, resolve: Callable[[str], Any]) -> dict[str, Any]:
+    async def provide_arguments(
+        self, name: str, resolve: Callable[[str], Any], unit: LocalResources | None = None
+    ) -> dict[str, Any]:
         """Return the same as `arguments`, with one call of a provider for each parameter that receives it."""
         arguments: dict[str, Any] = {}
         for binding in self.wiring.bindings[name]:
             names = () if binding.parameter.is_deferred else binding.names
-            found = {each: await self.provide(each) if each in self.providers else resolve(each) for each in names}
+            found = {
+                each: await self.provide(each, unit) if each in self.providers else resolve(each) for each in names
+            }
             arguments |= self.arguments_of([binding], found.__getitem__)
         return arguments
 
@@ -158,7 +165,8 @@ class ComponentStore:
         """
         if (provider := self.providers.get(name)) is not None:
             is_overridden = provider.kind is FactoryKind.VALUE
-            return provider.factory() if is_overridden else self._find_source(provider).provide_now(provider)
+            unit: Any = CURRENT_REQUEST.get({}).get(LOCAL_RESOURCES)
+            return provider.factory() if is_overridden else self._find_source(provider).provide_now(provider, unit)
         try:
             found = self._components[name]
             return self.container.providers[self._key(name)]() if "container" in vars(self) else found

@@ -209,6 +209,7 @@ class ProviderDefinition(Definition):
     path: tuple[str, ...]  # the names of nested containers, and its own
     is_shared: bool  # whether all callers receive the same object
     is_async: bool  # whether it may need the event loop
+    needs_unit: bool  # whether it opens a context-local resource
 
     @property
     def is_active(self) -> bool:

@@ -20,7 +20,7 @@ from typing import Any
 
 from app_framework._internal.system.signals import cancel_interruption, interrupt_after
 from app_framework.boot.container import ComponentStore
-from app_framework.boot.definition import Definition, FactoryKind
+from app_framework.boot.definition import ContainerDefinition, Definition, FactoryKind
 from app_framework.boot.management.health import error_text
 from app_framework.boot.wiring import Wiring
 from app_framework.errors import FrameworkError, ServiceUnavailableError
@@ -329,6 +329,11 @@ class LifecycleRunner:
         store, name = self._store, definition.name
         if definition.kind is FactoryKind.PROVIDER:
             return await store.provide(name)
+        if isinstance(definition, ContainerDefinition) and definition.kind is FactoryKind.PLAIN:
+            from app_framework.boot.injector.wired_functions import keep_wiring
+
+            with keep_wiring(definition.target):
+                return store.make(name)
         made = (
             definition.factory(**await store.provide_arguments(name, store.get))
             if store.providers

@@ -16,7 +16,7 @@ from types import TracebackType
 from typing import Any, TypeVar
 
 from app_framework._internal.uninterrupted import CancelledAfterSuccessError, in_thread
-from app_framework.boot.container import CURRENT_REQUEST, ComponentStore, NodeOnlyError, NoRequestError
+from app_framework.boot.container import CURRENT_REQUEST, LOCAL_RESOURCES, ComponentStore, NodeOnlyError, NoRequestError
 from app_framework.boot.deferred_calls import PendingCall, make_deferred
 from app_framework.boot.definition import Definition, FactoryKind
 from app_framework.boot.wiring import Binding, Wiring
@@ -61,6 +61,10 @@ class RequestScope:
         self._creating: dict[str, list[asyncio.Event]] = {}  # with the tasks that wait for each
         self._deferred: list[Callable[[], object]] = []
         self._is_over = False
+        if store.providers:
+            from app_framework.boot.injector.local_resources import LocalResources
+
+            self._made[LOCAL_RESOURCES] = LocalResources(self._exits.append)
         if exits is not None:
             exits.push_async_exit(self._leave)
 
@@ -85,7 +89,11 @@ class RequestScope:
             looked_up = self._store.wiring.looked_up.get(name, ())
             if looked_up or binding.parameter.is_deferred:
                 CURRENT_REQUEST.set(self._made)
-            if binding.parameter.is_deferred and name in self._store.providers:
+            if (
+                binding.parameter.is_deferred
+                and name in self._store.providers
+                and not self._store.providers[name].needs_unit
+            ):
                 continue
             for each in (*looked_up, name):
                 try:
@@ -152,7 +160,7 @@ class RequestScope:
 
     async def _resolve(self, definition: Definition) -> Any:
         if definition.kind is FactoryKind.PROVIDER:
-            return await self._store.provide(definition.name)
+            return await self._store.provide(definition.name, self._made.get(LOCAL_RESOURCES))
         if definition.scope == "application":
             return self._store.get(definition.name)
         name = definition.name
@@ -180,7 +188,8 @@ class RequestScope:
         _CREATING.set(True)
         try:
             if self._store.providers:
-                arguments = await self._store.provide_arguments(definition.name, needed.__getitem__)
+                unit = self._made.get(LOCAL_RESOURCES)
+                arguments = await self._store.provide_arguments(definition.name, needed.__getitem__, unit)
             else:
                 arguments = self._store.arguments_of(bindings, needed.__getitem__) if bindings else {}
             value = await self._enter(definition, arguments)

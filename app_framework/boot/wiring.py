@@ -301,7 +301,12 @@ def _looked_up(wiring: Wiring, *, has_request_listeners: bool) -> dict[str, tupl
         name: [needed for binding in bindings if binding.parameter.is_deferred for needed in binding.names]
         for name, bindings in wiring.bindings.items()
     }
-    is_looked_up = any(wiring.definitions[name].scope == "request" for names in lazily.values() for name in names)
+    of_units = {
+        name
+        for name, each in wiring.definitions.items()
+        if each.scope == "request" or (isinstance(each, ProviderDefinition) and each.needs_unit)
+    }
+    is_looked_up = any(name in of_units for names in lazily.values() for name in names)
     if not (is_looked_up or has_request_listeners):
         return {}
     publishers = {
@@ -317,7 +322,7 @@ def _looked_up(wiring: Wiring, *, has_request_listeners: bool) -> dict[str, tupl
             new = [each for each in (*wiring.dependencies(name), *lazily[name]) if each not in reached]
             reached |= dict.fromkeys(new)
             waiting += new
-        names = [name for name in reached if name != start and wiring.definitions[name].scope == "request"]
+        names = [name for name in reached if name != start and name in of_units]
         if names or not publishers.isdisjoint(reached):
             found[start] = tuple(names)
     return {start: tuple(sorted(names, key=lambda each: len(found.get(each, ())))) for start, names in found.items()}

@@ -12,9 +12,10 @@ from typing import Annotated, Any, Self
 import httpx
 import pytest
 from dependency_injector import containers, providers, resources
+from dependency_injector.wiring import Closing, Provide, inject
 from fastapi import APIRouter
 
-from app_framework import Application, Autowired, Clock, Named, bean, runner
+from app_framework import Application, Autowired, Clock, Lazy, Named, bean, runner
 from app_framework.boot.wiring_problems import WiringError
 from app_framework.testing import Client, ContextRunner
 
@@ -237,3 +238,75 @@ async def test_providers_have_names_and_their_marked_methods_run() -> None:
         assert context[Job].runs == 1
         assert context[Annotated[str, Named("legacy.host")]] == "mail.example"
         assert list(context[dict[str, Mailer]]) == ["fast", "slow"]
+
+
+class Postman:
+    def __init__(self, mailer: Lazy[Mailer]) -> None:
+        self.mailer = mailer
+
+
+@pytest.mark.parametrize("opens", [connect, connect_async])
+@pytest.mark.parametrize("kind", [providers.Factory, providers.ContextLocalSingleton])
+def test_each_unit_has_and_closes_its_own_context_local_resource(opens: Any, kind: Any) -> None:
+    router, closed, used = APIRouter(), [], set()
+    connection = providers.ContextLocalResource(opens, providers.Object(closed))
+    services = declare(connection=connection, mailer=kind(Mailer, connection))
+
+    @router.get("/direct")
+    async def direct(mailer: Autowired[Mailer], connection: Autowired[Connection]) -> None:
+        used.update([mailer.connection, connection])
+
+    @router.get("/lazy")
+    def lazy(postman: Autowired[Postman]) -> None:
+        used.add(postman.mailer.get().connection)
+
+    async def nest(connection: Autowired[Connection]) -> None:
+        async with context.request_scope() as inner:
+            used.update([connection, await inner.get(Connection)])
+        assert len(closed) == len(used) - 1
+        raise KeyError
+
+    with ContextRunner(sources=[services, router, Postman]).only("web").run() as context:
+        for number, path in enumerate(["/direct", "/lazy"] * 2, 1):
+            assert (Client(context).get(path).status_code, len(used), len(closed)) == (200, number, number)
+        context.call(context.run(direct))
+        with pytest.raises(KeyError):
+            context.call(context.run(nest))
+    assert (len(used), len(closed)) == (7, 7)
+
+
+def test_a_context_local_resource_that_fails_to_close_fails_the_request() -> None:
+    router, services = APIRouter(), declare(connection=providers.ContextLocalResource(connect, [], "broken"))
+
+    @router.get("/order")
+    async def order(connection: Autowired[Connection]) -> None: ...
+
+    with ContextRunner(sources=[services, router]).only("web").run() as context:
+        assert Client(context).get("/order").status_code == 500
+
+
+def test_no_singleton_keeps_a_context_local_resource() -> None:
+    connection = providers.ContextLocalResource(connect, [])
+    services = declare(connection=connection, mailer=providers.Singleton(Mailer, connection))
+    assert "Lazy[Connection]" in ContextRunner(sources=[services, Pair]).fails().description
+    with ContextRunner(sources=[services]).run() as context:
+        assert "Use a Factory" in context.wiring.warnings[0]
+
+
+@inject
+def find_wired(connection: Connection = Closing[Provide["wired"]]) -> Connection:
+    return connection
+
+
+def test_a_container_class_leaves_the_wiring_of_an_instance(caplog: pytest.LogCaptureFixture) -> None:
+    wiring = containers.WiringConfiguration(modules=[__name__])
+    services = declare(wiring_config=wiring, wired=providers.Singleton(Connection))
+    for _ in range(2):
+        with ContextRunner(sources=[services]).run() as context:
+            assert find_wired() is context[Connection]
+    assert "List your instance" not in caplog.text
+    own = services(wired=Connection(7))
+    with ContextRunner(sources=[services]).run():
+        assert find_wired().number == 7
+    own.unwire()
+    assert "List your instance" in caplog.text

@@ -18,6 +18,7 @@ from app_framework.boot.autowiring.parameters import Parameter
 from app_framework.boot.autowiring.selection import is_value_type
 from app_framework.boot.decorators import snake_case
 from app_framework.boot.definition import ContainerDefinition, Definition, FactoryKind, ProviderDefinition, locate
+from app_framework.boot.injector.local_resources import list_local_providers
 from app_framework.boot.injector.running import RESOURCE
 
 _CALLING = (providers.Factory, providers.BaseSingleton, providers.Callable, RESOURCE)
@@ -51,6 +52,7 @@ def read_container(container: Any, component: Definition) -> tuple[ContainerDefi
         try:
             provides, labels, is_optional = unwrap_optional(_read_type(provider))
             _check_arguments(provider)
+            _check_lifetimes(local := list_local_providers(provider))
         except (_UnusableProviderError, UnresolvableHintError) as error:
             left_out.append(f"the provider {cls.__name__}.{'.'.join(path)} ({locate(cls)}) cannot be injected: {error}")
             continue
@@ -72,6 +74,7 @@ def read_container(container: Any, component: Definition) -> tuple[ContainerDefi
                 path=path,
                 is_shared=isinstance(provider, _SHARED),
                 is_async=any(map(_is_async, needed)),
+                needs_unit=bool(local),
             )
         )
     known = {each.name: getattr(component, each.name) for each in fields(Definition)}
@@ -159,6 +162,13 @@ def _check_arguments(provider: Any) -> None:
             bound.apply_defaults()
             if missing := ", ".join(repr(name) for name in signature.parameters if name not in bound.arguments):
                 raise _UnusableProviderError(f"it has no argument for {missing}. Inject the container, and call it")
+
+
+def _check_lifetimes(local: list[Any]) -> None:
+    if any(isinstance(each, (*_SHARED, providers.ThreadLocalSingleton)) and not each.overridden for each in local):
+        raise _UnusableProviderError(
+            "a singleton would keep a ContextLocalResource after its unit of work has closed it. Use a Factory"
+        )
 
 
 def _is_async(provider: Any) -> bool:

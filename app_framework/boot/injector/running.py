@@ -10,6 +10,7 @@ from typing import Any
 from dependency_injector import providers
 
 from app_framework.boot.definition import ProviderDefinition, describe, type_name
+from app_framework.boot.injector.local_resources import LocalResources, list_local_providers
 from app_framework.errors import FrameworkError
 
 RESOURCE: Any = getattr(providers, "BaseResource", providers.Resource)  # version 4.48 has one kind
@@ -34,19 +35,19 @@ class RunningContainer:
         provider.override(providers.Object(value))
         self._overridden.append(provider)
 
-    async def provide(self, definition: ProviderDefinition) -> Any:
+    async def provide(self, definition: ProviderDefinition, unit: LocalResources | None = None) -> Any:
         """Call a provider, and wait for it if it is asynchronous."""
         provider = self.find_provider(definition)
-        made = provider()
+        made = _call(provider, definition, unit)
         # All callers of a singleton wait for the same future, which a cancelled request must not cancel.
         return await asyncio.shield(made) if provider.is_async_mode_enabled() else made
 
-    def provide_now(self, definition: ProviderDefinition) -> Any:
+    def provide_now(self, definition: ProviderDefinition, unit: LocalResources | None = None) -> Any:
         """Call a provider for a look-up, which cannot wait on the event loop."""
         provider = self.find_provider(definition)
         if (definition.is_async or provider.is_async_mode_enabled()) and asyncio._get_running_loop() is not self._loop:
-            return asyncio.run_coroutine_threadsafe(self.provide(definition), self._loop).result()
-        made = provider()
+            return asyncio.run_coroutine_threadsafe(self.provide(definition, unit), self._loop).result()
+        made = _call(provider, definition, unit)
         if not provider.is_async_mode_enabled():
             return made
         if asyncio.iscoroutine(made):
@@ -70,3 +71,14 @@ class RunningContainer:
         # A resource has more dependencies than each of its dependencies.
         for each in sorted(self._container.traverse(types=[RESOURCE]), key=lambda each: len(list(each.traverse()))):
             yield f"the resource {describe(each.provides)} of {self._name}", each.shutdown
+
+
+def _call(provider: Any, definition: ProviderDefinition, unit: LocalResources | None) -> Any:
+    if not (definition.needs_unit or provider.overridden) or not (needed := list_local_providers(provider)):
+        return provider()
+    if unit is None:
+        raise FrameworkError(
+            f"the provider {definition.name!r} opens a ContextLocalResource, which only a unit of work can close. "
+            f"Inject it into a route, a job or a request-scoped component, or as Lazy[{type_name(definition.provides)}]"
+        )
+    return unit.call(provider, needed)
