@@ -175,12 +175,11 @@ async def _prepare_outbox(database: SqlDatabase, context: ApplicationContext) ->
     from app_framework.outbox.tables import prepare_tables
 
     owners = {each.owner for each in context.definitions.values()}
-    if owners & {"outbox", "schedules"}:
-        await prepare_tables(database)
+    options = await prepare_tables(database) if owners & {"outbox", "schedules"} else {}
     if "outbox" in owners:
         from app_framework.outbox.subscriptions import Subscriptions
 
-        await database.run(Subscriptions.of(context).record)
+        await database.run(Subscriptions.of(context).record, **options)
 
 
 def _warn(warnings: list[str]) -> None:
