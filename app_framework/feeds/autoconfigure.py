@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, cast
 
 from app_framework._internal.installation import MESSAGING, install_command
 from app_framework._internal.lazy_exports import lazy_exports
+from app_framework._internal.private_state import PrivateState
 from app_framework.boot import (
     Environment,
     Lifecycle,
@@ -28,7 +29,7 @@ from app_framework.database.model.schema import Table
 from app_framework.database.properties import DatabaseProperties
 from app_framework.feeds.properties import FeedProperties, FeedsProperties
 from app_framework.messaging.messengers import Messengers
-from app_framework.messaging.properties import MessagingProperties
+from app_framework.messaging.properties import MessagingProperties, messenger_type
 from app_framework.messaging.subject import matches
 
 if TYPE_CHECKING:
@@ -73,6 +74,10 @@ class Feeds(Lifecycle):
 
 class FeedRetentions(Retentions):
     """Deletes the old files of the feeds with `keep`."""
+
+
+class PrivateFeeds(PrivateState):
+    """The tables that get only those durable events which their own process happens to deliver."""
 
 
 async def _stop(feeds: Sequence[Feed]) -> None:
@@ -121,6 +126,8 @@ class FeedsAutoConfiguration:
         _warn_of_events_in_memory(properties.feeds, environment)
         feeds = [_feed(name, each, database, messengers) for name, each in properties.feeds.items()]
         for feed in feeds:
+            if types := _list_event_types(properties.feeds[feed.name], environment):
+                _warn_of_missing_columns(cast("SubjectFeed", feed), types)
             if metrics is not None:
                 _measure(metrics, feed)
         return Feeds(feeds)
@@ -148,11 +155,20 @@ class FeedsAutoConfiguration:
         return FeedRetentions(retentions, loaded)
 
     @bean(on_component(Feeds))
-    def feeds_health(self, feeds: Feeds, retentions: FeedRetentions) -> FeedsHealth:
+    def private_feeds(self, properties: FeedsProperties, environment: Environment) -> PrivateFeeds:
+        """Name the tables among which several processes would divide their events."""
+        feeds = properties.feeds.values()
+        local = (each for each in feeds if (each.messenger or messenger_type(environment)) == "in-memory")
+        names = [f"table {each.table!r}" for each in local if _list_event_types(each, environment)]
+        cure = "Each copy gets only some of the events. Let the table follow a relational table (source.sql) instead"
+        return PrivateFeeds(lambda: names, cure)
+
+    @bean(on_component(Feeds))
+    def feeds_health(self, feeds: Feeds, retentions: FeedRetentions, private: PrivateFeeds) -> FeedsHealth:
         """Report the state of the feeds."""
         from app_framework.feeds.health import FeedsHealth
 
-        return FeedsHealth(feeds.feeds, retentions.all)
+        return FeedsHealth(feeds.feeds, retentions.all, private)
 
     @configuration_check
     def check_feeds(self, environment: Environment, definitions: Definitions) -> None:
@@ -179,10 +195,30 @@ def _list_forwarded(environment: Environment) -> list[str]:
     )
 
 
+def _list_event_types(feed: FeedProperties, environment: Environment) -> list[str]:
+    """Return the types of the durable events that this application forwards to a feed."""
+    if not (feed.subject and environment.contains("messaging.subjects")):
+        return []
+    messaging = environment.bind(MessagingProperties)
+    receivers = [name for name, subject in messaging.subjects.items() if matches(feed.subject, subject)]
+    return [each for name in receivers for each in messaging.forward.get(name, ())]
+
+
+def _warn_of_missing_columns(feed: SubjectFeed, types: Sequence[str]) -> None:
+    from app_framework.messaging.typed.message_type import list_fields
+
+    for subject in types:
+        feed._note_left_out(list_fields(subject, are_optional=True) - feed._schema.columns.keys())
+        if required := sorted(list_fields(subject, are_optional=False) - feed._schema.columns.keys()):
+            _logger.warning(
+                "feed %s will refuse %s, because table %r has no column %s. Add it, or give the field a default",
+                *(feed.name, subject, feed.table, ", ".join(map(repr, required))),
+            )
+
+
 def _warn_of_events_in_memory(feeds: Mapping[str, FeedProperties], environment: Environment) -> None:
     for name, feed in feeds.items():
-        has_events = any(matches(feed.subject or "", subject) for subject in _list_forwarded(environment))
-        if has_events and environment.bind(DatabaseProperties).path == ":memory:":
+        if _list_event_types(feed, environment) and environment.bind(DatabaseProperties).path == ":memory:":
             _logger.warning("feed %s gets durable events, but a restart empties its table. Set database.path", name)
 
 

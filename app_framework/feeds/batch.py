@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import io
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 from typing import cast
 
@@ -39,7 +39,7 @@ class PendingMessage:
         arrived_s: the time of its arrival, on the monotonic clock.
     """
 
-    __slots__ = ("arrived_s", "data", "insert", "outcome", "rows")
+    __slots__ = ("arrived_s", "data", "insert", "left_out", "optional", "outcome", "rows")
 
     def __init__(self, data: bytes, arrived_s: float) -> None:
         self.data = data
@@ -47,6 +47,8 @@ class PendingMessage:
         self.outcome: asyncio.Future[MessageResult] = asyncio.get_running_loop().create_future()
         self.insert: Insert | None = None
         self.rows = 0
+        self.optional: Collection[str] | None = None  # for a durable event, the fields that have a default
+        self.left_out: set[str] = set()  # those of its fields that have no column, and do not need one
 
     def settle(self, outcome: MessageResult) -> None:
         """Set the result of the message. Further ones are ignored."""
@@ -67,6 +69,10 @@ class PendingMessage:
             rows = list(cast("Iterable[IncomingRow]", insert.rows))
         except ArithmeticError:
             raise RowFormatError(row_format, UNREADABLE_NUMBER) from None
+        if self.optional is not None and len(rows) == 1 and not isinstance(event := rows[0], BadRow):
+            unknown = event.keys() - table.columns.keys()
+            self.left_out = {name for name in unknown if name in self.optional or event[name] is None}
+            rows = [{name: value for name, value in event.items() if name not in self.left_out}]
         self.rows = len(rows)
         self.insert = Insert(insert.table, rows, insert.texts)
 

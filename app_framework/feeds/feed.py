@@ -22,6 +22,7 @@ class FeedState:
         skipped: the files that are ignored because their names do not tell the format.
         problem: the current problem; None if there is none.
         last_refusal: the reason for the last refusal.
+        left_out: the optional fields of durable events for which the table has no column.
     """
 
     commits: int = 0
@@ -34,6 +35,7 @@ class FeedState:
     skipped: frozenset[str] = frozenset()
     problem: str | None = None
     last_refusal: str | None = None
+    left_out: frozenset[str] = frozenset()
 
     @property
     def lag_s(self) -> float:

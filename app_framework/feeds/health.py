@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from app_framework._internal.private_state import PrivateState
 from app_framework.boot import Health, HealthIndicator
 from app_framework.database.retention import Retention
 from app_framework.feeds.feed import Feed
@@ -14,7 +15,10 @@ class FeedsHealth(HealthIndicator):
 
     reveals_data = True
 
-    def __init__(self, feeds: Sequence[Feed], retentions: Sequence[Retention] = ()) -> None:
+    def __init__(
+        self, feeds: Sequence[Feed], retentions: Sequence[Retention] = (), private: PrivateState | None = None
+    ) -> None:
+        self._private = private
         self._retentions = retentions
         self._feeds = feeds
 
@@ -26,7 +30,7 @@ class FeedsHealth(HealthIndicator):
             return Health.down(f"feeds with a problem: {', '.join(broken)}", feeds=described)
         if problems := [each.problem for each in self._retentions if each.problem]:
             return Health.down("; ".join(problems), feeds=described)
-        return Health.up(feeds=described)
+        return Health.up(feeds=described, **(self._private.details if self._private else {}))
 
 
 def _description(feed: Feed) -> dict[str, object]:
@@ -42,6 +46,8 @@ def _description(feed: Feed) -> dict[str, object]:
     }
     if state.skipped:
         described["skipped"] = sorted(state.skipped)
+    if state.left_out:
+        described["fieldsWithoutColumn"] = sorted(state.left_out)
     if state.problem:
         described["problem"] = state.problem
     if state.last_refusal:

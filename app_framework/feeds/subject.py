@@ -25,7 +25,7 @@ from app_framework.feeds.declaration_checks import NEEDS_KEY
 from app_framework.feeds.feed import FeedState
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.service import Call, Service
-from app_framework.messaging.typed.headers import ID_HEADER, TYPE_HEADER
+from app_framework.messaging.typed.headers import ID_HEADER, OPTIONAL_HEADER, TYPE_HEADER
 from app_framework.olap.execution.row_formats import RowFormat
 
 _logger = logging.getLogger(__name__)
@@ -37,6 +37,7 @@ COLUMNS: tuple[RowFormat, ...] = ("arrow", "parquet")
 """The formats whose rows are read only while they are inserted, and only once."""
 
 RETRY_S = 0.05
+FIELDS_NAMED_MAX = 100
 EVENTS_KEPT = 50_000
 """The number of durable events whose repetition is recognized by its id."""
 
@@ -171,7 +172,9 @@ class SubjectFeed:
         ).digest()
         outcome = self._events.get(event)
         if outcome is None or (outcome.done() and isinstance(outcome.result(), Exception)):
-            outcome = self._events.keep(event, self._enqueue(call).outcome)
+            optional, message = _read_optional_fields(call), self._enqueue(call)
+            message.optional = optional
+            outcome = self._events.keep(event, message.outcome)
             self._has_event = True
         return await self._answer(outcome)
 
@@ -237,6 +240,7 @@ class SubjectFeed:
         """Commit the first messages, until they have enough rows together. Return their number."""
         rules = self._rules
         good, bad = await asyncio.to_thread(decoded, messages, rules.format, self._schema, rules.rows_max)
+        self._note_left_out({name for message in good for name in message.left_out})
         for message, error in bad:
             if isinstance(error, UserError):
                 self._refuse(message, error)
@@ -318,9 +322,25 @@ class SubjectFeed:
         _logger.error("feed %s failed", self.name, exc_info=error)
         self._lose(messages, ServiceUnavailableError(f"{type(error).__name__} in feed {self.name!r}"))
 
+    def _note_left_out(self, fields: set[str]) -> None:
+        if new := sorted(fields - self.state.left_out)[: FIELDS_NAMED_MAX - len(self.state.left_out)]:
+            self.state.left_out = self.state.left_out.union(new)
+            _logger.warning(
+                "feed %s leaves out the optional field %s of its events. To keep the values, add a column to table %r",
+                *(self.name, ", ".join(map(repr, new)), self.table),
+            )
+
     def _note_waiting(self) -> None:
         self.state.waiting = len(self._waiting)
         self.state.waiting_since_s = self._waiting[0].arrived_s if self._waiting else None
 
     def __repr__(self) -> str:
         return f"<SubjectFeed {self.name!r}: {self.subject} into {self.table!r}>"
+
+
+def _read_optional_fields(call: Call) -> frozenset[str]:
+    with suppress(ValueError, RecursionError):
+        names = json.loads(call.headers.get(OPTIONAL_HEADER, "[]"))
+        if isinstance(names, list) and all(isinstance(each, str) for each in names):
+            return frozenset(names)
+    raise UserError(f"the header {OPTIONAL_HEADER} must be a JSON list of field names")

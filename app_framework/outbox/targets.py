@@ -22,9 +22,9 @@ from app_framework.messaging.errors import MessengerError, PayloadTooLargeError,
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.properties import DurableProperties
 from app_framework.messaging.typed.declarations import ATTEMPTS, BACKOFF_S, Delivery
-from app_framework.messaging.typed.headers import ID_HEADER, REPEATED_HEADER, TYPE_HEADER
+from app_framework.messaging.typed.headers import ID_HEADER, OPTIONAL_HEADER, REPEATED_HEADER, TYPE_HEADER
 from app_framework.messaging.typed.listeners import Listener
-from app_framework.messaging.typed.message_type import INVALID_PAYLOAD, InvalidMessageError
+from app_framework.messaging.typed.message_type import INVALID_PAYLOAD, InvalidMessageError, list_fields
 from app_framework.outbox.attempt import OVERDUE_FACTOR, Attempt
 from app_framework.outbox.queue import Claim, Queue
 from app_framework.outbox.retirement import set_aside
@@ -246,6 +246,8 @@ class ReceiverTarget(Target):
     @override
     async def deliver(self, claim: Claim, attempt: Attempt, complete: Completion) -> None:
         headers = {ID_HEADER: claim.event, TYPE_HEADER: claim.type}
+        if optional := list_fields(claim.type, are_optional=True):
+            headers[OPTIONAL_HEADER] = json.dumps(sorted(optional))
         if claim.attempts > 1 or claim.error:
             headers[REPEATED_HEADER] = "true"
         reply = await self._messenger.request(self._subject, claim.body, headers=headers, timeout_s=self.timeout_s)

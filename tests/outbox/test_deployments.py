@@ -208,6 +208,24 @@ def test_a_feed_gets_a_new_field_once_its_table_has_the_column(sqlite: str, monk
             assert client.post("/cubes/sales/query", json={"measures": ["total"]}).json()["rows"] == [[7]]
 
 
+def test_an_optional_field_without_a_column_is_named_and_left_out(
+    sqlite: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    @message("orders.sold")
+    class Sold(OrderPlaced):
+        coupon: str | None = Field(None, alias="Coupon")
+        tags: list[str] = Field(default_factory=list)
+        note: str = Field("", exclude=True)
+
+    with make_runner(sqlite).yaml(FEED.replace("placed", "sold")).run() as shop, Client(shop) as client:
+        assert "leaves out the optional field 'Coupon', 'tags' of" in caplog.text
+        for event in (Sold(number=1), Sold(number=2, customer="bob", Coupon="SALE")):
+            shop[Messages].publish(event)
+        MessageTester(shop).wait_until_delivered()
+        assert client.post("/cubes/sales/query", json={"measures": ["total"]}).json()["rows"] == [[3]]
+        assert "Coupon" in client.get("/actuator/health/feeds").text
+
+
 @pytest.mark.parametrize(
     ("options", "settings", "expected"),
     [

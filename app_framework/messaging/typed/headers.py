@@ -8,4 +8,6 @@ TYPE_HEADER = "Af-Type"
 """The subject of a forwarded event's class."""
 REPEATED_HEADER = "Af-Repeated"
 """The mark of a forwarded event that may have been sent before."""
+OPTIONAL_HEADER = "Af-Optional"
+"""A JSON list of the fields of a forwarded event that have a default. A feed needs no columns for them."""
 ID_CHARS_MAX = 1_024

@@ -138,6 +138,11 @@ class MessageType(JsonCodec):
         is_plain = any(hint in (each, each | None) for each in (str, int, UUID))
         return self._round_trip.json_names.get((self.hint, self.key)) if is_plain else None
 
+    @cached_property
+    def written_fields(self) -> dict[str, bool]:
+        """The names of the fields in JSON, each with whether it has a default."""
+        return self._round_trip.written_fields[self.hint]
+
     def encode_exactly(self, value: object) -> bytes:
         """Return the JSON of a message, from which a listener gets the same values.
 
@@ -203,6 +208,12 @@ def find_message_type(cls: object) -> MessageType | None:
     """Return the declaration of a class. Subclasses do not inherit it, because their own fields would be left out."""
     found = vars(cls).get(_TYPE) if isinstance(cls, type) else None
     return found if isinstance(found, MessageType) else None
+
+
+def list_fields(subject: str, *, are_optional: bool) -> set[str]:
+    """Return the fields with or without a default that the classes of a subject write."""
+    fields = (field for kind in DECLARED_TYPES if kind.subject == subject for field in kind.written_fields.items())
+    return {name for name, has_default in fields if has_default == are_optional}
 
 
 @lru_cache(maxsize=1_024)

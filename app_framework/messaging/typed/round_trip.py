@@ -22,12 +22,14 @@ class RoundTrip:
     Attributes:
         validator: that of the type, which also reads each field under its `serialization_alias`.
         json_names: the names in JSON, by class and field.
+        written_fields: those that are not excluded, each with whether it has a default, by class.
     """
 
     def __init__(self, adapter: TypeAdapter[Any]) -> None:
         adapter.rebuild()
         self.validator = adapter.validator
         self.json_names: dict[tuple[type, str], str] = {}
+        self.written_fields: dict[type, dict[str, bool]] = defaultdict(dict)
         self._excluded: dict[type, set[str]] = defaultdict(set)
         self._has_new_aliases = False
         schema = self._copy_schema(adapter.core_schema, dict)
@@ -76,6 +78,8 @@ class RoundTrip:
         if field.get("serialization_exclude") or field.get("serialization_exclude_if"):
             self._excluded[owner].add(name)
         written = self.json_names[owner, name] = field.get("serialization_alias", name)
+        if not field.get("serialization_exclude"):
+            self.written_fields[owner][written] = field["schema"]["type"] == "default"
         if written not in (name, read := field.get("validation_alias", name)):
             paths = [[read]] if isinstance(read, str) else read if isinstance(read[0], list) else [read]
             field["validation_alias"], self._has_new_aliases = [[written], *paths], True
