@@ -17,6 +17,7 @@ UserError
 ├── UnreachableNodeError       the URL to register does not answer
 ├── RemoteOperationError       the error that another node sent
 └── ClusterDataError           the node's own folder cannot be used: another process, another cluster, damaged
+    └── StorageInUseError      another process has the keyed tables or documents of the folder open
 
 FrameworkError
 └── JetStreamMissingError      the servers of nats.servers have no JetStream
@@ -255,6 +256,12 @@ class ClusterDataError(UserError):
 
     def __str__(self) -> str:
         return f"{self.path} cannot be used: {self.reason}. {self.action}"
+
+
+class StorageInUseError(ClusterDataError):
+    """Raised when another process has the keyed tables or documents of a data folder open."""
+
+    code = "SERVICE_UNAVAILABLE"
 
 
 @dataclass(eq=False)

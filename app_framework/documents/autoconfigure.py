@@ -15,6 +15,7 @@ from app_framework._internal.clock import Clock
 from app_framework._internal.disk import advise_on_disk
 from app_framework._internal.features import Feature
 from app_framework._internal.lazy_exports import lazy_exports
+from app_framework._internal.private_state import PrivateState
 from app_framework._internal.system.machine import raise_file_limit
 from app_framework.boot import (
     ApplicationContext,
@@ -38,7 +39,7 @@ from app_framework.boot import (
 )
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.cluster.decision_store import DECISIONS, decision_store
-from app_framework.cluster.errors import NoQuorumError
+from app_framework.cluster.errors import NoQuorumError, StorageInUseError
 from app_framework.database.autoconfigure import TableFeeds
 from app_framework.database.properties import DatabaseProperties
 from app_framework.documents.properties import DocumentsProperties
@@ -100,9 +101,12 @@ class StorageService(Lifecycle):
         declared: creates each declared database or table, by name.
         background: further work, from the start to the end of the node.
         is_alone: whether the node decides alone, so everything declared can be there before the first request.
+        may_have_peers: whether the node also starts if another process holds the files, as a worker beside its web
+            process does. Each use then fails until that process has stopped.
     """
 
     phase = PHASE
+    noun = "document database"
 
     def __init__(
         self,
@@ -111,17 +115,35 @@ class StorageService(Lifecycle):
         background: Sequence[Callable[[], Coroutine[Any, Any, None]]] = (),
         *,
         is_alone: bool = False,
+        may_have_peers: bool = False,
     ) -> None:
         self._storage = storage
         self._declared = declared
         self._background = background
-        self._is_alone = is_alone
+        self._is_alone, self._may_have_peers = is_alone, may_have_peers
+        self._refusal = ""
         self._tasks = BackgroundTasks(type(self).__name__)
+
+    @property
+    def refusal(self) -> str:
+        """The reason why the start could not open the files, until a later use has opened them."""
+        return "" if self._storage.records else self._refusal
+
+    def list_names(self) -> list[str]:
+        """Return the databases or tables, for people."""
+        records = sorted(self._storage.records.items())
+        return [f"{self.noun} {name!r}" for name, each in records if not getattr(each, "is_deleted", False)]
 
     async def start(self) -> None:
         """Open the storage."""
         raise_file_limit(OPEN_FILES)  # each database has about ten
-        await self._storage.open()
+        try:
+            await self._storage.open()
+        except StorageInUseError as error:
+            if not self._may_have_peers:
+                raise
+            self._refusal = f"this process cannot use any {self.noun}, because {error}"
+            _logger.warning("%s", self._refusal)
         if self._declared:
             tried = asyncio.Event()
             self._tasks.start(self._create(tried), "creation")
@@ -142,7 +164,7 @@ class StorageService(Lifecycle):
         reasons: dict[str, str] = {}
         try:
             while missing := [name for name in self._declared if name not in self._storage.records]:
-                for name in missing:
+                for name in () if self.refusal else missing:  # it must not take the files from a restarting owner
                     try:
                         await self._declared[name]()
                     except DatabaseExistsError:  # another node was quicker, and its record arrives soon
@@ -224,6 +246,19 @@ class DocumentTables(TableFeeds):
     phase = PHASE + 50
 
 
+class PrivateStorage(PrivateState):
+    """The keyed tables and document databases of a node that shares them with no other one."""
+
+    def __init__(self, context: ApplicationContext, node: ClusterNode | None) -> None:
+        def list_names() -> list[str]:
+            if context.is_starting or context.is_late(DATABASES) or (node and len(node.view().nodes) > 1):
+                return []
+            return [name for each in context.all(StorageService) for name in each.list_names()]
+
+        cure = "Keep shared state in the database of sql.url, or join the processes in a cluster (cluster.peers)"
+        super().__init__(list_names, cure)
+
+
 @dataclass
 class DocumentsIndicator(HealthIndicator):
     """Health of the databases and of the storage above them. Without any, it does not begin them."""
@@ -231,6 +266,7 @@ class DocumentsIndicator(HealthIndicator):
     reveals_data = True
 
     context: ApplicationContext  # the running application
+    private: PrivateStorage
 
     def health(self) -> Health:
         """Return the state with the number of databases."""
@@ -241,7 +277,10 @@ class DocumentsIndicator(HealthIndicator):
         from app_framework.storage.waiting import WaitingStorage
 
         role: type[Any] = WaitingStorage
-        return health_of(self.context[DocumentDatabases], self.context.all(role))
+        health = health_of(self.context[DocumentDatabases], self.context.all(role))
+        warnings = [*(each.refusal for each in self.context.all(StorageService)), *self.private.details.values()]
+        warning = "; ".join(filter(None, warnings))
+        return replace(health, details={**health.details, "warning": warning}) if warning else health
 
 
 @dataclass
@@ -351,6 +390,7 @@ class DocumentsAutoConfiguration:
         messengers: Messengers | None,
         node: ClusterNode | None,
         clock: Clock,
+        environment: Environment,
     ) -> DocumentService:
         """Opens and closes the databases with the node, and supervises them while it leads."""
         declared = {
@@ -365,7 +405,9 @@ class DocumentsAutoConfiguration:
             for name, each in properties.databases.items()
         }
         if node is None or messengers is None:
-            return DocumentService(databases, declared, [transactions.run], is_alone=True)
+            return DocumentService(
+                databases, declared, [transactions.run], is_alone=True, may_have_peers=environment.contains("sql.url")
+            )
         from app_framework.documents.supervisor_loop import DatabaseSupervisor
 
         node.add_decisions(databases.registry.decisions)
@@ -468,9 +510,14 @@ class DocumentsAutoConfiguration:
         return DocumentStoreService(store, access)
 
     @bean
-    def documents_health(self, context: ApplicationContext) -> DocumentsIndicator:
+    def private_storage(self, context: ApplicationContext, node: ClusterNode | None) -> PrivateStorage:
+        """Names the data that other processes of the application do not see."""
+        return PrivateStorage(context, node)
+
+    @bean
+    def documents_health(self, context: ApplicationContext, private: PrivateStorage) -> DocumentsIndicator:
         """Health of the databases of this node, and of the storage above them."""
-        return DocumentsIndicator(context)
+        return DocumentsIndicator(context, private)
 
     @bean
     def documents_endpoint(self, context: ApplicationContext) -> DatabasesEndpoint:

@@ -119,6 +119,7 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
         self._nodes = DatabaseNodes(node, nodes, inactive, lacking, tag, limits.databases_max)
         self.registry = DatabaseRegistry(self._nodes, folder, store, cluster, begin, clock, known)
         """The records of all databases."""
+        self.registry.open_stored = self.open
         self.versions = ResolverVersions(node, resolvers, self._nodes.members)
         """The versions of the functions that resolve conflicts, on this node and on the others."""
         self.local = LocalReplicas(

@@ -203,6 +203,7 @@ class NodeAccess:
         If the node is still creating the database at its start, this waits for it.
         """
         databases, name = self._databases, self._name
+        await databases.registry.require_files()
         if name not in databases and (name in self._declared or name in databases.records):
             await databases.registry.until(
                 lambda: name in databases or (name in databases.records and bool(self._others()))

@@ -24,7 +24,8 @@ def find_users(subscriptions: Subscriptions, running: Iterable[ProcessRecord], t
 
     A listener of another profile counts until it expires, because its worker may just be restarting.
     """
-    stored, users = subscriptions.list_stored(target), {}
+    stored = subscriptions.list_stored(target)
+    users: dict[str, str] = {}
     own = ProcessRecord([], "this version", types=subscriptions.own_types, expected=subscriptions.expected_types)
     for each in (own, *running):  # a command without a node has no row
         taken = each.types.get(target, stored if target in each.work else ())

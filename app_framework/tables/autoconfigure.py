@@ -48,13 +48,21 @@ class KeyedTableService(StorageService):
         tables: the tables.
         declared: the tables from the configuration.
         is_alone: see `StorageService`.
+        may_have_peers: see there, too.
     """
 
+    noun = "keyed table"
+
     def __init__(
-        self, tables: KeyedTables, declared: Mapping[str, KeyedTableProperties], *, is_alone: bool = False
+        self,
+        tables: KeyedTables,
+        declared: Mapping[str, KeyedTableProperties],
+        *,
+        is_alone: bool = False,
+        may_have_peers: bool = False,
     ) -> None:
         creations = {name: functools.partial(tables.create, name, each.settings) for name, each in declared.items()}
-        super().__init__(tables, creations, is_alone=is_alone)
+        super().__init__(tables, creations, is_alone=is_alone, may_have_peers=may_have_peers)
         self._tables = tables
 
     @on_event
@@ -132,10 +140,12 @@ class TablesAutoConfiguration:
 
     @bean(late=UNUSED)
     def keyed_table_service(
-        self, tables: KeyedTables, properties: TablesProperties, node: ClusterNode | None
+        self, tables: KeyedTables, properties: TablesProperties, node: ClusterNode | None, environment: Environment
     ) -> KeyedTableService:
         """Opens and closes the keyed tables with the node."""
-        return KeyedTableService(tables, properties.tables, is_alone=node is None)
+        return KeyedTableService(
+            tables, properties.tables, is_alone=node is None, may_have_peers=environment.contains("sql.url")
+        )
 
     @bean(on_condition(follows_documents), on_component("app_framework.database.database:Database"), late=UNUSED)
     def document_tables(

@@ -26,6 +26,7 @@ from app_framework._internal.clock import Clock, SystemClock
 from app_framework._internal.json_text import parse
 from app_framework.client.errors import AnswerWarning
 from app_framework.client.tables import KEYS_BY_DEFAULT
+from app_framework.cluster.errors import StorageInUseError
 from app_framework.cluster.state.links import NO_FAULTS, Links
 from app_framework.cluster.store.interface import ConsensusStore, Entry
 from app_framework.cluster.store.records import KnownEntries, wait_for_records
@@ -131,6 +132,7 @@ class KeyedTables(WaitingStorage):
         self._purgeable = frozenset(purgeable)
         self._declared = declared or {}
         self._known = known
+        self._databases = databases
         self._on_refusing = on_refusing
         self._refusing_since_s: float | None = None
         self._clock = TableClock(clock or SystemClock(), folder / CLOCK_FILE)
@@ -169,6 +171,9 @@ class KeyedTables(WaitingStorage):
                 return
             await asyncio.to_thread(self._folder.mkdir, parents=True, exist_ok=True)
             self._registry.store  # noqa: B018 (a node whose store cannot be opened tries it again)
+            if self._databases is not None:  # they store the tables with `on-split: available`
+                with suppress(StorageInUseError):
+                    await self._databases.registry.require_files()
             self._is_open = True
             self._nodes.open()
             if self._messenger is not None:
@@ -178,6 +183,11 @@ class KeyedTables(WaitingStorage):
             self._tasks.start(self._nodes.beacon.run(self._announce), "beacon")
             self._tasks.start(self._supervise(), "supervisor")
             self._tasks.start(self._remove_expired(), "expiry")
+
+    async def _require_files(self) -> None:
+        """Open the tables that another process has stored in the folder, or fail while it holds them."""
+        if not (self._is_open or self._nodes.is_in_cluster):
+            await self.open()
 
     async def _serve(self, messenger: Messenger) -> None:
         """Answer other nodes, and follow their messages."""
@@ -304,6 +314,7 @@ class KeyedTables(WaitingStorage):
             UnknownTableError: there is no such table.
             NoQuorumError: the cluster cannot decide now, so there may be such a table.
         """
+        await self._require_files()
         if name not in self.records and NAME.match(name) and self._is_open:
             await self._registry.fetch(name)
         return self.record(name)
@@ -314,6 +325,7 @@ class KeyedTables(WaitingStorage):
         Raises:
             ServiceUnavailableError: this node does not know its cluster yet.
         """
+        await self._require_files()
         if self._known is not None:
             await wait_for_records(self._known, PREFIX, self._is_received)
         return [record for _, record in sorted(self.records.items())]
@@ -345,6 +357,7 @@ class KeyedTables(WaitingStorage):
             DeclaredTableError: the configuration of this node declares it.
             NoQuorumError: the cluster cannot decide now.
         """
+        await self._require_files()
         if self._is_open and NAME.match(name):
             await self._registry.fetch(name)  # another node may have created it a moment ago
         record = self.record(name)

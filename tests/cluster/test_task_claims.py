@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -37,7 +38,8 @@ def test_each_due_time_is_claimed_once() -> None:
     run(work())
 
 
-def test_a_run_that_was_interrupted_is_taken_over() -> None:
+@pytest.mark.parametrize("is_graceful", [False, True])
+def test_a_run_that_was_interrupted_is_taken_over(is_graceful: bool) -> None:
     async def work() -> None:
         store = LocalConsensusStore(None)
         clock = LoopClock(asyncio.get_running_loop())
@@ -45,7 +47,15 @@ def test_a_run_that_was_interrupted_is_taken_over() -> None:
         claim = await a.claim("till.close", DUE)
         assert claim is not None
         assert await b.take_over("till.close") is None
-        claim._tasks.cancel()  # the node is dead
+        if is_graceful:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(1):  # the stop cancels the run
+                    try:
+                        await asyncio.Event().wait()
+                    finally:
+                        await claim.finish(failed=True)
+        else:
+            claim._tasks.cancel()  # the node is dead
         for _ in range(10):
             await asyncio.sleep(5)
             if repeated := await b.take_over("till.close"):

@@ -97,11 +97,11 @@ def check_invoices(shop: str, billing: str) -> None:
     assert query(billing, statement.format("invoices")) == query(shop, statement.format("orders")) != []
 
 
-def wait_until(condition: Callable[[], object], timeout_s: float = 120) -> None:
+def wait_until(condition: Callable[[], object], timeout_s: float = 120, pause_s: float = 0.1) -> None:
     until_s = time.monotonic() + timeout_s
     while not condition():
         assert time.monotonic() < until_s
-        time.sleep(0.1)
+        time.sleep(pause_s)
 
 
 class JetStream:

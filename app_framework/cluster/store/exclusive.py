@@ -6,6 +6,7 @@ from pathlib import Path
 
 from typing_extensions import override
 
+from app_framework.cluster.errors import ClusterDataError, StorageInUseError
 from app_framework.cluster.identity import lock_folder
 from app_framework.cluster.store.sqlite import LocalConsensusStore
 
@@ -14,11 +15,18 @@ class ExclusiveStore(LocalConsensusStore):
     """The decisions of a folder with databases or tables, which no other process may open meanwhile.
 
     Raises:
-        ClusterDataError: another process uses the folder.
+        StorageInUseError: another process uses the folder.
     """
 
     def __init__(self, path: Path) -> None:
-        self._folder_lock = lock_folder(path.parent)
+        try:
+            self._folder_lock = lock_folder(path.parent)
+        except ClusterDataError as error:
+            action = (
+                "Keyed tables and documents belong to one process. Stop that one, or give each its own app.data-dir. "
+                "To share the data, also join them in a cluster (cluster.peers), or keep it in the database of sql.url"
+            )
+            raise StorageInUseError(error.path, error.reason, action) from None
         try:
             super().__init__(path)
         except BaseException:

@@ -78,6 +78,8 @@ class DatabaseRegistry:
     ) -> None:
         self.changed: Callable[[str], object] = lambda name: None
         """Called with the name of a database when its record has changed."""
+        self.open_stored: Callable[[], Awaitable[None]] | None = None
+        """Opens the databases that another process has stored in the folder, or held at the start."""
         self.progress = asyncio.Event()
         """Set when `until` has to look again."""
         self.age = FolderAge(nodes.name, folder, "databases", "*/*.mark", lambda: self.store)
@@ -177,9 +179,19 @@ class DatabaseRegistry:
         Raises:
             ServiceUnavailableError: this node does not know its cluster yet.
         """
+        await self.require_files()
         if self._known_entries is not None:
             await wait_for_records(self._known_entries, PREFIX, self._is_received)
         return [record for _, record in sorted(self.records.items()) if not record.is_deleted]
+
+    async def require_files(self) -> None:
+        """Keep a process without a cluster from taking the databases of another process for missing.
+
+        Raises:
+            StorageInUseError: that process still has them open.
+        """
+        if not (self._is_open or self._nodes.is_in_cluster) and self.open_stored is not None:
+            await self.open_stored()
 
     def _is_received(self, entry: Entry) -> bool:
         if self.has(entry.key.removeprefix(f"{PREFIX}.")):
@@ -208,6 +220,7 @@ class DatabaseRegistry:
         Raises:
             DatabaseUnavailableError: the consensus store does not answer, so there may be such a database.
         """
+        await self.require_files()
         if self.has(name) or not self._is_open or not NAME.match(name):
             return
         try:
