@@ -69,6 +69,7 @@ class OutboxAutoConfiguration:
         from app_framework.outbox.sessions import Sessions
         from app_framework.outbox.subscriptions import Subscriptions
         from app_framework.outbox.tables import check_writable, is_forbidden
+        from app_framework.sql.errors import ReadOnlyDatabaseError
         from app_framework.sql.properties import MAIN
 
         database, subscriptions = databases[MAIN], Subscriptions.of(context)
@@ -87,15 +88,19 @@ class OutboxAutoConfiguration:
         except Exception as error:
             if not is_forbidden(error):
                 raise
+            awaits_primary = isinstance(error, ReadOnlyDatabaseError) and sessions.options  # it has the tables
+            cure = "Run `af migrate` as the owner of the database, and let this user write to the tables af_*"
             problem = (
                 f"durable events cannot be stored in sql.url: {str(getattr(error, 'orig', error)).splitlines()[0]}. "
-                "Run `af migrate` as the owner of the database, and let this user write to the tables af_*"
+                f"{'Let sql.url lead to the primary' if awaits_primary else cure}"
             )
             if subscriptions.active or properties.forward or properties.durable.deliver is not None:
                 raise FrameworkError(problem) from None
             _logger.warning("%s", problem)  # all listeners are switched off, and it may never publish for them
-            yield None
-            return
+            if not awaits_primary:
+                yield None
+                return
+            await sessions.run(subscriptions.read)  # after a switchover, its writes must have their events
         try:
             yield Outbox(context.application_name, sessions, subscriptions, properties)
         finally:

@@ -22,6 +22,7 @@ from app_framework.outbox.limits import HUNG_THREADS_MAX, SharedLimits
 from app_framework.outbox.queue import Claim, ClaimLostError, Queue
 from app_framework.outbox.sessions import Sessions
 from app_framework.outbox.targets import ListenerTarget, Target, UndeliverableError
+from app_framework.sql.errors import ReadOnlyDatabaseError
 
 _logger = logging.getLogger(__name__)
 
@@ -280,9 +281,11 @@ class Dispatcher:
     async def _fail(self, claim: Claim, error: Exception) -> None:
         name, reason = self.target.label, describe_error(error)
         pause_s = self.target.choose_pause(claim, error)
-        try:
-            is_recorded = await self._sessions.commit(self._queue.fail, claim, reason, pause_s)
-        except Exception:  # the database is away, which is not the fault of the event and costs it no attempt
+        is_recorded = None
+        if not (isinstance(error, ReadOnlyDatabaseError) and error.section == self._sessions.database.settings.section):
+            with suppress(Exception):
+                is_recorded = await self._sessions.commit(self._queue.fail, claim, reason, pause_s)
+        if is_recorded is None:  # the database is away or switching over, which costs the event no attempt
             _logger.warning("%s: event %s has failed and waits for the database: %s", name, claim.event, reason)
             self._returned.append(claim)
             self._rest(self._poll_s)

@@ -29,6 +29,7 @@ from app_framework.outbox.processes import RECENT_S, ProcessLock, ProcessRecord,
 from app_framework.outbox.sessions import Sessions
 from app_framework.outbox.tables import add_schema, processes
 from app_framework.sql.database import SqlDatabase
+from app_framework.sql.errors import ReadOnlyDatabaseError
 
 _logger = logging.getLogger(__name__)
 
@@ -115,9 +116,10 @@ class Heartbeat:
         try:
             await self._execute(own, self._beat)
         except Exception as error:
-            await own.close()
-            first.set_exception(error)
-            return
+            if self._record.work or not isinstance(error, ReadOnlyDatabaseError):  # only claims need the row
+                await own.close()
+                first.set_exception(error)
+                return
         first.set_result(None)
         while not self._stopping.wait(BEAT_S):
             try:

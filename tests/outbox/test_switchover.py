@@ -8,9 +8,10 @@ from contextlib import contextmanager
 
 import pytest
 from fastapi import APIRouter
-from sqlalchemy import make_url, text
+from sqlalchemy import Engine, make_url, text
 from sqlalchemy.exc import DBAPIError
 from sqlalchemy.ext.asyncio import AsyncEngine, AsyncSession
+from sqlalchemy.orm import Session
 
 from app_framework import Autowired, component, on_profile, scheduled
 from app_framework.errors import ServiceUnavailableError
@@ -109,6 +110,36 @@ def test_the_primary_is_found_among_several_hosts(servers: ReplicatedPostgres, a
         assert client.post("/orders/1").status_code == 200
         servers.switch_over()
         assert client.post("/orders/2").status_code == 200
+
+
+def test_a_process_that_starts_on_the_standby_loses_no_event(servers: ReplicatedPostgres, address: str) -> None:
+    runner = make_runner(address, router, Billing, Till)
+    with runner.profiles("worker").run():
+        servers.switch_over(moves_address=False)
+        with runner.run() as web, Client(web) as client:
+            assert (client.post("/orders/1").status_code, web[Till].runs) == (503, 0)
+            servers.move_address()
+            wait_until(lambda: client.post("/orders/2").status_code == 200)
+            wait_until(lambda: list_billed(servers.address) == [2], 30)
+
+
+def test_a_write_on_the_former_primary_costs_a_job_no_attempt(servers: ReplicatedPostgres) -> None:
+    @component
+    class BillingInThread:
+        @on_message(durable="invoices", attempts=1)
+        def bill(self, order: OrderPlaced, session: Session) -> None:
+            if not tried:
+                tried.append(order)
+                servers.move_address(servers.standby)
+                context[Engine].dispose()
+                session.connection()
+                servers.move_address()
+            session.execute(invoices.insert(), dict(order))
+
+    tried: list[OrderPlaced] = []
+    with make_runner(servers.address, BillingInThread).run() as context:
+        context.call(context[Orders].place(1))
+        wait_until(lambda: list_billed(servers.address) == [1], 30)
 
 
 def test_a_fenced_primary_gets_no_writes(servers: ReplicatedPostgres, address: str) -> None:

@@ -23,6 +23,7 @@ from app_framework.outbox.processes import ProcessRecord, name_process
 from app_framework.outbox.sessions import Sessions
 from app_framework.outbox.tables import add_schema, is_forbidden, processes, schedules
 from app_framework.sql.database import SqlDatabase
+from app_framework.sql.errors import ReadOnlyDatabaseError
 
 _logger = logging.getLogger(__name__)
 
@@ -58,7 +59,7 @@ class SqlReplicas(Replicas):
             await self._register()
         except SQLAlchemyError as error:  # if the database is only away, each claim tries again
             _logger.warning("scheduled tasks cannot be recorded in sql.url: %s", getattr(error, "orig", error))
-            if is_forbidden(error):
+            if is_forbidden(error) and not await self._awaits_primary(error, tasks):
                 return None
         return self
 
@@ -96,6 +97,16 @@ class SqlReplicas(Replicas):
     async def take_over(self, task: str) -> SqlTaskClaim | None:
         """Claim a run whose process has died."""
         return await self._claim(task, lambda last: last.due if self._find_interrupted(last) else None)
+
+    async def _awaits_primary(self, error: Exception, tasks: Sequence[str]) -> bool:
+        """Return whether this is a standby on whose primary the tasks are shared, as during a switchover."""
+        if not isinstance(error, ReadOnlyDatabaseError) or not self._sessions.options:
+            return False
+        is_shared = sa.select(sa.exists().where(_row.application == self._application, _row.task.in_(tasks)))
+        try:
+            return bool(await self._sessions.run(lambda connection: connection.scalar(is_shared)))
+        except SQLAlchemyError as failure:
+            return not is_forbidden(failure)
 
     async def _register(self) -> None:
         async with self._registering:
