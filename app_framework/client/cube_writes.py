@@ -22,7 +22,8 @@ class CubeCommit:
 
     Args:
         table: the name of the table.
-        rows: the number of inserted rows, or of the rows that all nodes together have deleted.
+        rows: the number of inserted rows, or of the rows that all nodes together have deleted. In an application with
+            placement, the copies of a row count once.
         versions: the version of each node that has the change. Other clients can pass it as ``min_version``.
     """
 

@@ -52,6 +52,7 @@ if TYPE_CHECKING:
     from app_framework.distribution.definition import DataCubeDefinition, QueryCubeDefinition
     from app_framework.distribution.distribution import Distribution
     from app_framework.distribution.health import DistributionEndpoint, DistributionHealth
+    from app_framework.distribution.placement.editions import FollowedSource
     from app_framework.distribution.query_cube import QueryCube
     from app_framework.olap.manager import Manager
     from app_framework.olap.modeler import ModelChange
@@ -244,7 +245,8 @@ class DistributionAutoConfiguration:
             )
             distribution._guard = WriteGuard(rules or CubeRules(), lambda: next(iter(context.all(TableRoutes)), None))
             tables = environment.bind(DatabaseProperties).tables if properties.placement else {}
-            distribution._followed = {name for name, each in tables.items() if each.source and each.source._is_mirrored}
+            distribution._followed = _list_followed(environment) if properties.placement else {}
+            distribution._unsourced = {name for name, each in tables.items() if each.source is None}
             yield distribution
         finally:
             await store.close()
@@ -324,6 +326,20 @@ def _check_placed(
     if others := sorted(properties.placement.keys() - divided - copied):
         reason = "this needs the `Database` and the `Manager` that the framework creates from the configuration"
         raise ModelError([refuse_table(name, reason) for name in others])
+
+
+def _list_followed(environment: Environment) -> dict[str, FollowedSource]:
+    """Return the sources that tables follow while the node runs."""
+    from app_framework.distribution.placement.editions import FollowedSource
+
+    found = {}
+    for name, table in environment.bind(DatabaseProperties).tables.items():
+        if (source := table.source) and source._is_mirrored:
+            section = f"sql.databases.{source.database}" if source.database else "sql"
+            url = str(environment.get(f"{section}.url") or "") if source.sql else ""
+            path = url.partition("://")[2].partition("?")[0].partition("/")[2]
+            found[name] = FollowedSource(source, path.replace("\\", "/").rpartition("/")[2])
+    return found
 
 
 def _sources(environment: Environment) -> dict[str, str]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Literal
 from uuid import uuid4
@@ -29,11 +29,11 @@ from app_framework.distribution.model.model_publisher import (
     outline_of,
 )
 from app_framework.distribution.model.published_model import PublishedModel
+from app_framework.distribution.placement.editions import FollowedSource, find_edition
 from app_framework.distribution.protocol.contribution import (
     Announcement,
     Contribution,
     DataCubeId,
-    Edition,
     StoredVersions,
     TableRole,
     typed_masks,
@@ -142,7 +142,7 @@ class DataCube:
         self._sources = tuple(sorted({followed[table] for table in (tables | self._looked_up) & followed.keys()}))
         database.published |= tables
         # Over a placed table: the tables that follow a source. Each node reads them at its own moment.
-        self._followed: Collection[str] = ()
+        self._followed: Mapping[str, FollowedSource] = {}
         self._store = store
         self._record = CubeRecord(node, cube.name, application, rules=self._rules)
         self._masks: Mapping[str, frozenset[object]] = {}
@@ -288,7 +288,8 @@ class DataCube:
 
     def _find_version(self, branch: str) -> int:
         """Return the newest version that a query cube can read for a branch."""
-        found = None if branch == MASTER or branch in self._concealed.branches else self._database.branches.get(branch)
+        is_offered = branch != MASTER and self._publisher is not None and self._publisher.offers(branch)
+        found = self._database.branches.get(branch) if is_offered else None
         return self._database.version if found is None else found.version
 
     async def _change(self, change: Callable[[CubeRecord], CubeRecord]) -> None:
@@ -327,7 +328,7 @@ class DataCube:
             0,
             priority=self.priority,
             sources=self._sources,
-            edition=Edition.of(self.cube.model.joins.base),
+            edition=find_edition(self.cube.model, self._followed),
             tables=dict(sorted((dict.fromkeys(self._looked_up, JOINED) | self._tables).items())),
             unused_columns=tuple(name for name in self.outline.columns or () if ((), name) in unused),
         )

@@ -35,6 +35,8 @@ from app_framework.distribution.placement.cube import PlacedCube, check_model
 from app_framework.distribution.placement.tables import SECTION
 from app_framework.distribution.protocol.subjects import SubjectNames
 from app_framework.distribution.query_cube import QueryCube
+from app_framework.distribution.shared.comparison import CopyComparison
+from app_framework.distribution.shared.writer import SharedTables, SharedWriter
 from app_framework.distribution.startup_checks import check_query_cube
 from app_framework.distribution.writing.guard import WriteGuard
 from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError, near_matches
@@ -42,11 +44,13 @@ from app_framework.messaging.memory import MemoryNetwork
 from app_framework.messaging.messenger import Messenger
 from app_framework.olap.manager import CubeSource, Queryable
 from app_framework.olap.model.aggregation import AGGREGATIONS, Aggregations
+from app_framework.olap.protected_tables import tables_behind
 from app_framework.security.cube_rules import CubeRules
 
 if TYPE_CHECKING:
     from app_framework.cluster.store.interface import ConsensusStore
     from app_framework.database import Database
+    from app_framework.distribution.placement.editions import FollowedSource
     from app_framework.messaging.messengers import Messengers
     from app_framework.olap.cube import Cube
     from app_framework.olap.model.cube_model import CubeModel
@@ -110,7 +114,10 @@ class Distribution(CubeSource):
         # The cubes over placed tables in the newest model. Their data cubes are called CUBE/CUBE here.
         self._placed: Mapping[str, PlacedCube] = {}
         self._copies: ClusterCopies | None = None  # None without whole copies
-        self._followed: Collection[str] = ()  # the tables that follow their source while the node runs
+        self._followed: Mapping[str, FollowedSource] = {}  # by table
+        self._unsourced: Collection[str] = ()  # the tables that have only written rows
+        self._shared: SharedTables | None = None  # None without placement
+        self._local: Mapping[str, Cube] = {}  # the cubes of the database in the newest model
         self._guard = WriteGuard(rules or CubeRules())
         self._own_messenger: Messenger | None = None
         self._messengers = messengers
@@ -230,8 +237,15 @@ class Distribution(CubeSource):
         return [*problems, *check_copied_tables(models, self._declared, self._query_cubes_declared.values(), database)]
 
     @override
+    def _find_forwarder(self, cube: str) -> SharedWriter | None:
+        local = self._local.get(cube)
+        if self._shared is None or local is None or local.outside is not None or cube in self._declared:
+            return None
+        return SharedWriter(self._shared, tables_behind(local.model, {}))
+
+    @override
     def _take_over(self, cubes: Sequence[Cube]) -> Mapping[str, Queryable]:
-        placed = {}
+        placed, self._local = {}, {cube.name: cube for cube in cubes}
         for cube in (each for each in cubes if each.model.joins.base.parts):
             placed[cube.name] = self._placed.get(cube.name) or self._create_placed(cube)
             placed[cube.name].local = cube
@@ -261,10 +275,11 @@ class Distribution(CubeSource):
         return self._copies.cubes if self._copies else {}
 
     def _list_lost_copies(self) -> list[str]:
-        """Return a sentence for each placed table that has lost a copy."""
+        """Return a sentence for each placed table that has lost a copy, and for written rows that nodes lack."""
         copies = [cube.copies for cube in self._placed.values()]
         whole = {table: text for each in self._copied.values() for table, text in each.list_warnings().items()}
-        return [*({each.table: each.warning for each in copies if each.faults} | whole).values()]
+        written = self._shared.comparison.list_warnings() if self._shared else ()
+        return [*({each.table: each.warning for each in copies if each.faults} | whole).values(), *written]
 
     # -- life ----------------------------------------------------------------------------------------------------------
 
@@ -292,8 +307,10 @@ class Distribution(CubeSource):
                 self._data_cubes[name] = self._data_cube(name, unwrap(cubes[declared.cube]))
             except ModelError as error:
                 problems += error.problems
+        if database is not None and any(table._placement for table in database.tables.values()):
+            self._shared = self._share_tables(database)
         for name, cube in self._query_cubes.items() if not problems else ():
-            cube._guard = self._guard
+            cube._guard, cube._shared = self._guard, self._shared if self._is_private(name) else None
             if database is not None:
                 cube._connect(database, self._data_cubes.values)
             own = [each for key, each in self._data_cubes.items() if key.startswith(f"{name}/")]
@@ -316,6 +333,8 @@ class Distribution(CubeSource):
                     self._find_messenger(name),
                 )
             await self._open_copies()
+            if self._shared is not None:
+                await self._shared.open(cluster)
             await asyncio.gather(*map(self._open, self._names))
 
     async def close(self) -> None:
@@ -324,6 +343,8 @@ class Distribution(CubeSource):
             if self._copies is not None:
                 await self._copies.close()
             await asyncio.gather(*map(self._close, self._names))
+            if self._shared is not None:
+                await self._shared.close()
             if self._own_messenger is not None:
                 await self._own_messenger.close()
                 self._own_messenger = None
@@ -358,6 +379,8 @@ class Distribution(CubeSource):
         Raises:
             ConsensusError: the consensus store could not be read or written.
         """
+        if self._shared is not None:
+            await self._shared.comparison.forget(await staying())
         for cluster in {self.cube(name).cluster for name in self}:
             subjects = SubjectNames(cluster)
             records = cubes_of(await self.store.entries(subjects.cubes), subjects)
@@ -394,6 +417,8 @@ class Distribution(CubeSource):
     @property
     def is_settled(self) -> bool:
         """True if all expected data cubes have been discovered."""
+        if self._shared is not None and self.cluster and not self._shared.comparison.is_ready:
+            return False
         can_answer = all(each.is_caught_up or each.find_answering() for each in self._copied.values())
         return can_answer and not self._opening and all(map(self._is_complete, self._query_cubes.values()))
 
@@ -434,6 +459,22 @@ class Distribution(CubeSource):
         """Return whether a cube is the query cube or the data cube over a placed table."""
         return isinstance(self._query_cubes.get(name.partition("/")[0]), PlacedCube)
 
+    def _share_tables(self, database: Database) -> SharedTables:
+        """Let nodes compare all tables but those of declared data cubes, whose rows the application divides itself."""
+        assert self._messengers is not None, "the start reports it"
+        divided = {name for each in self.data_cubes.values() for name in each._tables}
+        tables = {name for name, each in database.tables.items() if each._placement or name not in divided}
+        comparison = database._sources.copies = CopyComparison(
+            self.node,
+            database,
+            self.store,
+            self.limits,
+            tables=tables,
+            followed=self._followed,
+            unsourced=self._unsourced,
+        )
+        return SharedTables(comparison, self._messengers.get(""), self._guard)
+
     def _create_placed(self, local: Cube) -> PlacedCube:
         assert self._messengers is not None, "the start reports it"
         return PlacedCube(
@@ -454,8 +495,8 @@ class Distribution(CubeSource):
         self._query_cubes[name] = cube
         self._declared[own] = DataCubeDefinition(name, name, path=(*SECTION, cube.local.model.joins.base.name))
         self._data_cubes[own] = self._data_cube(own, cube.local)
-        self._data_cubes[own]._followed = self._followed
-        cube.cluster, cube._guard = self._find_cluster(name), self._guard
+        self._data_cubes[own]._followed = cube._followed = self._followed
+        cube.cluster, cube._guard, cube._shared = self._find_cluster(name), self._guard, self._shared
         cube._connect(cube.local.database, self._data_cubes.values)
 
     async def _exchange_placed(self) -> None:

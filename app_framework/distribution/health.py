@@ -50,6 +50,8 @@ class DistributionHealth(HealthIndicator):
         placed = {name: cube.copies.describe() for name, cube in distribution._placed.items()}
         if placed := placed | {name: copies.describe() for name, copies in distribution._copied.items()}:
             details["placement"] = placed
+        if distribution._shared and (branches := distribution._shared.comparison.list_incomplete_branches()):
+            details["incompleteBranches"] = branches
         troubles = [f"{name}: {reason}" for name, reason in sorted(distribution.troubles.items())]
         if distribution.troubles.keys() - distribution.waiting:
             return Health.down("; ".join(troubles), **details)

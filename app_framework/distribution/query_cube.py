@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
 
 from app_framework._internal.clock import Clock, SystemClock
 from app_framework._internal.features import ClusterFeatures
-from app_framework.client.cube_writes import BranchChange, CubeWrite
+from app_framework.client.cube_writes import BranchChange
 from app_framework.cluster.store.records import change_record
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.discovery.description import (
@@ -36,20 +36,21 @@ from app_framework.distribution.querying.own_node import OwnNode
 from app_framework.distribution.querying.query_batch import QueryBatch
 from app_framework.distribution.querying.query_planner import no_number
 from app_framework.distribution.querying.query_runner import QueryRunner
+from app_framework.distribution.shared.writer import SharedTables, SharedWriter
 from app_framework.distribution.trees.check import TreeCheck
 from app_framework.distribution.writing.branch_writer import BranchWriter
 from app_framework.distribution.writing.cube_writer import CubeCommit, CubeWriter
+from app_framework.distribution.writing.forwarder import Forwarder
 from app_framework.distribution.writing.guard import WriteGuard
 from app_framework.distribution.writing.table_write import Caller, TableWrite
 from app_framework.errors import ServiceUnavailableError
-from app_framework.olap.base_cube import ForwardingCube
+from app_framework.olap.base_cube import BaseCube
 from app_framework.olap.errors import QueryError, QueryProblem, WriteRefusedError
 from app_framework.olap.model.aggregation import AGGREGATIONS, Aggregations
 from app_framework.olap.query import CubeQuery
 from app_framework.olap.relative_dates import RelativeDates
 from app_framework.olap.restricted_cube import without_definitions
 from app_framework.security.cube_rules import CubeRules, ReadablePart
-from app_framework.security.principal import Principal
 
 if TYPE_CHECKING:
     from app_framework.cluster.store.interface import ConsensusStore, Entry
@@ -73,7 +74,7 @@ T = TypeVar("T")
 QueryCubeState = Literal["closed", "started", "stopped"]
 
 
-class QueryCube(ForwardingCube):
+class QueryCube(BaseCube, Forwarder):
     """A cube over the data cubes of some applications; implements `app_framework.olap.manager.Queryable`.
 
     Args:
@@ -151,6 +152,7 @@ class QueryCube(ForwardingCube):
         self._looked_up = list_lookup_tables(own_measures(self.measures, (), []))
         self._own: OwnNode | None = None
         self._guard = WriteGuard(self._rules)
+        self._shared: SharedTables | None = None  # in an application with placement, unless it has declared data cubes
 
     def _connect(self, database: Database, list_cubes: Callable[[], Iterable[DataCube]]) -> None:
         """Give it the database of its node, and a function that returns the data cubes there."""
@@ -160,6 +162,7 @@ class QueryCube(ForwardingCube):
             return is_near and cube.application in self.applications
 
         self._own = OwnNode(self.node, database, lambda: [*filter(is_seen, list_cubes())], self.limits)
+        self._own.copies = self._shared.comparison if self._shared else None
 
     def readable(self, part: ReadablePart) -> QueryCube:
         """Return the query cube that answers as if only a part of its rows and names existed."""
@@ -282,7 +285,7 @@ class QueryCube(ForwardingCube):
             return ""
         view, gaps = (
             registry.view.newest,
-            self._own.database._sources.condition if self._own and self._looked_up else "",
+            self._own.database._sources.condition if self._own and (self._looked_up or self._shared) else "",
         )
         # The tables of a node are compared only while it answers.
         silent = [id_ for id_ in view.published.keys() - registry.usable if view.published[id_].contribution.joined]
@@ -469,13 +472,13 @@ class QueryCube(ForwardingCube):
             InvalidRowsError, UnknownTableError, NoOwnerError, ServiceUnavailableError: nothing was written.
             PartlyWrittenError: some nodes may have the rows, and others not.
         """
-        return await CubeWriter(self._started.registry).write(TableWrite.of_rows(table, rows, branch), node)
+        return await self._send_write(TableWrite.of_rows(table, rows, branch), node)
 
     async def delete(
         self, table: str, where: Mapping[str, object], *, node: str | None = None, branch: str = MASTER
     ) -> CubeCommit:
         """Delete the rows that match all filters on every node with the table, or only on `node`. See `insert`."""
-        return await CubeWriter(self._started.registry).write(TableWrite.of_filters(table, where, branch), node)
+        return await self._send_write(TableWrite.of_filters(table, where, branch), node)
 
     async def accept(self, node: str) -> None:
         """Accept the present rows of a node that has lost or missed writes, so that answers lose these marks.
@@ -496,15 +499,27 @@ class QueryCube(ForwardingCube):
         for id_ in (each for each in running if each.node == node):
             await registry.writes.accept(id_)
 
-    async def _forward_write(self, write: CubeWrite, body: bytes) -> CubeCommit:
-        forwarded = TableWrite(write.table, write.branch, write.format, body)
-        return await CubeWriter(self._started.registry).write(forwarded, write.node)
+    async def _send_write(self, write: TableWrite, node: str | None) -> CubeCommit:
+        registry, shared = self._started.registry, self._shared
+        if shared is None or registry.is_restricted:
+            return await CubeWriter(registry).write(write, node)
+        if registry.view.topology.gate.placement is None:  # its data cubes are all on this node
+            return await SharedWriter(shared, self._list_own_tables())._send_write(write, node)
+        async with shared.changing(write.branch, needs_all=False):  # the data cubes of release 0.5 take part too
+            return await CubeWriter(registry).write(write, node)
 
-    async def _forward_branch_change(self, change: BranchChange) -> dict[str, int]:
-        return await BranchWriter(self._started.registry, change, None).run()
+    async def _send_branch_change(self, change: BranchChange, caller: Caller | None) -> dict[str, int]:
+        registry, shared = self._started.registry, self._shared
+        if shared is None or registry.is_restricted:
+            return await BranchWriter(registry, change, caller).run()
+        if registry.view.topology.gate.placement is None:
+            return await SharedWriter(shared, self._list_own_tables())._send_branch_change(change, caller)
+        async with shared.changing(change.name, needs_all=False):
+            return await BranchWriter(registry, change, caller, shared.list_frozen(self._list_own_tables())).run()
 
-    async def _forward_branch_request(self, change: BranchChange, sender: Principal | None) -> dict[str, int]:
-        return await BranchWriter(self._started.registry, change, Caller.of(sender)).run()
+    def _list_own_tables(self) -> set[str]:
+        cubes = self._own.list_cubes() if self._own else ()
+        return {name for each in cubes for name in (*each._tables, *each._looked_up)}
 
     # -- for other packages --------------------------------------------------------------------------------------------
 

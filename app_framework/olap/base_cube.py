@@ -76,8 +76,8 @@ class BaseCube(ABC):
         """Run a coroutine in an event loop where it can query the cube, and block this thread until it ends."""
 
 
-class ForwardingCube(BaseCube):
-    """A cube that sends writes to the nodes that have its rows."""
+class WriteForwarder(ABC):
+    """Sends the writes through a cube to the nodes that have its rows."""
 
     @abstractmethod
     async def _forward_write(self, write: CubeWrite, body: bytes) -> CubeCommit:

@@ -19,7 +19,7 @@ from app_framework._internal.current_user import NoUser
 from app_framework._internal.recent import RecentValues
 from app_framework.database.versions.branches import MASTER
 from app_framework.errors import UserError, near_matches
-from app_framework.olap.base_cube import as_base
+from app_framework.olap.base_cube import WriteForwarder, as_base
 from app_framework.olap.errors import QueryError, QueryProblem, TooLargeError, TooManyQuestionsError, UnknownCubeError
 from app_framework.olap.long_queries import is_long
 from app_framework.olap.scenarios.level import BRANCH_LEVEL, is_in_branch, uses_branch_level
@@ -225,6 +225,12 @@ class Manager:
         if found is None or isinstance(found, Cube):
             return found
         return next((each for each in self._modeler.cubes if each.name == cube), None) if self._modeler else None
+
+    def _find_forwarder(self, cube: str) -> WriteForwarder | None:
+        """Return the sender of the writes through a cube; None if this node commits them alone."""
+        if isinstance(base := as_base(self.cube(cube)), WriteForwarder):
+            return base
+        return next(filter(None, (source._find_forwarder(cube) for source in self.unrestricted()._sources)), None)
 
     def _is_distributed(self, cube: str) -> bool:
         """Return whether a cube of this node is a part of a larger one."""
@@ -624,6 +630,10 @@ class CubeSource(ABC):
 
     def _list_used_columns(self, cube: str, table: str) -> Collection[str] | None:
         """Return the columns of a table that one of its cubes is known to use, None if it does not have the table."""
+        return None
+
+    def _find_forwarder(self, cube: str) -> WriteForwarder | None:
+        """Return the sender of the writes through a cube of the database, if other nodes need them too."""
         return None
 
     def _take_over(self, cubes: Sequence[Cube]) -> Mapping[str, Queryable]:

@@ -32,7 +32,6 @@ from app_framework.client.description import Document
 from app_framework.client.errors import MissingLibraryError, ProblemError
 from app_framework.client.text import missing_text
 from app_framework.errors import FrameworkError, UserError
-from app_framework.olap.base_cube import ForwardingCube, as_base
 from app_framework.olap.errors import INVALID_REQUEST, QueryError, QueryProblem, WriteRefusedError
 from app_framework.olap.freshness import catch_up, list_marks, write_marks
 from app_framework.olap.local_writes import check_local_write
@@ -221,10 +220,10 @@ class NodeCubeAccess(CubeAccess):
         from app_framework.olap.execution.deletion import delete_where
         from app_framework.olap.execution.row_formats import RowFormatError, read_rows
 
-        found = self._manager.cube(cube)
+        forwarder = self._manager._find_forwarder(cube)
         body = await asyncio.to_thread(write.encode) if write.is_long else write.encode()
-        if isinstance(base := as_base(found), ForwardingCube):
-            return await base._forward_write(write, body)
+        if forwarder is not None:
+            return await forwarder._forward_write(write, body)
         local = check_local_write(self._whole, cube, write.table, write.node)
         table = local.database.tables[write.table]
         try:
@@ -241,14 +240,14 @@ class NodeCubeAccess(CubeAccess):
     @in_node
     async def change_branch(self, cube: str, change: BranchChange, /) -> None:
         """Create or delete a branch here, or let a query cube do so on its nodes."""
-        found = self._manager.cube(cube)
+        forwarder = self._manager._find_forwarder(cube)
         restricting = filter(self._manager.restricts, self._whole.cubes)
         if any(each == cube or self._whole._tables_behind(each) for each in restricting):  # a branch has all tables
             text = "security.cube-rules show you only a part of this data, so you cannot change its branches."
             raise WriteRefusedError(text, "FORBIDDEN")
         with self._using_branch(change.name):
-            if isinstance(base := as_base(found), ForwardingCube):
-                await base._forward_branch_change(change)
+            if forwarder is not None:
+                await forwarder._forward_branch_change(change)
             else:
                 await change_local_branch(self._whole, cube, change)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 from app_framework._internal.marks import LeftOut, Mark, mark_tables
 from app_framework.database.commits.commit_listener import CommitNews
@@ -44,6 +44,20 @@ class SourceStatus:
         return found if found and found.count else None
 
 
+class CopyMarks(Protocol):
+    """The differences between the rows of this node and their copies on other nodes."""
+
+    @property
+    def condition(self) -> str:
+        """A text that changes with the marks; empty if no answer has any."""
+
+    def list_marks(self, tables: Container[str], branch: str, *, is_local: bool = True) -> tuple[Mark, ...]:
+        """Return the marks of an answer from some tables."""
+
+    def is_doubtful(self, branch: str) -> bool:
+        """Return whether a branch of this node may be from an old disk."""
+
+
 class SourceStatuses:
     """The statuses of one database. Any thread may read them.
 
@@ -54,10 +68,12 @@ class SourceStatuses:
 
     Attributes:
         by_table: the statuses. The mapping is replaced and never changed.
+        copies: adds its marks in an application with placement; None in others.
     """
 
     def __init__(self, snapshots: Snapshots, clock: Clock, tell: Callable[[list[CommitNews]], None]) -> None:
         self.by_table: Mapping[str, SourceStatus] = {}
+        self.copies: CopyMarks | None = None
         self._snapshots = snapshots
         self._clock = clock
         self._tell = tell
@@ -83,10 +99,11 @@ class SourceStatuses:
             status.behind_since = f"{since:%Y-%m-%dT%H:%M:%SZ}" if trouble else ""
             self.announce()
 
-    def announce(self) -> None:
-        """Tell the listeners of commits that the marks of answers have changed, even if no row has."""
-        following = [name for name, branch in self._snapshots.branches.items() if branch.follows]
-        self._tell([CommitNews(name, self._snapshots.newest, None) for name in (MASTER, *following)])
+    def announce(self, *, is_for_all: bool = False) -> None:
+        """Tell the listeners of commits that marks have changed, even if no row has; `is_for_all` branches or not."""
+        newest, branches = self._snapshots.newest, self._snapshots.branches.values()
+        told = {each.name: newest if each.follows else each.version for each in branches if each.follows or is_for_all}
+        self._tell([CommitNews(name, version, None) for name, version in {MASTER: newest, **told}.items()])
 
     def read_age_s(self, status: SourceStatus) -> float | None:
         """Return the time since a table was last known to be current; None if it has no feed."""
@@ -111,19 +128,24 @@ class SourceStatuses:
     ) -> tuple[Mark, ...]:
         """Return the marks of an answer that has read some tables. A frozen branch is never behind."""
         behind = {} if self._find_frozen_base(branch) else self.list_behind()
-        return mark_tables(node, tables, behind, self.list_left_out(tables, branch, version))
+        marks = mark_tables(node, tables, behind, self.list_left_out(tables, branch, version))
+        return (*marks, *self.copies.list_marks(tables, branch)) if self.copies else marks
 
     @property
     def has_gaps(self) -> bool:
         """Whether any answer can have a mark."""
-        return any(each.trouble or each.left_out for each in self.by_table.values())
+        return bool(self._differences) or any(each.trouble or each.left_out for each in self.by_table.values())
 
     @property
     def condition(self) -> str:
         """A text that changes whenever the same rows get other marks."""
         if any(each.uncommitted for each in self.by_table.values()):  # no cached answer may hide the refusal
             return f"uncommitted {[name for name, each in self.by_table.items() if each.uncommitted]}"
-        return f"{self.list_behind()}{self.list_left_out(self.by_table)}" if self.by_table and self.has_gaps else ""
+        return f"{self.list_behind()}{self.list_left_out(self.by_table)}{self._differences}" if self.has_gaps else ""
+
+    @property
+    def _differences(self) -> str:
+        return self.copies.condition if self.copies else ""
 
     def _find_frozen_base(self, name: str) -> int | None:
         branch = self._snapshots.branches.get(name)

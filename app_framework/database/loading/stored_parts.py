@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from app_framework.database.errors import ModelProblem
 from app_framework.database.files.settings import RECOGNISED, FileSettings
 from app_framework.database.model.parts import TableParts, WholeCopy
-from app_framework.database.model.quoting import quote
+from app_framework.database.model.quoting import names, quote
 from app_framework.database.versions.receipt import Receipt, Receipts
 from app_framework.errors import near_matches
 
@@ -31,11 +31,15 @@ class StoredParts:
     def __init__(self, cursor: Cursor, receipts: Receipts, *, is_new: bool) -> None:
         self._cursor = cursor
         self._receipts = receipts
+        self._surveyed: dict[str, dict[str, str]] = {}
         self._records = {each.item: json.loads(each.digest) for each in ([] if is_new else receipts.of(_SOURCE))}
 
     def has_moved(self, table: Table) -> bool:
         """Return whether a stored table was placed, has another placement, or is no longer placed."""
-        return bool(self._records.get(table.name, {}).get("parts") != _describe(table._placement))
+        record = self._records.get(table.name, {})
+        if (division := _describe_division(table)) and record.get("division") == division:
+            return False  # at most its query has changed, which is handled as on one node, and keeps the branches
+        return bool(record.get("parts") != _describe(table._placement))
 
     def find_losses(self, table: Table, branches: Collection[str], *, has_commits: bool) -> Iterator[ModelProblem]:
         """Yield a problem if loading a stored table again would drop something that its source does not have."""
@@ -59,10 +63,18 @@ class StoredParts:
                 of_key=True,
             )
 
+    def survey(self, table: Table, rows: str, columns: Collection[str]) -> None:
+        """Compute a digest of each column over all rows of the files, for the next `record`. This needs a key."""
+        if table.key and {*table.key} <= {*columns}:
+            sums = ", ".join(f"bit_xor(hash(hash({names(table.key)}, {quote(each)})))" for each in columns)
+            (digests,) = self._cursor.rows(f"SELECT {sums} FROM {rows}")  # noqa: S608 - names are quoted
+            self._surveyed[table.name] = dict(zip(columns, map(str, digests), strict=True))
+
     def record(self, table: Table, content: str = "") -> None:
         """Record that a table has its declared parts, of files or a snapshot with some content."""
         if table._placement is not None:
             record = self._records[table.name] = {"parts": _describe(table._placement), "content": content}
+            record |= {"columns": self._surveyed.pop(table.name, {}), "division": _describe_division(table)}
             self._receipts.record(Receipt(_SOURCE, table.name, json.dumps(record), replaces=True), [table.name], 0)
 
     def find(self, table: Table, columns: Mapping[str, Column]) -> TableParts | None:
@@ -70,24 +82,29 @@ class StoredParts:
         if (parts := table.parts) is None:
             return None
         content = "" if parts.is_followed else self._records[table.name]["content"]
-        # The text 007 has another part than the number.
-        kinds = {
-            name: _HASHED_AS.get(each.type.family, each.type.family)
-            for name, each in sorted(columns.items())
-            if not parts.by or name in parts.by
-        }
-        return replace(parts, digest=_hash([parts.digest, content, kinds]))
+        surveyed = {} if parts.is_followed else self._records[table.name].get("columns", {})
+        digest = hash_document([parts.digest, content, describe_hashing(parts, columns)])
+        return replace(parts, digest=digest, _columns=surveyed)
 
     def find_copy(self, table: Table) -> WholeCopy | None:
         """Return the whole copy of a loaded table, with the content that it has in its digest."""
         if (copy := table._copy) is None or copy.is_followed:
             return copy
-        return replace(copy, digest=_hash([copy.digest, self._records[table.name]["content"]]))
+        return replace(copy, digest=hash_document([copy.digest, self._records[table.name]["content"]]))
 
     def _was_written(self, table: Table) -> bool:
         if table._placement and table._placement.is_followed and self._receipts.is_following(table.name):
             return False
         return table.source is not None or bool(self._cursor.rows(f"FROM {quote(table.name)} LIMIT 1"))
+
+
+def describe_hashing(parts: TableParts, columns: Mapping[str, Column]) -> dict[str, str]:
+    """Return the hashed columns, each with its kind of type. The text 007 has another part than the number."""
+    return {
+        name: _HASHED_AS.get(each.type.family, each.type.family)
+        for name, each in sorted(columns.items())
+        if not parts.by or name in parts.by
+    }
 
 
 def check_hashed_columns(table: Table, columns: Collection[str]) -> Iterator[ModelProblem]:
@@ -106,11 +123,18 @@ def hash_files(files: Sequence[SourceFile], settings: FileSettings) -> str:
         with file.path.open("rb") as content:
             digests.append(f"{hashlib.file_digest(content, 'sha256').hexdigest()} {json.dumps(dict(file.folder))}")
     given = {name: value for name, value in asdict(settings).items() if value != getattr(RECOGNISED, name)}
-    return _hash([sorted(digests), given])
+    return hash_document([sorted(digests), given])
 
 
-def _hash(document: object) -> str:
+def hash_document(document: object) -> str:
+    """Return a digest of a value that JSON can write."""
     return hashlib.sha256(json.dumps(document, sort_keys=True).encode()).hexdigest()[:32]
+
+
+def _describe_division(table: Table) -> list[object] | None:
+    """Return all that decides which rows of a relational database a node stores; None for other tables."""
+    parts = table.parts if table.is_copy else None
+    return [len(parts.layout.nodes), [*parts.own], sorted(parts.by), sorted(table.key)] if parts else None
 
 
 def _describe(parts: TableParts | WholeCopy | None) -> list[object] | None:

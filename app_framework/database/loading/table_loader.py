@@ -505,7 +505,9 @@ class TableLoader:
         if problems := [*check_hashed_columns(table, columns)]:
             self.problems += problems
             return None
-        return f"FROM {table.parts.select_own(f'({select})', columns, is_stream=source.format in LAKES)}"
+        if not (is_stream := source.format in LAKES):
+            self._parts.survey(table, f"({select})", columns)
+        return f"FROM {table.parts._select_loaded(f'({select})', columns, table.key, is_stream=is_stream)}"
 
     def _kept(self, table: Table, where: str, select: str, cursor: Cursor) -> str | None:
         """Return the query for the rows that satisfy a source's condition, None if the condition is invalid."""

@@ -9,7 +9,8 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from hashlib import md5
 from typing import TYPE_CHECKING
 
 from app_framework.database.model.quoting import names, quote
@@ -59,6 +60,8 @@ class TableParts:
     is_followed: bool  # whether changes of the source arrive while the node runs
     # A digest of everything but the layout that decides the rows of a part. Loading adds the content of the files.
     digest: str
+    # Of files with a key: a digest of each column over the rows of all parts, which an added column leaves as it is.
+    _columns: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
 
     def write_part(self, columns: Mapping[str, Column], values: Mapping[str, str] | None = None) -> str:
         """Return the SQL for the part of a row. `values` has the SQL of columns that still need their types.
@@ -72,6 +75,12 @@ class TableParts:
             texts.append(f"coalesce({_write_text(value, kind)}, '')")
         row = " || ',' || ".join(texts)
         return f"CAST(CAST('0x' || md5({row})[:8] AS BIGINT) % {len(self.layout.nodes)} + 1 AS SMALLINT)"
+
+    def _find_part(self, row: Mapping[str, object]) -> int:
+        """Return the same as `write_part` for whole numbers, texts and None."""
+        text = ",".join("" if row[name] is None else str(row[name]) for name in sorted(self.by))
+        digest = md5(text.encode(errors="replace"), usedforsecurity=False).hexdigest()
+        return int(digest[:8], 16) % len(self.layout.nodes) + 1
 
     def write_condition(self, columns: Mapping[str, Column], values: Mapping[str, str] | None = None) -> str:
         """Return the SQL condition that this node stores a row."""
@@ -89,6 +98,19 @@ class TableParts:
             return f"(SELECT {listed}, {part} AS {quote(PART)} {own} ORDER BY {quote(PART)})"
         each = (f"SELECT {listed}, {n}::SMALLINT AS {quote(PART)} FROM {rows} WHERE {part} = {n}" for n in self.own)
         return f"({' UNION ALL '.join(each)})"
+
+    def _select_loaded(self, rows: str, columns: Mapping[str, Column], key: Sequence[str], *, is_stream: bool) -> str:
+        """Return the rows of `select_own`, and all whose key occurs twice, so that every node refuses these."""
+        own = self.select_own(rows, columns, is_stream=is_stream)
+        if not key or {*self.by} <= {*key} or not {*key} <= columns.keys():
+            return own
+        selected, is_own = f"SELECT *, {self.write_part(columns)} AS {quote(PART)}", self.write_condition(columns)
+        if is_stream:
+            is_double = f"count(*) OVER (PARTITION BY {names(key)}) > 1"
+            return f"({selected} FROM {rows} QUALIFY {is_double} OR {is_own} ORDER BY {quote(PART)})"
+        doubles = f"(SELECT {names(key)} FROM {rows} GROUP BY ALL HAVING count(*) > 1)"
+        others = f"(FROM {rows} SEMI JOIN {doubles} USING ({names(key)}) OFFSET 0) WHERE NOT {is_own}"
+        return f"({own} UNION ALL {selected} FROM {others})"
 
     def __str__(self) -> str:
         if not self.own:

@@ -19,6 +19,7 @@ from app_framework.distribution.querying.routing import select_members
 from app_framework.olap.partial.query import TIME_ZONE, AnyRestriction, PartialCuboid, Restriction
 
 if TYPE_CHECKING:
+    from app_framework.database.feeding.source_status import CopyMarks
     from app_framework.distribution.checks.digest_reader import DigestReader
     from app_framework.distribution.protocol.contribution import Contribution
 
@@ -39,6 +40,7 @@ class AnswerCheck:
     is_strict: bool  # whether the query refuses partial answers
     left_out: Mapping[str, Sequence[LeftOut]]  # of the data cubes that have sent cells, for exactly their version
     marks: list[Mark] = field(default_factory=list, init=False)
+    _unread: dict[str, set[str]] = field(default_factory=dict, init=False)  # joined tables, by data cube
 
     async def check_applications(self, reads: Reads) -> None:
         """Add the marks for the rows and the joined tables of data cubes."""
@@ -60,6 +62,12 @@ class AnswerCheck:
             for cube in known[application].cubes if cuboids and application in known else ():
                 if cube.masks and self.reader.find_state(cube)[0] != MASTER:
                     self._add(await UncountedRows(self.reader, view).mark_left_behind(cube, _list_filters(cuboids)))
+
+    def check_copies(self, reads: Reads, copies: CopyMarks) -> None:
+        """Add the marks for written tables and branches that differ between nodes, after `check_applications`."""
+        cubes = (each for each in self._cubes if reads.get(each.application))
+        tables = {name for each in cubes for name in each.tables if name not in self._unread.get(str(each.id), ())}
+        self._add(copies.list_marks(tables, self.reader.branch, is_local=not self.view.topology.gate.placement))
 
     async def check_lookup(self, own: TableCopy, gaps: Iterable[Mark]) -> None:
         """Add the marks for a table of this node that lookups read. `gaps` are those for its source."""
@@ -124,6 +132,7 @@ class AnswerCheck:
                         cube
                     )
                     routing |= {path} if {*readers} & {*levels} else set()
+            self._unread[str(cube.id)] = unread - read
             behind = cube.behind if self.reader.find_state(cube)[0] in (MASTER, *cube.following) else {}
             left_out = self._list_left_out(cube)
             if (behind or left_out) and self._may_count(str(cube.id), application, cuboids):

@@ -246,7 +246,7 @@ class NodeDigests:
             members = ", ".join(
                 f"({facts.level(e)})::{'DOUBLE' if e.type.numeric else 'VARCHAR'}" for e in bound.levels
             )
-            keys = f"SELECT {_write_fast_hash(base, tree.base.key)} AS key, hash({members or 0}) AS member {rows}"
+            keys = f"SELECT {write_fast_hash(base, tree.base.key)} AS key, hash({members or 0}) AS member {rows}"
             return f"FROM ({keys}) WHERE key % ?::UBIGINT = ?", [*writer.parameters, *arguments]
         if kind == FACTS:
             columns = [name for name in tree.base.columns if name in arguments] or tree.base.columns
@@ -255,7 +255,7 @@ class NodeDigests:
                 f"SELECT {member} AS member, {_write_total(base, columns)} {rows} GROUP BY 1",
                 writer.parameters,
             )
-        hashes = f"SELECT CAST({_write_fast_hash(base, tree.base.columns)} >> 1 AS BIGINT) AS hash {rows}"
+        hashes = f"SELECT CAST({write_fast_hash(base, tree.base.columns)} >> 1 AS BIGINT) AS hash {rows}"
         among = "WHERE hash IN (SELECT unnest(CAST(? AS BIGINT[])))" if arguments else ""
         sql = f"SELECT hash, count(*) AS n FROM ({hashes}) {among} GROUP BY 1 ORDER BY 1 LIMIT {SAMPLE_ROWS}"
         return sql, [*writer.parameters, *([arguments] if arguments else [])]
@@ -379,10 +379,10 @@ def _write_key(table: _ComparedTable) -> str:
 
 
 def _write_total(join: Join, columns: Iterable[str]) -> str:
-    return f"count(*) AS n, coalesce(sum({_write_fast_hash(join, columns)})::VARCHAR, '') AS digest"
+    return f"count(*) AS n, coalesce(sum({write_fast_hash(join, columns)})::VARCHAR, '') AS digest"
 
 
-def _write_fast_hash(join: Join, columns: Iterable[str]) -> str:
+def write_fast_hash(join: Join, columns: Iterable[str]) -> str:
     """Write a hash of a row that is the same for 2 and 2.0. Another version of the engine may compute another one."""
     values = []
     for name in sorted(columns):

@@ -109,7 +109,8 @@ class TableComparison:
         other = next((i for i, each in enumerate(totals) if not each.equals(totals[0])), None)
         if other is None:
             return kept.keep(of_tables, Contradiction())
-        unknown = self._name_nodes(0, other) if self._is_shared else Contradiction()
+        is_whole = self._is_shared or self.registry.view.topology.gate.placement is not None
+        unknown = self._name_nodes(0, other) if is_whole else Contradiction()
         if max(each["n"][0].as_py() for each in totals) > self.registry.context.limits.compared_rows_max:
             return kept.keep(of_tables, unknown)
         if (suspects := self.registry.digests.get(of_tables)) is None:

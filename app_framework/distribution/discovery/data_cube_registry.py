@@ -242,7 +242,7 @@ class DataCubeRegistry:
         """Return the reason why a data cube cannot be queried now."""
         if self.view.topology.gate.placement is not None:
             faults = "; ".join(f"{node} {why}" for node, why in find_faults(self)[1].items())
-            return faults or "a branch of a placed table must be created on each of its nodes"
+            return faults or "a branch of a placed table must be created on each of its nodes, and is lost with a disk"
         peer, record = self.peers.get(data_cube), self.view.required.get(data_cube)
         if record is not None and record.is_awaited:
             ids = [

@@ -345,7 +345,8 @@ class ApplicationCubes:
     @cached_property
     def shared(self) -> SharedModel:
         """The model that all of its data cubes share."""
-        return SharedModel.of(self.name, {str(cube.id): cube.outline for cube in self.cubes})
+        models = {str(cube.id): cube.outline for cube in self.cubes}
+        return SharedModel.of(self.name, models, is_placed=any(cube.edition for cube in self.cubes))
 
     @property
     def outline(self) -> PublishedModel:

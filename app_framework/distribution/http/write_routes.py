@@ -33,7 +33,8 @@ from app_framework.database.http.routes import (
 )
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution import Distribution
-from app_framework.distribution.writing.cube_writer import CubeWriter
+from app_framework.distribution.shared.writer import SharedWriter
+from app_framework.distribution.writing.forwarder import Forwarder
 from app_framework.distribution.writing.table_write import Caller, TableWrite
 from app_framework.olap import Manager
 from app_framework.olap.access.deletion_rights import check_deletion
@@ -66,10 +67,10 @@ class CubeCommit(TypedDict):
 def add_writes(router: APIRouter, find: Callable[[], Distribution | None]) -> None:
     """Add the routes. `find` returns the distributed cubes of this node, or None if there are none."""
 
-    def open_writer(cube: str) -> CubeWriter | None:
-        if (distribution := find()) is None or cube not in distribution.query_cubes:
+    def open_writer(cube: str) -> Forwarder | None:
+        if (distribution := find()) is None:
             return None
-        return CubeWriter(distribution.query_cubes[cube]._started.registry)
+        return distribution.query_cubes.get(cube) or distribution._find_forwarder(cube)
 
     @router.post("/cubes/{cube}/tables/{table}/rows", dependencies=[Depends(_check_rights)])
     @answers(CubeCommit, *ROW_CODES, *_CODES, "NO_OWNER", takes=ROWS, body_formats=BODY_FORMATS)
@@ -96,7 +97,7 @@ def add_writes(router: APIRouter, find: Callable[[], Distribution | None]) -> No
         write = TableWrite(table, branch, row_format, encoding=charset(content_type), unpacked_max=unpacked_max)
         if on_error != "refuse":
             raise InvalidBodyError(
-                f"a query cube takes all rows or none; {write.path} can reject some", field="on-error"
+                f"a write to several nodes takes all rows or none; {write.path} can reject some", field="on-error"
             )
         async with body_file(request, properties.max_body_size) as file:
             await check_file(file, row_format, unpacked_max)
@@ -137,7 +138,8 @@ async def _check_rights(request: Request, manager: Autowired[Manager]) -> None:
     access.check_table(path, cube, table)
 
 
-async def _forward(request: Request, writer: CubeWriter, write: TableWrite, node: str | None) -> Response:
-    commit = await writer.write(replace(write, caller=Caller.of(principal_of(request))), node)
+async def _forward(request: Request, writer: Forwarder, write: TableWrite, node: str | None) -> Response:
+    commit = await writer._send_write(replace(write, caller=Caller.of(principal_of(request))), node)
     note_write(request, branch=write.branch, rows=commit.rows, nodes=",".join(commit.versions))
-    return Response(dumps(asdict(commit)), media_type=JSON)
+    own = commit.versions.get(writer.shared.comparison.node) if isinstance(writer, SharedWriter) else None
+    return Response(dumps(asdict(commit) | ({} if own is None else {"version": own})), media_type=JSON)

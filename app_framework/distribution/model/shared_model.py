@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Set
 from dataclasses import dataclass, field, replace
+from itertools import pairwise
 
 from app_framework.distribution.model.common_types import widen_columns
 from app_framework.distribution.model.published_model import PublishedMeasure, PublishedModel
@@ -27,19 +28,35 @@ class SharedModel:
     differences: Mapping[str, str] = field(default_factory=dict)
 
     @staticmethod
-    def of(application: str, models: Mapping[str, PublishedModel]) -> SharedModel:
-        """Return the shared model of an application, given the published model of each data cube by its id."""
+    def of(application: str, models: Mapping[str, PublishedModel], *, is_placed: bool = False) -> SharedModel:
+        """Return the shared model of an application, given the published model of each data cube by its id.
+
+        The columns behind a level may differ between data cubes, unless they hold the parts of a placed table.
+        """
         first, *others = models.values()
-        if all(other == first for other in others):
+        texts = {id_: _list_expressions(each) if is_placed else {} for id_, each in models.items()}
+        if all(other == first for other in others) and all(a == b for a, b in pairwise(texts.values())):
             return SharedModel(first)
-        comparison = _Comparison(application, models)
+        comparison = _Comparison(application, models, texts)
         return SharedModel(comparison.shared(), comparison.differences)
+
+
+def _list_expressions(model: PublishedModel) -> dict[str, str]:
+    """Return the expression of each level. Every query reads the slicing ones, so editions compare these."""
+    return {
+        name: level.text + (f" ordered by {level.order.text}" if level.order.text else "")
+        for hierarchy in model.hierarchies
+        for name, level in [*hierarchy.full_names()][hierarchy.slicing :]
+    }
 
 
 class _Comparison:
     """Compares the published models of the data cubes of one application."""
 
-    def __init__(self, application: str, models: Mapping[str, PublishedModel]) -> None:
+    def __init__(
+        self, application: str, models: Mapping[str, PublishedModel], expressions: Mapping[str, Mapping[str, str]]
+    ) -> None:
+        self._expressions = expressions
         self.differences: dict[str, str] = {}
         self._application = application
         self._models = models
@@ -97,7 +114,8 @@ class _Comparison:
             )
         for full, level in levels.items():
             found = {id_: model.levels.get(full) for id_, model in self._models.items()}
-            if reason := whole or self._difference(f"level {full!r}", found):
+            what, texts = f"level {full!r}", {id_: each.get(full, "") for id_, each in self._expressions.items()}
+            if reason := whole or self._difference(what, found) or self._difference(what, texts):
                 self._note(reason, level.name, f"{name}.{level.name}", full)
             else:
                 shared.append(full)

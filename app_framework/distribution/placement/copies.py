@@ -61,7 +61,8 @@ def find_faults(registry: DataCubeRegistry) -> tuple[Layout, dict[str, str]]:
     view, usable = registry.view.newest, registry.usable
     placement = view.topology.gate.placement
     assert placement is not None
-    edition, faults = view.route_parts(placement).choose_edition(usable), {}
+    table = view.route_parts(placement)
+    edition, faults = table.choose_edition(usable), {}
     for node in edition.layout.nodes:
         id_ = placement.name_copy(node)
         if id_ not in registry.announced or registry.beacon.is_silent(id_):
@@ -72,8 +73,10 @@ def find_faults(registry: DataCubeRegistry) -> tuple[Layout, dict[str, str]]:
             faults[node] = LOADING
         elif id_ not in usable:
             faults[node] = LOADING if registry.is_heard(id_) else ABSENT
-        elif (own := view.published[id_].contribution.edition) != edition:
-            faults[node] = OTHER_ROWS if own and own.layout == edition.layout else OTHER_LAYOUT
+        elif (own := view.published[id_].contribution.edition) is None or own.layout != edition.layout:
+            faults[node] = OTHER_LAYOUT
+        elif id_ not in table.list_fitting(edition, usable):
+            faults[node] = f"has another {trait}" if (trait := own.find_other_trait(edition)) else OTHER_ROWS
         elif view.published[id_].contribution.behind:
             faults[node] = BEHIND
     return edition.layout, faults

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import closing
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
@@ -16,6 +16,8 @@ from app_framework.distribution.discovery.view import Topology
 from app_framework.distribution.model.federated_model import FederatedModel
 from app_framework.distribution.model.model_publisher import outline_of
 from app_framework.distribution.placement.copies import UNKNOWN, Copies, find_faults
+from app_framework.distribution.placement.division import Division
+from app_framework.distribution.placement.editions import FollowedSource, find_edition
 from app_framework.distribution.placement.routing import Placement
 from app_framework.distribution.placement.tables import refuse_table
 from app_framework.distribution.protocol.contribution import Edition
@@ -41,6 +43,7 @@ class PlacedCube(QueryCube):
     def __init__(self, local: Cube, **options: Any) -> None:
         super().__init__(local.name, applications={local.name: ()}, data_overlap=True, **options)
         self.local = local
+        self._followed: Mapping[str, FollowedSource] = {}
         self.caption = local.model.caption or local.name
 
     @property
@@ -66,16 +69,15 @@ class PlacedCube(QueryCube):
 
     @property
     def _edition(self) -> Edition:
-        edition = Edition.of(self.local.model.joins.base)
+        edition = find_edition(self.local.model, self._followed)
         assert edition is not None
         return edition
 
     @override
     def _create_topology(self) -> Topology:
         gate = super()._create_topology().gate
-        return Topology(
-            replace(gate, placement=Placement(self.name, self._edition, self.local.database._writer.read_only))
-        )
+        read_only, division = self.local.database._writer.read_only, Division(self.local.model)
+        return Topology(replace(gate, placement=Placement(self.name, self._edition, read_only, division)))
 
     @override
     def _federated_model(self, topology: Topology) -> FederatedModel:

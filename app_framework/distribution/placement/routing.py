@@ -1,16 +1,17 @@
 """Chooses one copy of each part of a placed table.
 
 The parts are declared, so an empty one is needed too, and nothing has to be recorded in the consensus store. Only the
-copies of one edition are combined. While nodes restart with another layout or other files, there are several.
+copies whose editions fit are combined. While nodes restart with another layout or other files, some do not.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence, Set
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from typing_extensions import override
 
+from app_framework.distribution.placement.division import Division
 from app_framework.distribution.protocol.contribution import Contribution, DataCubeId, Edition
 from app_framework.distribution.querying.routing import (
     DistributingLevel,
@@ -36,12 +37,22 @@ class Placement:
     cube: str  # the name of the query cube, and of its data cubes
     edition: Edition  # that of this node
     read_only: Mapping[str, str]  # the tables that only their source changes, each with the reason
-    # The copies that have answered last. Another one may be older by one look, so changing would make totals flicker.
-    chosen: dict[int, str | None] = field(default_factory=dict)
+    division: Division
 
     def name_copy(self, node: str) -> str:
         """Return the id of the data cube of a node."""
         return str(DataCubeId(node, self.cube))
+
+    def is_divided_alike(self, cubes: Iterable[Contribution]) -> bool:
+        """Return whether `division` also describes some data cubes. It does not while they get another `by`."""
+        own = self.edition
+        return all(
+            each.edition is not None
+            and each.edition.layout == own.layout
+            and each.edition.has_rows_of(own)
+            and self.division.describes(each.outline)
+            for each in cubes
+        )
 
 
 class PartRoutingTable(RoutingTable):
@@ -57,7 +68,7 @@ class PartRoutingTable(RoutingTable):
     def __init__(
         self,
         placement: Placement,
-        cubes: Iterable[Contribution],
+        cubes: Sequence[Contribution],
         behind: Set[str],
         named: Sequence[Collection[str]] = (),
     ) -> None:
@@ -65,6 +76,8 @@ class PartRoutingTable(RoutingTable):
         self._behind = behind
         self._named = named
         self._editions: dict[str, Edition] = {}
+        self._fitting: dict[tuple[Edition, frozenset[str]], set[str]] = {}
+        self._is_divided_alike = placement.is_divided_alike(cubes)
         holders = []
         for cube in cubes:
             if cube.edition is not None and (parts := cube.edition.layout.list_parts(cube.id.node)):
@@ -77,7 +90,8 @@ class PartRoutingTable(RoutingTable):
         self, where: Sequence[NamedFilter], usable: Set[str], loads: Mapping[str, int] | None = None, turn: int = 0
     ) -> Routing:
         edition = self.choose_edition(usable)
-        return self._assign(edition, edition.layout.parts, usable)
+        parts = self._placement.division.select_parts(where) if self._is_divided_alike else None
+        return self._assign(edition, parts or edition.layout.parts, usable)
 
     @override
     def reroute(
@@ -85,7 +99,10 @@ class PartRoutingTable(RoutingTable):
     ) -> Routing:
         edition = self._editions[failed.id]
         parts = [part for part in edition.layout.parts if part in failed.members[PART_LEVEL]]
-        return self._assign(edition, parts, usable - {failed.id})
+        # The substitute must also fit the copies that answer for the other parts.
+        beside = {each for id_, each in self._editions.items() if id_ in usable and each.fits(edition)}
+        able = {id_ for id_, each in self._editions.items() if id_ in usable and all(map(each.fits, beside))}
+        return self._assign(edition, parts, able - {failed.id})
 
     def choose_edition(self, usable: Set[str]) -> Edition:
         """Return the edition that lacks the fewest parts. Nodes that see the same copies choose the same one."""
@@ -101,6 +118,16 @@ class PartRoutingTable(RoutingTable):
 
         return min({*offered}, key=rank)
 
+    def list_fitting(self, edition: Edition, usable: Set[str]) -> Set[str]:
+        """Return usable copies that fit an edition and each other. Two may have added a column in different ways."""
+        if (key := (edition, frozenset(usable))) not in self._fitting:
+            found = {"": edition}
+            for id_, each in self._editions.items():
+                if id_ in usable and all(map(each.fits, found.values())):
+                    found[id_] = each
+            self._fitting[key] = found.keys() - {""}
+        return self._fitting[key]
+
     def _list_nodes(self, edition: Edition, part: int) -> Sequence[str]:
         nodes: Sequence[str] = edition.layout.list_nodes(part)
         for group in self._named:
@@ -108,11 +135,11 @@ class PartRoutingTable(RoutingTable):
         return nodes
 
     def _choose_copies(self, edition: Edition, parts: Iterable[int], usable: Set[str]) -> _Choice:
+        fitting = self.list_fitting(edition, usable)
+
         def choose(part: int) -> str | None:
             ids = map(self._placement.name_copy, self._list_nodes(edition, part))
-            able = (id_ for id_ in ids if id_ in usable and self._editions.get(id_) == edition)
-            last = self._placement.chosen.get(part)
-            return min(able, key=lambda id_: (id_ in self._behind, id_ != last), default=None)
+            return min((id_ for id_ in ids if id_ in fitting), key=self._behind.__contains__, default=None)
 
         return {part: choose(part) for part in parts}
 
@@ -126,8 +153,6 @@ class PartRoutingTable(RoutingTable):
             else:
                 for node in self._list_nodes(edition, part):
                     missing.setdefault(node, []).append(part)
-        if not missing and not any(self._named):
-            self._placement.chosen.update(choice)
         return Routing(
             tuple(
                 RoutedDataCube(

@@ -26,7 +26,6 @@ from app_framework.olap.model.aggregation import AGGREGATIONS, Aggregations
 from app_framework.olap.query import MemberError, member_json, parse_member
 
 if TYPE_CHECKING:
-    from app_framework.database.model.schema import TableSchema
     from app_framework.distribution.placement.routing import Placement
     from app_framework.olap.partial.paths import PathLevel, Paths
 
@@ -59,15 +58,30 @@ class JoinedTable:
 
 @dataclass(frozen=True, slots=True)
 class Edition:
-    """Everything that decides the rows in the parts of a placed table. Only parts of one edition fit together."""
+    """Everything that decides the rows in the parts of a placed table. Only parts that fit are combined."""
 
     layout: Layout
     digest: str  # see `TableParts.digest`
+    # If these are not empty, they show whether another digest only means added or removed columns: a digest of all
+    # that selects and divides the rows, and one of each column. Release 0.5 sends neither these nor `traits`.
+    rows: str = ""
+    columns: Mapping[str, str] = field(default_factory=dict, hash=False)
+    traits: Mapping[str, str] = field(default_factory=dict, hash=False)  # digests of references and the like, by name
 
-    @staticmethod
-    def of(table: TableSchema) -> Edition | None:
-        """Return the edition of a table of this node; None if it is not placed."""
-        return Edition(table.parts.layout, f"{table.name} {table.parts.digest}") if table.parts else None
+    def has_rows_of(self, other: Edition) -> bool:
+        """Return whether both divide the same rows by the same columns."""
+        if self.digest == other.digest:
+            return True
+        is_alike = all(other.columns.get(name, each) == each for name, each in self.columns.items())
+        return bool(self.rows) and self.rows == other.rows and is_alike
+
+    def find_other_trait(self, other: Edition) -> str:
+        """Return the name of a trait that the two define differently; empty if there is none."""
+        return next((name for name, each in self.traits.items() if other.traits.get(name, each) != each), "")
+
+    def fits(self, other: Edition) -> bool:
+        """Return whether their parts can be combined."""
+        return self.layout == other.layout and self.has_rows_of(other) and not self.find_other_trait(other)
 
 
 TableRole = Literal["facts", "joined", "local"]

@@ -25,6 +25,7 @@ from app_framework.olap.partial.query import PartialCuboid, PartialQuery, Table
 if TYPE_CHECKING:
     from app_framework.database import CommitListener, Database
     from app_framework.database.engine.duckdb import Cursor
+    from app_framework.database.feeding.source_status import CopyMarks
     from app_framework.database.versions.history import DataView
     from app_framework.distribution.checks.digest_reader import State
     from app_framework.distribution.data_cube import DataCube
@@ -55,6 +56,7 @@ class OwnNode:
         self.name = name
         self.database = database
         self.list_cubes = list_cubes
+        self.copies: CopyMarks | None = None  # set if other nodes have copies of the tables of the query cube
         self._rows_max = limits.rows_max
         self._digests = NodeDigests(database, None, limits.compared_rows_max)
         self._copies = RecentValues[object, Table](KEPT_BYTES, weigh)
@@ -74,12 +76,14 @@ class OwnNode:
 
         async with AsyncExitStack() as stack:
             if tables:
-                context, tasks = registry.context, BackgroundTasks(f"lookups of {registry.context.name!r}")
+                context = registry.context
                 service = TableService(self.database, tables, context.messenger, guard, context.limits)
                 branches = BranchService(self.database, context.messenger, guard)
                 for endpoint, answer in ((WRITE, service.answer), (BRANCH, branches.answer)):
                     subject = context.subjects.of_data(self.name, context.name, endpoint)
                     stack.push_async_callback((await context.messenger.serve(subject, answer)).unsubscribe)
+            if tables or self.copies:
+                tasks = BackgroundTasks(f"lookups of {registry.context.name!r}")
                 stack.push_async_callback(tasks.stop)
                 tasks.start(follow(stack.enter_context(self.database.listen())), "commits")
             yield

@@ -106,6 +106,8 @@ class QueryPlanner:
         application, keys = view.topology.applications[names.pop()], {key.level.full_name for key in plan.keys}
         # In another time zone, a member of a distributing level may have rows on two nodes.
         is_whole = len(application.cubes) == 1 or not (keys.isdisjoint(application.levels) or plan.time_zone)
+        if placement := view.topology.gate.placement:
+            is_whole = placement.division.has_whole_cells(keys) and placement.is_divided_alike(application.cubes)
         return push_limit(found, has_whole_cells=is_whole) if keys <= application.outline.levels.keys() else found
 
     async def with_defaults(self, view: View, plan: QueryPlan, query: CubeQuery, deadline_s: float) -> QueryPlan:

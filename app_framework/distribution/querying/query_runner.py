@@ -294,6 +294,8 @@ class QueryRunner:
         reader = DigestReader(self.registry, deadline_s, query.branch, requested_versions(query))
         check = AnswerCheck(reader, view, {*asked}, is_strict=query.unavailable == "fail", left_out=left_out or {})
         await check.check_applications(reads)
+        if self.own and self.own.copies:
+            check.check_copies(reads, self.own.copies)
         return check
 
     async def _copy_lookups(self, check: AnswerCheck, tables: Collection[str], query: CubeQuery) -> dict[str, Table]:

@@ -44,7 +44,9 @@ class ViewChoice:
             id_, version = str(cube.id), cube._find_version(branch)
             if not registry.has_reached(id_, branch, version) and cube.id.node not in requested_versions(query):
                 await self._await_own(cube, version, query)
-        for node, version in query.min_version.items():
+        # A write through a query cube with `cubes` names the versions of all copies, but it reads only one.
+        is_alone = self.own and self.own.copies and not registry.view.topology.gate.placement
+        for node, version in () if is_alone else query.min_version.items():
             wait_s = min(query.timeout_s, registry.context.limits.announcement_s)
             if not await registry.wait_until(partial(registry.knows_version, node, branch, version), wait_s):
                 raise DataNodeUnavailableError([missing_of(node, {})], f"its version {version} is not known here")

@@ -163,8 +163,13 @@ class Publisher:
         """Yield the branches as they were when a version of master was read. Later changes cause another reading."""
         for name, now in self._database.branches.items():
             branch = now if now._rebase(version).version <= version else earlier.get(name)
-            if branch is not None and name not in self._hidden:
+            if branch is not None and self.offers(name):
                 yield branch._rebase(version)
+
+    def offers(self, branch: str) -> bool:
+        """Return whether query cubes may see a branch. Other copies of a part stand in for one from an old disk."""
+        copies = self._database._sources.copies if self.contribution.edition else None
+        return branch not in self._hidden and not (copies and copies.is_doubtful(branch))
 
     def pieces(self, since: ContributionVersion | None) -> Iterator[bytes]:
         """Yield the encoded contribution: all of it, or the changes since a known one."""

@@ -7,6 +7,7 @@ from dataclasses import asdict, dataclass
 from typing import TYPE_CHECKING
 
 from app_framework.client.cube_writes import BranchChange
+from app_framework.database.feeding.refresh import refresh_tables
 from app_framework.distribution.protocol.data_cube_requests import ANSWERS
 from app_framework.distribution.protocol.json_documents import read_json, write_json
 from app_framework.distribution.writing.table_write import Caller
@@ -28,6 +29,9 @@ class BranchRequest:
     change: BranchChange
     caller: Caller | None  # None for a component, which may change everything
     is_trial: bool  # whether it only finds out if the change would be refused
+    # The tables of which all nodes need one state. A trial lets them read their sources. Release 0.5 ignores both.
+    frozen: tuple[str, ...] = ()
+    base: int | None = None  # a version with that state
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,6 +40,7 @@ class BranchReply:
 
     applies: bool  # False if the branch is concealed, or there is none to delete
     version: int = 0
+    changed: int = 0  # of a trial: the last version that changed a frozen table
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,10 +54,10 @@ class BranchService:
 
     async def answer(self, call: Call) -> bytes:
         """Carry out one step."""
-        reply = await self._apply(read_json(BranchRequest, call.data, "a change of a branch"))
+        reply = await self._apply(read_json(BranchRequest, call.data, "a change of a branch"), call.remaining_s)
         return await ANSWERS.pack(self.messenger, iter([write_json(asdict(reply))]))
 
-    async def _apply(self, request: BranchRequest) -> BranchReply:
+    async def _apply(self, request: BranchRequest, timeout_s: float) -> BranchReply:
         change, branches = request.change, self.database.branches
         if request.caller is not None:
             method, path = change.route
@@ -61,4 +66,14 @@ class BranchService:
             return BranchReply(applies=False)
         if change.action == "create":
             self.database._writer.check_new_branch(change.name, branches)
-        return BranchReply(applies=True, version=0 if request.is_trial else await apply_change(self.database, change))
+        database = self.database
+        frozen = [name for name, each in database.tables.items() if name in request.frozen and not each._is_elsewhere]
+        if request.is_trial:
+            await refresh_tables(database, frozen, timeout_s / 2)
+        newest, changed = database.version, max((database.changes(name).last for name in frozen), default=0)
+        if request.is_trial:
+            return BranchReply(applies=True, version=newest, changed=changed)
+        if request.base is None:
+            return BranchReply(applies=True, version=await apply_change(database, change))
+        base = request.base if changed > request.base else newest  # which is kept for longer
+        return BranchReply(applies=True, version=(await database.create_branch(change.name, base).wait()).version)

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
+from app_framework._internal.background import loop_time_s
 from app_framework.database.errors import BranchConflictError, NoSuchBranchError
 from app_framework.distribution.discovery.view import check_discovered
 from app_framework.distribution.errors import PartlyWrittenError, WriteRefusedError, WriteUnavailableError
 from app_framework.distribution.protocol.contribution import DataCubeId
-from app_framework.distribution.protocol.data_cube_client import DataCubeFailedError
+from app_framework.distribution.protocol.data_cube_client import DataCubeClient, DataCubeFailedError
 from app_framework.distribution.protocol.json_documents import fields_of, read_json, write_json
 from app_framework.distribution.querying.scatter_gather import all_of
 from app_framework.distribution.writing.branch_service import BRANCH, BranchReply, BranchRequest
@@ -24,6 +25,9 @@ if TYPE_CHECKING:
     from app_framework.distribution.discovery.data_cube_registry import DataCubeRegistry
     from app_framework.distribution.writing.table_write import Caller
 
+READINGS_MAX = 20
+"""How often nodes read their sources for a new branch, in search of a moment without changes."""
+
 
 @dataclass(frozen=True, slots=True)
 class BranchWriter:
@@ -32,6 +36,7 @@ class BranchWriter:
     registry: DataCubeRegistry
     change: BranchChange
     caller: Caller | None
+    frozen: tuple[str, ...] = ()  # see `BranchSteps`
 
     async def run(self) -> dict[str, int]:
         """Make the change, wait until the queries of this node see it, and return the branch's version by node."""
@@ -42,13 +47,13 @@ class BranchWriter:
         peers = [each for each in self.registry.list_peers() if each.state == "started" and each.tables]
         nodes = {each.node for each in cubes}
         cubes += [DataCubeId(each.node, each.name) for each in peers if each.node not in nodes]
-        tried = await all_of(self._send(each, is_trial=True) for each in cubes)
-        cubes = [each for each, reply in zip(cubes, tried, strict=True) if reply.applies]
+        steps = BranchSteps(self.registry.client, self.change, self.caller, self.frozen)
+        cubes = await steps.try_change(cubes)
         if is_new and not any(each.node in nodes for each in cubes):
             raise BranchConflictError(name, "no data cube offers a branch with this name (`concealed-branches`)")
         if not cubes:
             raise NoSuchBranchError(name, near_matches(name, self.registry.view.newest.topology.branches))
-        versions = await self._commit(cubes)
+        versions = await steps.commit(cubes)
 
         def is_known() -> bool:
             known = self.registry.view.newest.topology.contributions.values()
@@ -75,10 +80,30 @@ class BranchWriter:
                 raise BranchConflictError(self.change.name, f"node {cube.id.node!r} runs a release before 0.5; {cure}")
         return found
 
-    async def _commit(self, cubes: Sequence[DataCubeId]) -> dict[str, int]:
+
+@dataclass(frozen=True, slots=True)
+class BranchSteps:
+    """Sends the steps of one change to some nodes."""
+
+    client: DataCubeClient
+    change: BranchChange
+    caller: Caller | None
+    frozen: tuple[str, ...]  # the tables that nodes copy from one source, of which a new branch needs one state
+
+    async def try_change(self, cubes: Sequence[DataCubeId]) -> list[DataCubeId]:
+        """Return the cubes to which the change applies, if none refuses it."""
+        request = BranchRequest(self.change, self.caller, is_trial=True)
+        tried = await all_of(self._send(each, request) for each in cubes)
+        return [each for each, reply in zip(cubes, tried, strict=True) if reply.applies]
+
+    async def commit(self, cubes: Sequence[DataCubeId]) -> dict[str, int]:
+        """Make the change, and return the branch's version by node."""
         by_node = {each.node: each for each in cubes}  # the cubes of a node share its branches
+        bases = await self._find_bases([*by_node.values()])
+        request = BranchRequest(self.change, self.caller, is_trial=False, frozen=self.frozen)
+        sending = (self._send(each, replace(request, base=bases.get(each))) for each in by_node.values())
         # A caller that leaves must not stop some of the commits.
-        sent = asyncio.gather(*(self._send(each, is_trial=False) for each in by_node.values()), return_exceptions=True)
+        sent = asyncio.gather(*sending, return_exceptions=True)
         results = dict(zip(by_node, await asyncio.shield(sent), strict=True))
         versions = {node: each.version for node, each in results.items() if isinstance(each, BranchReply)}
         errors = {node: each for node, each in results.items() if isinstance(each, BaseException)}
@@ -92,10 +117,32 @@ class BranchWriter:
         cure = f"Delete branch {self.change.name!r} when all nodes answer."
         raise PartlyWrittenError(versions, sorted(errors.keys() - unknown), sorted(unknown), cure)
 
-    async def _send(self, cube: DataCubeId, *, is_trial: bool) -> BranchReply:
-        message = write_json(fields_of(BranchRequest(self.change, self.caller, is_trial)))
+    async def _find_bases(self, cubes: Sequence[DataCubeId]) -> dict[DataCubeId, int]:
+        """Return a version of each node, all with one state of the sources, if a new branch needs them.
+
+        Nodes share no position in a source. But if all of them read it twice, and none finds a change in the second
+        round, each has the rows of the moment between the rounds.
+        """
+        if not self.frozen or self.change.action != "create" or self.change.follow or len(cubes) == 1:
+            return {}
+        request, before = BranchRequest(self.change, self.caller, is_trial=True, frozen=self.frozen), None
+        end_s = loop_time_s() + STEP_S / 4
+        for reading in range(READINGS_MAX):
+            replies = await all_of(self._send(each, request) for each in cubes)
+            if before == (changed := [each.changed for each in replies]):
+                return {cube: each.version for cube, each in zip(cubes, replies, strict=True)}
+            if reading and loop_time_s() > end_s:
+                break
+            before = changed
+        raise BranchConflictError(
+            self.change.name,
+            "the rows change too often for all nodes to freeze the same state. Try again, pause the writes to the"
+            " source, or create the branch with `follow`",
+        )
+
+    async def _send(self, cube: DataCubeId, request: BranchRequest) -> BranchReply:
         try:
-            pieces = await self.registry.client.send(cube, BRANCH, message, STEP_S)
+            pieces = await self.client.send(cube, BRANCH, write_json(fields_of(request)), STEP_S)
         except RemoteError as error:
             if error.code in ("INTERNAL", "TIMEOUT"):
                 raise WriteUnavailableError(cube.node, error.detail, may_have_arrived=True) from error

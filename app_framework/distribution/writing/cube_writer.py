@@ -23,7 +23,7 @@ from app_framework.distribution.discovery.view import View, check_discovered
 from app_framework.distribution.discovery.write_record import MissedWrites
 from app_framework.distribution.errors import NoOwnerError, PartlyWrittenError, WriteRefusedError, WriteUnavailableError
 from app_framework.distribution.protocol.contribution import DataCubeId
-from app_framework.distribution.protocol.data_cube_client import DataCubeFailedError
+from app_framework.distribution.protocol.data_cube_client import DataCubeClient, DataCubeFailedError
 from app_framework.distribution.protocol.data_cube_requests import ANSWERS
 from app_framework.distribution.querying.scatter_gather import all_of
 from app_framework.distribution.writing.row_search import KeySearch, find_rows
@@ -98,7 +98,8 @@ class CubeWriter:
             self._check_reachable(part.target)
         if len(parts) > 1 or (plan.absent and write.format is None):  # an invalid delete must not be recorded
             tried = await all_of(self._send(replace(each, write=replace(each.write, step="try"))) for each in parts)
-            if write.format and not all(each.has_key for each in tried):
+            # The copies of a placement are compared, so a write that fails in part is marked.
+            if write.format and not placement and not all(each.has_key for each in tried):
                 raise WriteRefusedError(
                     f"These rows belong on nodes {', '.join(each.target.id.node for each in parts)}, and table"
                     f" {write.table!r} has no key, so a write that fails in part could not be repeated. Give the table"
@@ -112,7 +113,10 @@ class CubeWriter:
             await self._keep_marks(write, parts)
         # A caller that leaves must not stop some of the commits.
         results = await asyncio.shield(self._commit(write, plan))
-        commit = _sum_up(write, parts, results)
+        copies = 1
+        if placement:
+            copies = placement.edition.layout.copies if parts[0].target.role == "facts" else len(parts)
+        commit = _sum_up(write, parts, results, copies)
         await self.registry.wait_until(
             lambda: all(
                 self.registry.knows_version(name, write.branch, each) for name, each in commit.versions.items()
@@ -262,30 +266,47 @@ class CubeWriter:
             raise WriteUnavailableError(target.id.node, "it sends no heartbeat", has_replicas=self._has_replicas)
 
     async def _send(self, part: _Part) -> WriteReply:
-        """Return the reply of a node.
+        return await _send_part(self.registry.client, part, has_replicas=self._has_replicas)
 
-        Raises:
-            UserError: the node has refused the write.
-            WriteUnavailableError: it has not answered.
-        """
-        node = part.target.id.node
-        try:
-            message = await ANSWERS.pack(self.registry.context.messenger, write_message(part.write))
-            reply = read_message(WriteReply, await self.registry.client.send(part.target.id, WRITE, message, STEP_S))
-        except RemoteError as error:
-            if error.code in ("INTERNAL", "TIMEOUT"):
-                raise WriteUnavailableError(node, error.detail, may_have_arrived=True) from error
-            raise WriteRefusedError(f"Node {node!r}: {error.detail}", error.code) from error
-        except (MessengerError, DataCubeFailedError) as error:
-            may_have_arrived = not isinstance(error, NoRespondersError)
-            raise WriteUnavailableError(node, "it does not answer", may_have_arrived, self._has_replicas) from error
-        if reply.invalid_filters:
-            raise QueryError.of(reply.invalid_filters)
-        if problems := reply.invalid_rows:
-            if part.positions and part.write.format == "arrow":
-                problems = tuple(replace(each, row=each.row and part.positions[each.row - 1] + 1) for each in problems)
-            raise InvalidRowsError(part.write.table, problems)
-        return reply
+
+async def write_copies(client: DataCubeClient, write: TableWrite, nodes: Sequence[DataCubeId]) -> CubeCommit:
+    """Try and commit a write on nodes that each have the whole table."""
+    parts = [_Part(Target(each, "joined"), write) for each in nodes]
+    await all_of(_send_part(client, replace(each, write=replace(write, step="try"))) for each in parts)
+    sent = asyncio.gather(*(_send_part(client, each) for each in parts), return_exceptions=True)
+    return _sum_up(write, parts, await asyncio.shield(sent), copies=len(parts))
+
+
+def refuse_node(table: str) -> WriteRefusedError:
+    """Return the refusal of a write for one node, in an application with placement."""
+    return WriteRefusedError(f"Every node with table {table!r} gets its changes. Leave out `node`.")
+
+
+async def _send_part(client: DataCubeClient, part: _Part, *, has_replicas: bool = False) -> WriteReply:
+    """Return the reply of a node.
+
+    Raises:
+        UserError: the node has refused the write.
+        WriteUnavailableError: it has not answered.
+    """
+    node = part.target.id.node
+    try:
+        message = await ANSWERS.pack(client.context.messenger, write_message(part.write))
+        reply = read_message(WriteReply, await client.send(part.target.id, WRITE, message, STEP_S))
+    except RemoteError as error:
+        if error.code in ("INTERNAL", "TIMEOUT"):
+            raise WriteUnavailableError(node, error.detail, may_have_arrived=True) from error
+        raise WriteRefusedError(f"Node {node!r}: {error.detail}", error.code) from error
+    except (MessengerError, DataCubeFailedError) as error:
+        may_have_arrived = not isinstance(error, NoRespondersError)
+        raise WriteUnavailableError(node, "it does not answer", may_have_arrived, has_replicas) from error
+    if reply.invalid_filters:
+        raise QueryError.of(reply.invalid_filters)
+    if problems := reply.invalid_rows:
+        if part.positions and part.write.format == "arrow":
+            problems = tuple(replace(each, row=each.row and part.positions[each.row - 1] + 1) for each in problems)
+        raise InvalidRowsError(part.write.table, problems)
+    return reply
 
 
 def _check_placed(view: View, placement: Placement, write: TableWrite, node: str | None) -> None:
@@ -293,10 +314,17 @@ def _check_placed(view: View, placement: Placement, write: TableWrite, node: str
     if write.branch == MASTER and write.table in placement.read_only:
         raise ReadOnlyTableError(write.table, placement.read_only[write.table])
     if node is not None:
-        raise WriteRefusedError(f"Every node with table {write.table!r} gets its changes. Leave out `node`.")
+        raise refuse_node(write.table)
     for name in placement.edition.layout.nodes:
         if placement.name_copy(name) not in view.published:
             raise WriteUnavailableError(name, "it has not offered its parts yet")
+    for cube in view.topology.contributions.values() if write.branch in view.topology.branches else ():
+        if write.branch not in cube.branches:
+            raise WriteRefusedError(
+                f"Node {cube.id.node!r} lacks branch {write.branch!r} or some of its changes, as after an old or empty"
+                " disk. Export the rows of the branch with a drillthrough, delete it, and create it again.",
+                "CONFLICT",
+            )
 
 
 def _list_searches(
@@ -325,8 +353,13 @@ def _pick_by_node(targets: Sequence[Target]) -> dict[str, Target]:
     return found
 
 
-def _sum_up(write: TableWrite, parts: Sequence[_Part], results: Sequence[WriteReply | BaseException]) -> CubeCommit:
-    """Return the result of all commits, or raise the error that says where the change is."""
+def _sum_up(
+    write: TableWrite, parts: Sequence[_Part], results: Sequence[WriteReply | BaseException], copies: int
+) -> CubeCommit:
+    """Return the result of all commits, or raise the error that says where the change is.
+
+    Each deleted row counts once, although it was on a number of nodes: `copies`.
+    """
     by_node = {part.target.id.node: result for part, result in zip(parts, results, strict=True)}
     replies = {node: each for node, each in by_node.items() if isinstance(each, WriteReply)}
     errors = {node: each for node, each in by_node.items() if isinstance(each, BaseException)}
@@ -341,4 +374,4 @@ def _sum_up(write: TableWrite, parts: Sequence[_Part], results: Sequence[WriteRe
         raise PartlyWrittenError(versions, sorted(errors.keys() - unknown), sorted(unknown), reasons)
     counts = [each.rows for each in replies.values()]
     placed = {position for part in parts for position in part.positions}
-    return CubeCommit(write.table, max([len(placed), *counts]) if write.format else sum(counts), versions)
+    return CubeCommit(write.table, max([len(placed) if write.format else sum(counts) // copies, *counts]), versions)

@@ -12,7 +12,6 @@ from typing_extensions import TypedDict
 
 from app_framework.client.cube_writes import BranchChange
 from app_framework.olap import Manager
-from app_framework.olap.base_cube import ForwardingCube, as_base
 from app_framework.olap.query import NAME_CHARS_MAX
 from app_framework.olap.scenarios.local_branches import change_local_branch
 from app_framework.web.access import access_of, note_write, principal_of
@@ -64,8 +63,8 @@ async def _change_branch(request: Request, manager: Manager, cube: str, change: 
     access, (method, path) = access_of(request), change.route
     access.check_route(method, path)
     access.check_branch(change.name, method)
-    if isinstance(base := as_base(manager.cube(cube)), ForwardingCube):
-        versions = await base._forward_branch_request(change, principal_of(request))
+    if forwarder := manager._find_forwarder(cube):
+        versions = await forwarder._forward_branch_request(change, principal_of(request))
     else:
         versions = await change_local_branch(manager, cube, change)
     note_write(request, branch=change.name, nodes=",".join(versions))

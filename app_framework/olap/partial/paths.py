@@ -245,6 +245,8 @@ def _in_order(level: PathLevel, tables: Sequence[pa.Table]) -> pa.Table:
     """Return the distinct members of a level from several tables, in its order."""
     wanted = [column.name for column in level.columns]
     table = pa.concat_tables([table.select(wanted) for table in tables])
+    if level.type.family == "float":  # Arrow tells -0.0 from 0.0, and their sum is 0.0
+        table = table.set_column(0, level.name, pc.add(table[level.name], pa.scalar(0, table[level.name].type)))
     if level.key is None:
         table = _distinct(table)
     else:

@@ -207,13 +207,13 @@ def test_a_node_without_its_disk_copies_its_parts_again(distribution, shop, sql)
         assert rows(node) == TOTAL
 
 
-def test_queries_stay_with_a_healthy_copy(distribution, shop, sql):
+def test_queries_return_to_a_node_that_is_back(distribution, shop, sql):
     a, b, _ = distribution.cluster(Application("shop"), properties=shop)
     assert [*ask(a)["versions"]] == ["a", "b", "c"]
     distribution.kill(b)
     assert rows(a, limit=1) == TOTAL
     distribution.restart(b)
-    assert [[*ask(a, limit=n)["versions"]] for n in range(1, 5)] == [["a", "c"]] * 4
+    assert [[*ask(a, limit=n)["versions"]] for n in range(1, 5)] == [["a", "b", "c"]] * 4
 
 
 def test_copies_of_other_files_are_not_combined(distribution, shop, tmp_path):

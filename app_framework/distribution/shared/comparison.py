@@ -1,0 +1,322 @@
+"""Compares the written tables and the branches of this node with those of the others.
+
+Each node keeps the digests of its rows in the consensus store, and follows the records of the others. So a query sends
+no message for its marks, and a node with an old or empty disk is found out even while the others are down.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Collection, Container, Iterable, Iterator, Mapping, Set
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING
+
+from app_framework._internal.background import BackgroundTasks
+from app_framework._internal.marks import DIFFERS, LOST, Mark
+from app_framework.cluster.store.records import change_record, follow_records
+from app_framework.database.errors import NoSuchBranchError
+from app_framework.database.versions.branches import MASTER
+from app_framework.distribution.errors import InvalidContributionError
+from app_framework.distribution.protocol.json_documents import read_json, write_json
+from app_framework.distribution.protocol.subjects import SubjectNames, token
+from app_framework.distribution.shared.digests import TableDigests, find_own_version
+from app_framework.distribution.shared.records import NodeRecord, compare_records
+from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError
+
+if TYPE_CHECKING:
+    from app_framework.cluster.store.interface import Change, ConsensusStore, Entry
+    from app_framework.database import CommitListener, Database
+    from app_framework.database.engine.duckdb import Cursor
+    from app_framework.distribution.limits import DistributionLimits
+
+_logger = logging.getLogger(__name__)
+
+READ_S = 600.0
+"""The time for reading digests. The first reading of a table or a branch needs all its rows."""
+_Differences = Mapping[str, str]
+"""The tables that differ, each with a node whose copy is in doubt."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Hold:
+    """The differences in a branch before the changes that are on their way to all nodes."""
+
+    differences: _Differences
+    changes: frozenset[str]
+    end: asyncio.TimerHandle  # limits the time for which steady writes can hide a difference
+
+
+class CopyComparison:
+    """Knows which tables and branches differ between nodes. Any thread may ask for marks.
+
+    Args:
+        node: the name of this node.
+        database: its database.
+        store: has the records of all nodes.
+        limits: the bounds.
+        tables: the tables that should be the same on all nodes.
+        followed: those that follow a source, so that they are compared only in branches.
+        unsourced: those that have only written rows.
+
+    Attributes:
+        listed: the nodes that placements name.
+    """
+
+    def __init__(
+        self,
+        node: str,
+        database: Database,
+        store: ConsensusStore,
+        limits: DistributionLimits,
+        *,
+        tables: Set[str],
+        followed: Collection[str],
+        unsourced: Collection[str],
+    ) -> None:
+        self.node, self.database, self.store, self.limits, self.tables = node, database, store, limits, tables
+        schemas = [database.tables[name] for name in sorted(tables)]
+        self.listed = {name for each in schemas if each.parts for name in each.parts.layout.nodes}
+        self.listed |= {name for each in schemas if each._copy for name in each._copy.nodes}
+        self._stored = [each.name for each in schemas if not each._is_elsewhere]
+        self._writable = [each.name for each in schemas if not each._placement and each.name not in followed]
+        self._unsourced = unsourced
+        self._written_before = frozenset(database._written)
+        self._digests = TableDigests(database)
+        self._prefix = ""
+        self._known: Mapping[str, tuple[int, NodeRecord | None]] = {}  # with their revisions, by key
+        self._own: tuple[int, NodeRecord] | None = None  # with the version of master; None until it is compared
+        self._holds: Mapping[str, _Hold] = {}
+        self._cached: tuple[object, Mapping[str, _Differences]] = None, {}
+        self._announced: object = None
+        self._publishing = asyncio.Lock()
+        self._due, self._received = asyncio.Event(), asyncio.Event()
+        self._tasks = BackgroundTasks("the comparison of copies")
+
+    # -- for answers ---------------------------------------------------------------------------------------------------
+
+    @property
+    def condition(self) -> str:
+        """A text that changes with the marks; empty if no answer has any."""
+        return str(found) if (found := self._differences) else ""
+
+    def list_marks(self, tables: Container[str], branch: str, *, is_local: bool = True) -> tuple[Mark, ...]:
+        """Return the marks of an answer from some tables. Unless `is_local`, it has not read a doubtful branch."""
+        state, found = self.database.branches.get(branch), self._differences
+        if is_local and self._own and self.is_doubtful(branch):
+            return ({"node": self.node, "members": {}, "reason": LOST},)
+        differences = {**(found.get(MASTER, {}) if state and state.follows else {}), **found.get(branch, {})}
+        return tuple(
+            {"node": node, "members": {}, "reason": DIFFERS, "table": table}
+            for table, node in differences.items()
+            if table in tables
+        )
+
+    def is_doubtful(self, branch: str) -> bool:
+        """Return whether a branch of this node is from an old disk, or has not been checked for that yet."""
+        if (state := self.database.branches.get(branch)) is None or (own := self._own) is None:
+            return state is not None
+        return branch in own[1].branches and own[1].branches[branch].shows_loss(find_own_version(state))
+
+    @property
+    def records(self) -> Mapping[str, NodeRecord]:
+        """The records by node. That of this node may be newer than the stored one."""
+        found = {each.node: each for _, each in self._known.values() if each and each.node != self.node}
+        return found | {self.node: own[1]} if (own := self._own) else found
+
+    @property
+    def is_ready(self) -> bool:
+        """Whether this node has compared its rows since its start."""
+        return self._own is not None
+
+    def list_incomplete_branches(self) -> dict[str, list[str]]:
+        """Return the branches that nodes of a placement lack in whole or in part, each with these nodes."""
+        records = self.records
+        names = {name for each in records.values() for name in each.branches} - self._holds.keys()
+        nodes = sorted(self.listed & records.keys())
+        lacking = {name: [node for node in nodes if not records[node].find_digests(name)] for name in sorted(names)}
+        return {name: each for name, each in lacking.items() if each}
+
+    def list_warnings(self) -> Iterator[str]:
+        """Yield sentences for the status of the cluster. They name no branch, because some are closed to readers."""
+        for table in self._differences.get(MASTER, ()) if self.is_ready else ():
+            yield f"Table {table!r} differs between nodes: write its rows again through a cube."
+        if nodes := sorted({node for each in self.list_incomplete_branches().values() for node in each}):
+            yield f"Branches are missing or outdated on {', '.join(nodes)}: delete them, and create them again."
+
+    @property
+    def _differences(self) -> Mapping[str, _Differences]:
+        """The differences by branch, for master and the branches whose answers can have a mark."""
+        database, holds, (cached_for, found) = self.database, self._holds, self._cached
+        if cached_for != (state := (database.version, dict(database.branches), self._known, self._own, holds)):
+            names = {MASTER, *database.branches, *(name for each in self.records.values() for name in each.branches)}
+            compared = {
+                name: holds[name].differences if name in holds else self._compare(name) for name in sorted(names)
+            }
+            found = {name: each for name, each in compared.items() if each or self.is_doubtful(name)}
+            self._cached = state, found
+        return found
+
+    def _compare(self, branch: str) -> _Differences:
+        found = dict.fromkeys(self._list_unconfirmed(branch), self.node)
+        for table, nodes in compare_records(self.records.values(), branch):
+            found.setdefault(table, self.node if self.node in nodes else nodes[0])
+        return found
+
+    def _list_unconfirmed(self, branch: str) -> Iterable[str]:
+        """Return the tables with rows on this node that have not been compared with those of another one."""
+        own, records = self._own, self.records
+        if self.listed | records.keys() <= {self.node}:
+            return ()
+        if branch != MASTER:
+            state, known = self.database.branches.get(branch), own[1].branches.get(branch) if own else None
+            return () if state is None or (known and known.version == find_own_version(state)) else self._stored
+        if own is None:
+            return sorted({*self._list_written(), *(name for name in self._writable if name in self._unsourced)})
+        return [name for name in self._list_written() if len(records) == 1 or self._find_last_change(name) > own[0]]
+
+    def _list_written(self) -> list[str]:
+        written = (name for name in self._writable if name in self.database._written)
+        return [name for name in written if name in self._written_before or self._find_last_change(name)]
+
+    def _find_last_change(self, table: str) -> int:
+        return min(self.database.changes(table).last, self.database.version)
+
+    # -- for writes ----------------------------------------------------------------------------------------------------
+
+    def hold(self, branch: str, change: str) -> None:
+        """Keep the marks of a branch as they are while a change is on its way to all nodes."""
+        if held := self._holds.get(branch):
+            self._holds = {**self._holds, branch: replace(held, changes=held.changes | {change})}
+        else:
+            self._renew_hold(branch, frozenset({change}))
+
+    async def release(self, branch: str, change: str, revisions: Mapping[str, int]) -> None:
+        """End `hold` when this node has the records that the nodes wrote after the change."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(self.limits.suspect_s):
+                while any(self._known.get(self._name_key(node), (0,))[0] < each for node, each in revisions.items()):
+                    await self._received.wait()
+        if held := self._holds.get(branch):
+            if (others := held.changes - {change}) and self._compare(branch).keys() - held.differences.keys():
+                self._holds = {**self._holds, branch: replace(held, changes=others)}
+            else:
+                self._renew_hold(branch, others)
+
+    def _renew_hold(self, branch: str, changes: frozenset[str] = frozenset()) -> None:
+        holds = dict(self._holds)
+        if held := holds.pop(branch, None):
+            held.end.cancel()
+        if changes:
+            end = asyncio.get_running_loop().call_later(self.limits.announcement_s, self._renew_hold, branch)
+            holds[branch] = _Hold(self._compare(branch), changes, end)
+        self._holds = holds
+        self._announce()
+
+    # -- records -------------------------------------------------------------------------------------------------------
+
+    def open(self, subjects: SubjectNames) -> None:
+        """Begin to follow the commits of this node, and the records of a cluster."""
+        self._prefix = f"{subjects.keys}.rows"
+        self._tasks.start(self._follow_records(), "records")
+        self._tasks.start(self._follow_commits(self.database.listen()), "commits")
+        self._tasks.start(self._keep_published(), "digests")
+
+    async def close(self) -> None:
+        """Stop. The record of this node stays."""
+        await self._tasks.stop()
+        for held in self._holds.values():
+            held.end.cancel()
+        self._known, self._own, self._holds = {}, None, {}
+
+    async def forget(self, staying: Collection[str]) -> None:
+        """Delete the records of the nodes that have left the cluster. One that is back writes its record again."""
+        for node in sorted(self.records.keys() - {self.node, *staying}):
+            await change_record(self.store, self._name_key(node), lambda _: None)
+
+    async def publish(self) -> int:
+        """Bring the record of this node up to date, and return its revision."""
+        async with self._publishing:
+            key = self._name_key(self.node)
+            if self._own is None:
+                await self.store.barrier()  # an old disk also has an old copy of the store
+                for each in await self.store.entries(self._prefix):
+                    self._take(each)
+            if self._own is None or self._has_changed(*self._own):
+                stored = self._known.get(key, (0, None))[1]
+                self._own = await self.database.submit_job(lambda cursor: self._read(cursor, stored), READ_S).wait()
+                self._announce()
+            record = self._own[1]
+            if self._known.get(key, (0, None))[1] != record:
+                entry = await change_record(self.store, key, lambda _: write_json(record))
+                assert entry is not None
+                self._take(entry)
+            return self._known[key][0]
+
+    def _has_changed(self, version: int, record: NodeRecord) -> bool:
+        branches = {name: find_own_version(each) for name, each in self.database.branches.items()}
+        is_same = branches == {name: each.version for name, each in record.branches.items()}
+        return not is_same or any(self._find_last_change(name) > version for name in self._writable)
+
+    def _read(self, cursor: Cursor, stored: NodeRecord | None) -> tuple[int, NodeRecord]:
+        version, tables = self._digests.read_master(cursor, self._writable)
+        known, before, branches = self._own[1].branches if self._own else {}, stored.branches if stored else {}, {}
+        for name, state in self.database.branches.items():
+            if name in known and known[name].version == find_own_version(state):
+                branches[name] = known[name]
+                continue
+            with suppress(NoSuchBranchError):
+                read = self._digests.read_branch(cursor, name, self._stored)
+                is_lost = self._own is None and name in before and before[name].shows_loss(read.version)
+                branches[name] = replace(read, is_lost=is_lost)
+        return version, NodeRecord(self.node, tables, tuple(self._list_written()), branches)
+
+    async def _keep_published(self) -> None:
+        logged = ""
+        while True:
+            self._due.clear()
+            try:
+                await self.publish()
+            except (UserError, FrameworkError) as error:
+                if str(error) != logged and not isinstance(error, ServiceUnavailableError):
+                    _logger.warning("the rows of this node cannot be compared with those of others: %s", error)
+                logged = str(error)
+                self._due.set()
+            await asyncio.sleep(self.limits.heartbeat_s)  # steady commits must not become as many decisions
+            await self._due.wait()
+
+    async def _follow_commits(self, listener: CommitListener) -> None:
+        with listener:
+            while await listener.wait():
+                if self._own is None or self._has_changed(*self._own):
+                    self._due.set()
+                    self._announce()
+
+    async def _follow_records(self) -> None:
+        async for change in follow_records(self.store, self._prefix):
+            self._take(change)
+            if change.value is None:
+                self._due.set()
+
+    def _take(self, change: Change | Entry) -> None:
+        if change.revision <= self._known.get(change.key, (0,))[0]:
+            return
+        try:
+            record = read_json(NodeRecord, change.value, "the record of a node's rows") if change.value else None
+        except InvalidContributionError as error:
+            _logger.warning("%s", error)
+            record = None
+        self._known = {**self._known, change.key: (change.revision, record)}
+        self._received.set()
+        self._received = asyncio.Event()
+        self._announce()
+
+    def _announce(self) -> None:
+        """Tell continuous queries and data cubes if marks have changed."""
+        if self._announced != (state := (self._differences, self.is_ready)):
+            self._announced = state
+            self.database._sources.announce(is_for_all=True)
+
+    def _name_key(self, node: str) -> str:
+        return f"{self._prefix}.{token(node)}"

@@ -1,0 +1,168 @@
+"""Sends the writes through a cube of this node to all nodes, and lets them compare their rows afterwards."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Collection, Iterable, Mapping
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from dataclasses import dataclass, field, replace
+from typing import TYPE_CHECKING, Literal
+from uuid import uuid4
+
+from app_framework.database.errors import NoSuchBranchError, UnknownTableError
+from app_framework.database.versions.branches import MASTER
+from app_framework.distribution.errors import WriteRefusedError, WriteUnavailableError
+from app_framework.distribution.protocol.contribution import DataCubeId
+from app_framework.distribution.protocol.data_cube_client import DataCubeClient, DataCubeFailedError, QueryCubeContext
+from app_framework.distribution.protocol.data_cube_requests import ANSWERS
+from app_framework.distribution.protocol.json_documents import Whole, read_json, write_json
+from app_framework.distribution.protocol.subjects import SubjectNames
+from app_framework.distribution.querying.scatter_gather import all_of
+from app_framework.distribution.writing.branch_service import BRANCH, BranchService
+from app_framework.distribution.writing.branch_writer import BranchSteps
+from app_framework.distribution.writing.cube_writer import STEP_S, refuse_node, write_copies
+from app_framework.distribution.writing.forwarder import Forwarder
+from app_framework.distribution.writing.table_service import TableService
+from app_framework.distribution.writing.table_write import WRITE
+from app_framework.errors import near_matches
+from app_framework.messaging.errors import MessengerError, RemoteError
+from app_framework.olap.model.aggregation import AGGREGATIONS
+
+if TYPE_CHECKING:
+    from app_framework.client.cube_writes import BranchChange, CubeCommit
+    from app_framework.distribution.shared.comparison import CopyComparison
+    from app_framework.distribution.writing.guard import WriteGuard
+    from app_framework.distribution.writing.table_write import Caller, TableWrite
+    from app_framework.messaging import Call, Messenger
+
+_NAME = "#tables"
+"""Stands for a cube in the subjects of a node."""
+_COMPARE = "compare"
+
+
+@dataclass(frozen=True, slots=True)
+class _Step:
+    """A call of a method of `CopyComparison` on one node."""
+
+    method: Literal["hold", "publish", "release"]
+    branch: str
+    change: str
+    revisions: Mapping[str, Whole] = field(default_factory=dict)
+
+
+class SharedTables:
+    """The connection between the tables of this node and those of the others."""
+
+    def __init__(self, comparison: CopyComparison, messenger: Messenger, guard: WriteGuard) -> None:
+        self.comparison = comparison
+        self._messenger = messenger
+        self._guard = guard
+        self._client: DataCubeClient | None = None
+        self._running = AsyncExitStack()
+
+    async def open(self, cluster: str) -> None:
+        """Begin to accept writes and to compare rows."""
+        own, messenger, subjects = self.comparison, self._messenger, SubjectNames(f"{cluster}/placement")
+        tables = TableService(own.database, own.tables, messenger, self._guard, own.limits)
+        branches = BranchService(own.database, messenger, self._guard)
+        own.open(subjects)
+        self._running.push_async_callback(own.close)
+        for endpoint, answer in ((WRITE, tables.answer), (BRANCH, branches.answer), (_COMPARE, self._answer)):
+            service = await messenger.serve(subjects.of_data(own.node, _NAME, endpoint), answer)
+            self._running.push_async_callback(service.unsubscribe)
+        context = QueryCubeContext(_NAME, own.node, subjects, messenger, own.store, own.limits, AGGREGATIONS)
+        self._client = DataCubeClient(context, lambda _: None)
+
+    async def close(self) -> None:
+        """Stop."""
+        self._client = None
+        await self._running.aclose()
+
+    @property
+    def client(self) -> DataCubeClient:
+        """Sends requests to the nodes."""
+        if self._client is None:
+            raise WriteUnavailableError(self.comparison.node, "it has not joined its cluster yet")
+        return self._client
+
+    def list_frozen(self, tables: Iterable[str]) -> tuple[str, ...]:
+        """Return the tables of which a new branch needs one state: those of its cube, and all placed ones."""
+        return tuple(sorted({*tables, *(n for n, each in self.comparison.database.tables.items() if each._placement)}))
+
+    @asynccontextmanager
+    async def changing(self, branch: str, *, needs_all: bool = True) -> AsyncIterator[None]:
+        """Surround a change on all nodes. It causes no mark while it is on its way, and is recorded at the end.
+
+        Raises:
+            WriteUnavailableError: the change `needs_all` nodes, and one does not answer.
+        """
+        own, step = self.comparison, _Step("hold", branch, uuid4().hex)
+        nodes = {own.node, *own.records, *(own.listed if needs_all else ())}
+        held = await self._call(nodes, step, own.limits.announcement_s)
+        try:
+            for node in sorted(nodes - (held.keys() & own.records.keys())) if needs_all else ():
+                reason = "it does not answer" if node in own.records else "it has not started with release 0.6 or later"
+                raise WriteUnavailableError(node, "it is still starting" if node in held else reason)
+            yield
+        finally:
+            await asyncio.shield(self._finish(held, step))
+
+    async def _finish(self, nodes: Collection[str], step: _Step) -> None:
+        revisions = await self._call(nodes, replace(step, method="publish"), STEP_S)
+        step = replace(step, method="release", revisions=revisions)
+        await self._call(nodes, step, self.comparison.limits.announcement_s)
+
+    async def _call(self, nodes: Collection[str], step: _Step, timeout_s: float) -> dict[str, int]:
+        """Return the replies of the nodes that answer."""
+        replies = {}
+
+        async def call(node: str) -> None:
+            with suppress(MessengerError, RemoteError, DataCubeFailedError):
+                pieces = await self.client.send(DataCubeId(node, _NAME), _COMPARE, write_json(step), timeout_s)
+                replies[node] = read_json(int, b"".join(pieces), "a revision")
+
+        await all_of(map(call, sorted(nodes)))
+        return replies
+
+    async def _answer(self, call: Call) -> bytes:
+        step, revision = read_json(_Step, call.data, "a step of a comparison"), 0
+        if step.method == "hold":
+            self.comparison.hold(step.branch, step.change)
+        elif step.method == "publish":
+            revision = await asyncio.shield(self.comparison.publish())
+        else:
+            await self.comparison.release(step.branch, step.change, step.revisions)
+        return await ANSWERS.pack(self._messenger, [b"%d" % revision])
+
+
+@dataclass(frozen=True)
+class SharedWriter(Forwarder):
+    """Writes for a cube that each node computes from its own tables."""
+
+    shared: SharedTables
+    tables: Collection[str]  # those of the cube
+
+    async def _send_write(self, write: TableWrite, node: str | None) -> CubeCommit:
+        own = self.shared.comparison
+        if write.table not in self.tables:
+            raise UnknownTableError(write.table, near_matches(write.table, sorted(self.tables)))
+        if write.table not in own.tables:
+            text = f"Table {write.table!r} belongs to a data cube. Write through its query cube."
+            raise WriteRefusedError(text, "CONFLICT")
+        if write.branch == MASTER or own.database.tables[write.table].parts:
+            own.database._writer.check_writable([write.table], write.branch)
+        if node is not None:
+            raise refuse_node(write.table)
+        async with self.shared.changing(write.branch):
+            nodes = [name for name, each in own.records.items() if write.table in each.find_digests(write.branch)]
+            if not nodes:
+                raise NoSuchBranchError(write.branch, ())
+            return await write_copies(self.shared.client, write, [DataCubeId(name, _NAME) for name in sorted(nodes)])
+
+    async def _send_branch_change(self, change: BranchChange, caller: Caller | None) -> dict[str, int]:
+        steps = BranchSteps(self.shared.client, change, caller, self.shared.list_frozen(self.tables))
+        async with self.shared.changing(change.name):
+            nodes = [DataCubeId(name, _NAME) for name in sorted(self.shared.comparison.records)]
+            if not (nodes := await steps.try_change(nodes)):
+                raise NoSuchBranchError(change.name, ())
+            return await steps.commit(nodes)

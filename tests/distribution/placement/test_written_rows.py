@@ -1,0 +1,196 @@
+"""With either form of placement, no node answers unmarked from written rows or a branch that only it has."""
+# ruff: noqa: F811 - fixtures
+
+import asyncio
+import random
+from contextlib import suppress
+
+import pytest
+
+from app_framework import Application
+from app_framework.client import AsyncCubes, connect
+from app_framework.testing.distribution_helper import UnsettledError
+from tests.distribution.placement.test_placed_cubes import ORDERS, TOTAL, ask, rows, shop, sql, summarize  # noqa: F401
+
+pytestmark = pytest.mark.slow
+both_forms = pytest.mark.parametrize("copies", [2, "all"])
+
+
+@pytest.fixture
+def start(distribution, shop):
+    shop["database"]["tables"]["budgets"] = {"key": "region", "columns": {"region": "text", "goal": "int"}}
+    shop["database"]["references"] = ["orders.region -> budgets.region"]
+    shop["schemas"]["Shop"]["cubes"]["sales"]["dimensions"]["Budget"] = {"levels": {"budget": "budgets.goal"}}
+    plan = {"dimensions": {"Region": ["region"]}, "measures": {"goal": {"sum": "goal"}}}
+    shop["schemas"]["Plan"] = {"base": "budgets", "cubes": {"plan": plan}}
+
+    def start(copies, nodes=3):
+        shop["distribution"]["placement"]["orders"]["copies"] = copies
+        return distribution.cluster(Application("shop"), nodes, properties=shop)
+
+    return start
+
+
+def post(node, path, body):
+    response = node.client.post(path, json=body)
+    assert response.is_success, response.text
+    return response.json()
+
+
+def read(node, cube="sales", **query):
+    """Return the rows of an answer, the reason of its mark, or the code of its refusal."""
+    answer = ask(node, cube, **query)
+    return answer.get("code") or (answer["missing"][0]["reason"] if answer["partial"] else answer["rows"])
+
+
+def read_goal(node, cube="plan", **query):
+    return read(node, cube, measures=["goal"], **query)
+
+
+def replace_disk(distribution, node):
+    distribution.wipe(node)
+    distribution.advance("30s")
+    with connect(distribution.leader.url) as client:
+        client.cluster.deregister(node.name)
+    distribution.restart(node)
+    distribution.advance("2s")
+
+
+@both_forms
+def test_writes_through_cubes_reach_all_nodes_and_local_ones_are_marked(distribution, start, copies):
+    nodes = a, b, c, d = start(copies, 4)
+    post(a, "/cubes/plan/tables/budgets/rows", [{"region": "north", "goal": 1}])
+    post(d, "/cubes/sales/tables/budgets/rows", [{"region": "south", "goal": 20}, {"region": "east", "goal": 9}])
+    c.run(c[AsyncCubes]["plan"].insert("budgets", [{"region": "west", "goal": 300}]))
+    assert post(b, "/cubes/sales/tables/budgets/delete", {"where": {"region": "east"}})["rows"] == 1
+    assert [*map(read_goal, nodes)] == [[[321]]] * 4
+
+    post(b, "/database/tables/budgets/rows", [{"region": "north", "goal": 2}])
+    assert read_goal(b) == "differs"
+    distribution.advance("1s")
+    assert {*map(read_goal, nodes), *(read(each, levels=["budget"]) for each in nodes)} == {"differs"}
+    assert (rows(a), post(a, "/cubes/plan/drillthrough", {})["partial"]) == (TOTAL, True)
+    assert "Table 'budgets' differs between nodes" in summarize(a)
+
+    post(a, "/cubes/plan/tables/budgets/rows", [{"region": "north", "goal": 2}])
+    assert [*map(read_goal, nodes)] == [[[322]]] * 4
+    distribution.kill(c)
+    refused = a.client.post("/cubes/plan/tables/budgets/rows", json=[{"region": "north", "goal": 3}])
+    assert (refused.status_code, "needs node 'c'" in refused.text, read_goal(a)) == (503, True, [[322]])
+    replace_disk(distribution, c)
+    assert read_goal(c) == "differs"
+
+
+def test_readers_see_no_mark_while_writes_are_on_their_way(start):
+    a, *_ = start("all")
+
+    async def run():
+        cube, marks = a[AsyncCubes]["plan"], []
+        for goal in range(3):
+            writes = asyncio.gather(*(cube.insert("budgets", [{"region": n, "goal": goal}]) for n in "xy"))
+            while not writes.done():
+                marks.append((await cube.query(measures=["goal"])).partial)
+                await asyncio.sleep(0.001)
+            await writes
+        return marks
+
+    assert {*a.run(run())} == {False}
+
+
+def test_a_cube_with_several_fact_tables_writes_to_all_nodes(distribution, start, shop):
+    shop["distribution"]["query-cubes"] = {"both": {"cubes": ["sales", "plan"]}, "alone": {"cubes": ["plan"]}}
+    nodes = a, b, _ = start("all")
+    for cube in ("both", "alone"):
+        post(a, f"/cubes/{cube}/branches", {"name": cube})
+        written = post(a, f"/cubes/{cube}/tables/budgets/rows", [{"region": "north", "goal": len(cube)}])
+        assert [read_goal(each, cube, **{"min-version": written["versions"]}) for each in nodes] == [[[len(cube)]]] * 3
+    assert read_goal(b, "both", branch="alone") == [[4]]
+    post(b, "/database/tables/budgets/rows", [{"region": "north", "goal": 2}])
+    distribution.advance("1s")
+    assert {read_goal(each, cube) for each in nodes for cube in ("both", "alone")} == {"differs"}
+
+
+@pytest.mark.parametrize("copies", [1, "all"])
+def test_a_branch_has_one_state_of_its_source(distribution, start, sql, copies):
+    nodes = a, b, _ = start(copies)
+    sql.execute("UPDATE orders SET amount = 1")
+    distribution.restart(b)
+    for node in nodes:
+        post(node, "/database/branches", {"name": "torn"})
+    post(a, "/cubes/sales/branches", {"name": "close"})
+    sql.execute("UPDATE orders SET amount = 2")
+    distribution.advance("21s")
+    assert [read(each, branch="close") for each in nodes] == [[[40, 40]]] * 3
+    if copies == "all":
+        assert {read(each, branch="torn") for each in nodes} == {"differs"}
+
+
+def test_a_source_that_never_rests_cannot_be_frozen(start, shop, sql):
+    shop["database"]["tables"]["orders"]["source"]["sql"] = "select *, random() as noise from orders"
+    shop["database"]["tables"]["orders"]["columns"] = {"noise": "bigint"}
+    a, *_ = start(2)
+    assert "change too often" in a.client.post("/cubes/sales/branches", json={"name": "close"}).text
+    post(a, "/cubes/sales/branches", {"name": "close", "follow": True})
+    post(a, "/cubes/sales/tables/orders/rows?branch=close", [{"id": 1, "amount": 2}])
+    assert read(a, branch="close") == [[821, 40]]
+
+
+@pytest.mark.parametrize(
+    ("copies", "follow", "expected"),
+    [(1, False, ["SERVICE_UNAVAILABLE"] * 2), (2, True, [[[37, 37]]] * 2), ("all", False, [[[37, 37]], "lost"])],
+)
+def test_an_old_disk_undoes_nothing_of_a_branch_silently(distribution, start, copies, follow, expected):
+    a, b, _ = start(copies)
+    post(a, "/cubes/sales/branches", {"name": "plan", "follow": follow})
+    old = distribution.snapshot(b)
+    post(a, "/cubes/sales/tables/orders/rows?branch=plan", [{"id": row[0], "amount": 1} for row in ORDERS])
+    assert post(a, "/cubes/sales/tables/orders/delete?branch=plan", {"where": {"id": [1, 2, 3]}})["rows"] == 3
+    distribution.restore(b, old)
+    for _ in range(2):
+        distribution.restart(b)
+        assert [read(each, branch="plan") for each in (a, b)] == expected
+    assert "Branches are missing or outdated on b" in summarize(a)
+
+    a.client.delete("/cubes/sales/branches/plan").raise_for_status()
+    post(a, "/cubes/sales/branches", {"name": "plan"})
+    assert (read(b, branch="plan"), "Branches" in summarize(a)) == (TOTAL, False)
+
+
+@both_forms
+def test_a_table_without_a_key_takes_what_if_rows(start, shop, copies):
+    del shop["database"]["tables"]["orders"]["key"]
+    a, b, _ = start(copies)
+    post(a, "/cubes/sales/branches", {"name": "plan"})
+    post(a, "/cubes/sales/tables/orders/rows?branch=plan", [{"amount": 5}] * 2)
+    assert read(b, branch="plan") == [[830, 42]]
+
+
+@pytest.mark.acceptance
+@pytest.mark.parametrize("copies", [1, 2, "all"])
+@pytest.mark.parametrize("seed", range(2))
+def test_every_unmarked_answer_has_all_acknowledged_writes(distribution, start, copies, seed):
+    nodes, chance = start(copies), random.Random(seed)
+    post(nodes[0], "/cubes/sales/branches", {"name": "plan", "follow": bool(seed % 2)})
+    amounts, goals, disks, has_lost = {row[0]: row[3] for row in ORDERS}, {}, {}, False
+    for step in range(40):
+        node, key, action = chance.choice(nodes), chance.randrange(36, 44), chance.randrange(8)
+        orders, send = "/cubes/sales/tables/orders", node.client.post
+        if action < 2 and send(f"{orders}/rows?branch=plan", json=[{"id": key, "amount": step}]).is_success:
+            amounts[key] = step
+        elif action == 2 and send(f"{orders}/delete?branch=plan", json={"where": {"id": key}}).is_success:
+            amounts.pop(key, None)
+        elif action in (3, 4):
+            post(node, "/cubes/plan/tables/budgets/rows", [{"region": str(key % 3), "goal": step}])
+            goals[key % 3] = step
+        elif action == 5:
+            disks.setdefault(node, distribution.snapshot(node))
+        elif action > 5:
+            if step > 20 and node in disks:
+                distribution.restore(node, disks[node])
+                has_lost = True
+            with suppress(UnsettledError):
+                distribution.restart(node)
+        right = [[sum(amounts.values()), len(amounts)]], [[sum(goals.values()) if goals else None]]
+        for each in nodes:
+            for answer, expected in zip((read(each, branch="plan"), read_goal(each)), right, strict=True):
+                assert answer == expected or (has_lost and isinstance(answer, str)), (step, each.name)
