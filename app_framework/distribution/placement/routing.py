@@ -49,7 +49,7 @@ class Placement:
         return all(
             each.edition is not None
             and each.edition.layout == own.layout
-            and each.edition.has_rows_of(own)
+            and (each.edition.digest == own.digest or each.edition.rows == own.rows != "")
             and self.division.describes(each.outline)
             for each in cubes
         )

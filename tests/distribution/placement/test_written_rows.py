@@ -125,6 +125,7 @@ def test_a_branch_has_one_state_of_its_source(distribution, start, sql, copies):
         assert {read(each, branch="torn") for each in nodes} == {"differs"}
 
 
+@pytest.mark.acceptance
 def test_a_source_that_never_rests_cannot_be_frozen(start, shop, sql):
     shop["database"]["tables"]["orders"]["source"]["sql"] = "select *, random() as noise from orders"
     shop["database"]["tables"]["orders"]["columns"] = {"noise": "bigint"}
