@@ -19,8 +19,10 @@ from app_framework.database.files.settings import ALL_SHEETS
 from app_framework.database.loading.table_loader import WARNED_TABLE
 from app_framework.database.model.schema import Table
 from app_framework.inference.application import InferredApplication
+from app_framework.inference.corrections import list_hierarchies
 from app_framework.inference.data_files import OpenedTables
 from app_framework.inference.profile import TableProfile
+from app_framework.inference.references import reach_tables
 from app_framework.inference.roles import IN_DOUBT
 from app_framework.inference.saved_application import FILE, declaration
 
@@ -60,7 +62,9 @@ def explaining_configuration(opened: OpenedTables, advice: str = "Fix the files.
             tables = [str(problem.path[2]) if len(problem.path) > 2 else "" for problem in error.problems]
             choices = (options_in(reason, _scope(opened, table)) for reason, table in zip(reasons, tables, strict=True))
             actions = dict.fromkeys(f"Specify how to read them: {' or '.join(each)}" for each in choices if each)
-            return FailureAnalysis("\n".join(reasons), "\n".join(actions) or advice)
+            is_join = any("references" in problem.path for problem in error.problems)
+            fallback = 'Write a join as "orders.user_id -> customers.id", with a unique target.' if is_join else advice
+            return FailureAnalysis("\n".join(reasons), "\n".join(actions) or fallback)
 
     return OpenedFiles
 
@@ -90,13 +94,30 @@ def _scope(opened: OpenedTables, table: str) -> str:
     return opened.first_files.get(table, "") if len(opened.tables) > 1 else ""
 
 
-def summary(application: InferredApplication, warnings: Iterable[str] = (), *, for_python: bool = False) -> str:
+def summary(
+    application: InferredApplication,
+    warnings: Iterable[str] = (),
+    *,
+    for_python: bool = False,
+    converted: Mapping[str, str] | None = None,
+) -> str:
     """Return a line for each decision worth knowing. For Python, fields have the names that queries use."""
     tables = sorted(application.tables, key=lambda table: table.name != application.cube.name)
     lines = [_size(table, application.profiles[table.name]) for table in tables]
-    decisions = _decisions(application, for_python=for_python)
-    lines.append(description_list([(head, _listed(items)) for head, items in decisions]))
-    if told := [*_unused_tables(application, for_python=for_python), *_drop_settled(application, warnings)]:
+    decisions = [(head, _listed(items)) for head, items in _decisions(application, for_python=for_python)]
+    # Guesses and losses are listed in full.
+    for place, each in enumerate(application.references):
+        decisions.append(("" if place else "joins", f"{each.reference} ({each.reason})"))
+    for head, columns in {
+        "times": application._times,
+        "converted": converted,
+        "left out": application.cube.omitted,
+    }.items():
+        if columns:
+            decisions.append((head, ", ".join(f"{' '.join(name.split())} ({text})" for name, text in columns.items())))
+    lines.append(description_list(decisions))
+    unused = _unused_tables(application, for_python=for_python)
+    if told := [*unused, *application._warnings, *_drop_settled(application, warnings)]:
         # Not wrapped, so that options can be copied.
         lines += ["", *(f"warning: {text}" for text in told[:WARNINGS_MAX])]
         lines += [f"and {len(told) - WARNINGS_MAX:,} more warnings"] * (len(told) > WARNINGS_MAX)
@@ -119,18 +140,17 @@ def _listed(items: list[str]) -> str:
 
 def _unused_tables(application: InferredApplication, *, for_python: bool) -> Iterator[str]:
     """Yield a warning about the tables that the cube does not reach."""
-    reached = {application.cube.name}
-    known = [each.reference for each in application.references]
-    while new := {each.target for each in known if each.source in reached} - reached:
-        reached |= new
-    advice = "Open their files separately to see them"
-    if for_python:
-        reached |= {name for name, profile in application.profiles.items() if profile.rows == 1}  # parameters
-        advice = "Join them with `references`, or read them with a `lookup`"
-    if unused := [table.name for table in application.tables if table.name not in reached]:
+    reached = reach_tables(application.references, application.cube.name)
+    unused = [each for each in application.profiles.values() if each.name not in reached]
+    if unused := [each for each in unused if each.rows != 1 or not for_python]:  # a single row has parameters
+        key = next((name for name, each in unused[0].columns.items() if each.is_unique and name.isidentifier()), "KEY")
+        example = f"{application.cube.name if len(reached) == 1 else 'TABLE'}.COLUMN -> {unused[0].name}.{key}"
+        advice = f'--reference "{example}", or open their files separately'
+        if for_python:
+            advice = f'references="{example}", or read them with a `lookup`'
         yield (
-            f"the rows of {_listed(unused)} are not in the cube, because {application.cube.name} has other columns and"
-            f" does not refer to them. {advice}"
+            f"the rows of {_listed([each.name for each in unused])} are not in the cube, because no column clearly"
+            f" refers to them. Two tables' own ids are joined only if you declare it. Join them with {advice}"
         )
 
 
@@ -143,12 +163,16 @@ def _size(table: Table, profile: TableProfile) -> str:
 
 def _decisions(application: InferredApplication, *, for_python: bool) -> Iterator[tuple[str, list[str]]]:
     cube = application.cube
-    measures = {name: name if for_python else body["caption"] for name, body in cube.measures.items()}
-    if cube.dimensions and for_python:
+    shown = {name: body for name, body in cube.measures.items() if body.get("visible", True) or "sum" in body}
+    measures = {name: name if for_python else body["caption"] for name, body in shown.items()}
+    if for_python:
         hierarchies = (each for dimension in cube.definition.dimensions for each in dimension.hierarchies)
-        yield "levels", [" > ".join(level.name for level in each.levels) for each in hierarchies]
-    elif cube.dimensions:
-        yield "levels", [_levels(name, dimension) for name, dimension in cube.dimensions.items()]
+        levels = [" > ".join(level.name for level in each.levels if level.visible) for each in hierarchies]
+    else:
+        dimensions = cube.dimensions.items()
+        levels = [_levels(own or name, one) for name, each in dimensions for own, one in list_hierarchies(each).items()]
+    if any(levels):
+        yield "levels", [*filter(None, levels)]
     yield "measures", [*measures.values()]
     if unclear := [measures[path[1]] for path, why in cube.reasons.items() if why == IN_DOUBT]:
         yield "in doubt", [f"{_listed(unclear)}: not summed, because nothing shows that the values are amounts"]
@@ -164,8 +188,6 @@ def _decisions(application: InferredApplication, *, for_python: bool) -> Iterato
         if others:
             option = "settings='sheet=NAME'" if for_python else "--set sheet=NAME"
             yield "sheets", [f"{chosen} of {file}; others with {option}: {', '.join(others)}"]
-    if cube.omitted:
-        yield "left out", [f"{' '.join(name.split())} ({reason})" for name, reason in cube.omitted.items()]
 
 
 def _sheets(tables: Iterable[Table]) -> Iterator[tuple[str, list[str]]]:
@@ -180,12 +202,11 @@ def _sheets(tables: Iterable[Table]) -> Iterator[tuple[str, list[str]]]:
 
 
 def _levels(name: str, dimension: Mapping[str, Any]) -> str:
-    """Return a dimension as ``Region > State``, as ``Order date (year, month)``, or with its levels by themselves."""
-    if "hierarchies" in dimension:
-        return ", ".join(dimension["hierarchies"])
+    """Return a hierarchy as ``Region > State`` or ``Order date (year, month)``; an empty text if it is hidden."""
     if "tree" in dimension:
         return f"{name} (a tree of {dimension['levels']} levels)"
     levels = dimension.get("levels", {})
     if "date" in dimension:
         return f"{name} ({', '.join(levels.values())})"
-    return " > ".join(level["caption"] for level in levels.values()) or name
+    shown = [level["caption"] for level in levels.values() if level.get("visible", True)]
+    return name if name.endswith(" by month") else " > ".join(shown)

@@ -146,6 +146,7 @@ def list_filter_types(cube: Mapping[str, Any]) -> dict[str, str]:
     for dimension in cube["dimensions"]:
         for each in dimension["hierarchies"]:
             found |= {level["full_name"]: level["type"] for level in each["levels"]}
+            found |= {alias: level["type"] for level in each["levels"] for alias in level.get("aliases", ())}
             found |= {f"{dimension['name']}.{each['name']}": each["levels"][0]["type"]} if each.get("tree") else {}
     return found
 

@@ -57,6 +57,7 @@ class AnswerSource:
         fields = {str(measure["name"]): measure for measure in cube["measures"]}
         for level in levels_of(cube):
             fields |= {level.name: level.document, str(level.document["full_name"]): level.document}
+        fields = {alias: each for each in fields.values() for alias in each.get("aliases", ())} | fields
         filters = {**self.query.get("where", {}), **self.query.get("having", {})}
         words = [f"{fields.get(name, {}).get('caption', name)}: {_describe(each)}" for name, each in filters.items()]
         words += [" or ".join(map(_describe, self.query["any"]))] if self.query.get("any") else []

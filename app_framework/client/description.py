@@ -58,7 +58,7 @@ class MeasureNames(list[str]):
 
 
 class LevelTypes(dict[str, str]):
-    """The types of the levels of a cube by full name; a short name is found, too.
+    """The types of the levels of a cube by full name; a short name is found, too. Aliases are listed as well.
 
     ``cube.levels.month`` is the name to use in a query.
 
@@ -73,6 +73,10 @@ class LevelTypes(dict[str, str]):
         self._cube = cube
         self._full_names = {each.name: str(each.document["full_name"]) for each in levels}
         super().__init__({str(each.document["full_name"]): str(each.document["type"]) for each in levels})
+        for level in (each.document for each in levels):
+            for alias in level.get("aliases", ()):
+                self._full_names[alias] = level["full_name"].removesuffix(level["name"]) + alias
+                self[self._full_names[alias]] = level["type"]
 
     def __missing__(self, name: str) -> str:
         if name in self._full_names:

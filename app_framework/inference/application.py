@@ -2,14 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 
 from app_framework.database.database import Database
+from app_framework.database.files.formats import FORMATS, format_of_files
 from app_framework.database.model.schema import Table
-from app_framework.inference.model import InferredCube, TableRoles, infer_cube
+from app_framework.inference.column_fields import add_columns
+from app_framework.inference.declarations import Declarations, find_percentages, read_file_declarations
+from app_framework.inference.model import InferredCube, ReferredTable, TableRoles, infer_cube
 from app_framework.inference.profile import Reader, TableProfile, profile_table
-from app_framework.inference.references import FoundReference, base_table, find_references, referred_tables
+from app_framework.inference.references import (
+    PATH_LENGTH_MAX,
+    REFERRED_TABLES_MAX,
+    FoundReference,
+    base_table,
+    find_references,
+    reach_tables,
+    referred_tables,
+)
+from app_framework.inference.roles import SPREADSHEET_DATE
+from app_framework.inference.total_rows import describe_totals
 from app_framework.inference.trees import add_trees
 
 INFERENCE_S_MAX = 600.0
@@ -24,6 +37,8 @@ class InferredApplication:
     profiles: Mapping[str, TableProfile]
     references: Sequence[FoundReference]
     cube: InferredCube
+    _times: Mapping[str, str] = field(default_factory=dict)  # for columns of times, their zone or their notation
+    _warnings: Sequence[str] = ()
 
 
 async def infer_application(
@@ -36,26 +51,64 @@ async def infer_application(
         tables: the declarations of its tables.
         levels: by table, the columns that are levels whatever their values are. Keys and referring columns always are.
     """
+    given = {name: Declarations(columns) for name, columns in (levels or {}).items()}
+    return await infer_with_declarations(database, tables, given)
+
+
+async def infer_with_declarations(
+    database: Database, tables: Sequence[Table], given: Mapping[str, Declarations]
+) -> InferredApplication:
+    """Return the application like `infer_application`. Tables without declarations have those of their files."""
     declared = [*database.references]
 
-    def find_roles(reader: Reader, table: Table) -> TableRoles:
+    def find_roles(reader: Reader, table: Table, known: Declarations) -> TableRoles:
         referring = (name for each in declared if each.source == table.name for name in each.source_columns)
         roles = TableRoles.of(reader, profile_table(reader, database.tables[table.name]))
+        roles = roles.with_percentages(find_percentages(table, roles.profile))
+        zoned = (name for name, column in roles.profile.columns.items() if column.type.family == "zoned")
+        roles = replace(roles, zones={name: known.zones.get(name, "UTC") for name in zoned})
         if roles.profile.rows == 1 and len(tables) > 1:  # parameters, to whose key no other table refers
             return roles
-        return roles.with_levels({*table.key, *referring, *(levels or {}).get(table.name, ())})
+        return roles.with_levels({*table.key, *referring, *known.levels}).with_categories(known.orders)
 
     def infer(reader: Reader) -> InferredApplication:
-        roles = [find_roles(reader, table) for table in tables]
-        references = find_references(reader, roles, declared)
+        known = {each.name: given.get(each.name) or read_file_declarations(each) for each in tables}
+        roles = [find_roles(reader, table, known[table.name]) for table in tables]
+        references = find_references(reader, roles, declared, {each.name: each.key for each in tables})
         base = base_table(roles, references)
         profiles = {each.profile.name: each.profile for each in roles}
         referred = referred_tables(base, roles, references)
-        cube = infer_cube(reader, base, referred)
+        times = dict(_describe_times([ReferredTable(base, (), ()), *referred]))
+        zone = next((each for each in times.values() if each != SPREADSHEET_DATE), "UTC")
+        base, referred = _drop_zone(base, zone), [replace(e, table=_drop_zone(e.table, zone)) for e in referred]
+        cube = replace(infer_cube(reader, base, referred), _time_zone="" if zone == "UTC" else zone)
         add_trees(reader, cube, referred)
-        return InferredApplication(tables, profiles, references, cube)
+        add_columns(cube, base, referred, known)
+        used = {cube.name, *(each.table.profile.name for each in referred)}
+        for name in sorted(reach_tables(references, cube.name) - used):
+            cube.omitted[f"{name}.*"] = f"beyond {REFERRED_TABLES_MAX} tables or {PATH_LENGTH_MAX} joins in a row"
+        for name in sorted(used):
+            cube.omitted.update({f"{name}.{each}": "unsupported type" for each in database.tables[name]._unsupported})
+        warnings = [remark for each in known.values() for remark in each.remarks]
+        source = next(each.source for each in tables if each.name == cube.name)
+        if source and "skip_totals" not in FORMATS[format_of_files(source.format)].settings:
+            warnings += describe_totals(reader, base.profile)
+        return InferredApplication(tables, profiles, references, cube, times, warnings)
 
     application = await database.submit_job(infer, INFERENCE_S_MAX).wait()
     if found := [each.reference for each in application.references if each.reference not in declared]:
         await database.add_references(found).wait()
     return application
+
+
+def _describe_times(tables: Sequence[ReferredTable]) -> Iterator[tuple[str, str]]:
+    """Yield the columns with a time zone or with the dates of spreadsheets, each with that fact."""
+    for each in tables:
+        for name, role in each.table.roles.items():
+            if name in each.table.zones or role.reason == SPREADSHEET_DATE:
+                yield ".".join((*each.path, name)), each.table.zones.get(name, role.reason)
+
+
+def _drop_zone(table: TableRoles, zone: str) -> TableRoles:
+    """Return a table whose times in the zone of the cube are not converted, so that a query can choose another zone."""
+    return replace(table, zones={name: own for name, own in table.zones.items() if own != zone})

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 
@@ -13,7 +13,8 @@ from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.database.database import Database
 from app_framework.database.model.schema import Table
 from app_framework.database.properties import DatabaseProperties
-from app_framework.inference.application import INFERENCE_S_MAX, InferredApplication, infer_application
+from app_framework.inference.application import INFERENCE_S_MAX, InferredApplication, infer_with_declarations
+from app_framework.inference.declarations import Declarations
 from app_framework.inference.exponents import choose_number_types
 from app_framework.inference.profile import Reader
 from app_framework.olap.model.definition import CubeDefinition
@@ -28,10 +29,10 @@ class LoadedFiles:
 
 
 @dataclass(frozen=True, slots=True)
-class LevelColumns:
-    """The columns that are levels whatever their values are."""
+class FrameDeclarations:
+    """The declarations of the tables that were data frames."""
 
-    by_table: Mapping[str, Sequence[str]]
+    by_table: Mapping[str, Declarations]
 
 
 @configuration
@@ -65,11 +66,13 @@ class InferenceConfiguration:
         return loaded_files.database
 
     @bean
-    async def inferred_application(self, loaded_files: LoadedFiles, levels: LevelColumns | None) -> InferredApplication:
+    async def inferred_application(
+        self, loaded_files: LoadedFiles, frames: FrameDeclarations | None
+    ) -> InferredApplication:
         """The tables and the cube."""
         with progress("Finding levels and measures"):
-            return await infer_application(
-                loaded_files.database, loaded_files.tables, levels.by_table if levels else None
+            return await infer_with_declarations(
+                loaded_files.database, loaded_files.tables, frames.by_table if frames else {}
             )
 
     @bean

@@ -126,6 +126,16 @@ def is_statistic(name: str) -> bool:
     )
 
 
+def is_share(name: str) -> bool:
+    """Return whether a name says that values from 0 to 1 are parts of a whole. Those in `pct` may be 0.5%.
+
+    >>> [is_share(name) for name in ("market_share", "Discount", "share_price", "price_per_share", "fx_rate")]
+    [True, True, False, False, False]
+    """
+    words = split_name(name)
+    return bool(words) and words[-1] in ("share", "proportion", "discount", "anteil") and "per" not in words
+
+
 def is_count(words: Sequence[str]) -> bool:
     """Return whether a name is that of a number of things.
 

@@ -79,13 +79,17 @@ def _find_aggregation(body: Mapping[str, Any]) -> str | None:
 def _walk_fields(cube: InferredCube) -> Iterator[tuple[Path, dict[str, Any]]]:
     """Yield the declaration of each field with its place. A date and a tree are one field each."""
     yield from ((("measures", name), body) for name, body in cube.measures.items())
+    aliased = {name for names in cube._aliases.values() for name in names}
     for name, dimension in cube.dimensions.items():
         hierarchies = list_hierarchies(dimension).values()
         if any("date" in each or "tree" in each for each in hierarchies):
             yield ("dimensions", name), dimension
         else:
             yield from (
-                (("dimensions", name, key), body) for each in hierarchies for key, body in each["levels"].items()
+                (("dimensions", name, key), body)
+                for each in hierarchies
+                for key, body in each["levels"].items()
+                if body.get("visible", True) or key not in aliased  # other fields stand for the column of such a level
             )
 
 

@@ -7,9 +7,11 @@ from collections.abc import Mapping
 from copy import deepcopy
 from typing import Any
 
+from app_framework.database.model.quoting import quote
 from app_framework.inference.corrections import CorrectionError, list_hierarchies
 from app_framework.inference.model import InferredCube
 from app_framework.olap.builder.row_formulas import split_formulas
+from app_framework.olap.model.language import FORMS
 
 REASON = "defined in Python"
 EXPRESSION_CHARS_MAX = 100_000
@@ -27,11 +29,18 @@ def define_fields(inferred: InferredCube, definitions: Definitions) -> InferredC
     """
     cube = deepcopy(inferred)
     known = {level.name: level.text for level in inferred.definition.levels}
+    sums = {
+        alias: name
+        for alias, names in inferred._aliases.items()
+        for name in names
+        if "sum" in inferred.measures.get(name, ()) and alias not in definitions
+    }
     defined = {name: str(body["expression"]) for name, body in definitions.items() if "expression" in body}
     for name, part in split_formulas(definitions).items():
         if name != part.owner and (name in known or name in inferred.measures):
             raise CorrectionError(f"The formula of {part.owner!r} needs the name {name!r}. Call it something else.")
         body, levels = dict(part.declaration), _find_levels(cube, name) if name in known else None
+        _release_aliases(cube, name, is_level=name in defined)
         if name in defined:
             cube.measures.pop(name, None)
             levels = _add_dimension(cube, name) if levels is None else levels
@@ -39,9 +48,40 @@ def define_fields(inferred: InferredCube, definitions: Definitions) -> InferredC
         else:
             if levels is not None:
                 del levels[name]
-            cube.measures[name], cube.reasons["measures", name] = body, REASON
+            cube.measures[name], cube.reasons["measures", name] = (
+                body if part.aggregate else _expand_sums(body, sums),
+                REASON,
+            )
     _drop_empty_dimensions(cube)
     return cube
+
+
+def _release_aliases(cube: InferredCube, name: str, *, is_level: bool) -> None:
+    """Drop the aliases that a definition displaces, and those of a field of the other kind that it replaces."""
+    is_measure = not is_level
+    for alias, names in cube._aliases.items():
+        if alias == name:  # a query defines an alias of a measure, so no level can have its name either
+            names[:] = [each for each in names if is_measure and each not in cube.measures]
+        elif name in names and (name in cube.measures) != is_measure:
+            names.remove(name)
+
+
+def _expand_sums(body: dict[str, Any], sums: Mapping[str, str]) -> dict[str, Any]:
+    """Return a measure that reads sums by their names instead of their aliases.
+
+    Averages are not replaced: `price * units` would look right, and be wrong.
+
+    >>> _expand_sums({"formula": '"Net sales" / 2'}, {"Net sales": "Net_sales"})
+    {'formula': '"Net_sales" / 2'}
+    """
+
+    def expand(token: re.Match[str]) -> str:
+        return quote(sums[name]) if (name := token[0].strip('"')) in sums else token[0]
+
+    if isinstance(body.get("formula"), str):
+        return body | {"formula": _TOKEN.sub(expand, body["formula"])}
+    keys = (form.measure for key, form in FORMS.items() if key in body)
+    return body | {key: sums[body[key]] for key in keys if str(body.get(key)) in sums}
 
 
 def _find_levels(cube: InferredCube, name: str) -> dict[str, Any]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import closing
 from dataclasses import dataclass
 from itertools import islice
@@ -33,6 +33,7 @@ class FileHead:
 
     columns: frozenset[str]  # in lower case
     first: str  # its first rows as a text; empty if it has no rows
+    percentages: frozenset[str] = frozenset()  # the columns in which a value ends with a percent sign
 
 
 def read_head(file: str, written: FileFormat, settings: FileSettings) -> FileHead | None:
@@ -65,7 +66,8 @@ def _of_objects(path: Path, written: FileFormat, settings: FileSettings) -> File
     with closing(resolve_name(FORMATS[written].objects)(path, settings, "", ())) as objects:
         first = [each for each in islice(objects, OBJECTS) if isinstance(each, Mapping)]
     columns = frozenset(map(_folded, {name for each in first for name in each}))
-    return FileHead(columns, repr(first[:FIRST_ROWS])) if columns else None
+    percentages = _find_percentages(cell for each in first for cell in each.items())
+    return FileHead(columns, repr(first[:FIRST_ROWS]), percentages) if columns else None
 
 
 def _of_rows(source: SourceFile, written: FileFormat, settings: FileSettings, folder: Path) -> FileHead | None:
@@ -74,9 +76,16 @@ def _of_rows(source: SourceFile, written: FileFormat, settings: FileSettings, fo
         layout = csv_layout(cells.path, form, own)
         names = [name for name in layout.names if name] or [f"column{place}" for place in range(len(layout.names))]
         rows = filled_rows(FileRecords(cells.path, form, layout).sample, len(layout.names))
-        first = [each.cells for each in islice(rows, FIRST_ROWS)]
-        return FileHead(frozenset(map(_folded, names)), repr(first) if first else "")
+        first = [each.cells for each in islice(rows, OBJECTS)]
+        percentages = _find_percentages(cell for each in first for cell in zip(layout.names, each, strict=False))
+        return FileHead(frozenset(map(_folded, names)), repr(first[:FIRST_ROWS]) if first else "", percentages)
     return None
+
+
+def _find_percentages(cells: Iterable[tuple[str, object]]) -> frozenset[str]:
+    return frozenset(
+        map(_folded, {name for name, cell in cells if isinstance(cell, str) and cell.rstrip()[-1:] == "%"})
+    )
 
 
 def _folded(name: str) -> str:

@@ -2,21 +2,24 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from datetime import date
+from datetime import date, timedelta
+from math import floor, log10
 from typing import Any
 
+from app_framework._internal.time_zones import write_duckdb_zone
 from app_framework.database.expressions.parser import column_text
-from app_framework.database.model.quoting import quote
-from app_framework.inference.column_words import AMOUNTS, caption, has_word, singular
+from app_framework.database.model.quoting import literal, quote
+from app_framework.inference.column_words import AMOUNTS, caption, has_word, is_share, singular
+from app_framework.inference.field_names import NAME_CHARS_MAX, FieldNames, choose_heading
 from app_framework.inference.hierarchies import Hierarchy, find_hierarchies
 from app_framework.inference.profile import ColumnProfile, Reader, TableProfile
-from app_framework.inference.roles import ColumnRole, Use, find_roles
-from app_framework.olap.model.definition import CubeDefinition
+from app_framework.inference.roles import SPREADSHEET_DATE, ColumnRole, Use, find_roles
+from app_framework.olap.model.definition import CubeDefinition, read_cube
 
-NAME_CHARS_MAX = 60
+PERCENTAGES = "written with a percent sign"
+DECIMALS_MAX = 12
 ID_MEMBERS_MAX = 100_000
 """The most different values of an id that becomes a level."""
 GROUPS_OPENED_MAX = 40
@@ -26,7 +29,7 @@ FEW = range(3, 16)
 PERIODS_OPENED = range(3, 61)
 """The numbers of periods that make a good first view."""
 REFERRED_LEVELS_MAX = 3
-"""The most levels that the cube takes from each table that its base refers to."""
+"""The most levels of each referenced table that come before its other columns."""
 
 _PARTS = ("year", "quarter", "month", "week", "weekday", "day", "hour", "minute", "second")
 """The parts of dates in the order of their levels."""
@@ -49,17 +52,22 @@ class InferredCube:
     dimensions: dict[str, dict[str, Any]] = field(default_factory=dict)
     measures: dict[str, dict[str, Any]] = field(default_factory=dict)
     reasons: dict[Path, str] = field(default_factory=dict)  # by path, such as ``("measures", "distance")``
-    omitted: dict[str, str] = field(default_factory=dict)  # the columns without a use, each with the reason
+    omitted: dict[str, str] = field(default_factory=dict)  # the columns without a field, each with the reason
+    _aliases: dict[str, list[str]] = field(default_factory=dict)  # the fields for which each further name stands
+    _time_zone: str = ""
 
     @property
     def definition(self) -> CubeDefinition:
         """The declaration of the cube."""
-        return CubeDefinition.of(self.name, base=self.name, **self.document)
+        return read_cube(self.name, self.name, self.document)
 
     @property
     def document(self) -> dict[str, Any]:
         """The cube as a configuration declares it."""
-        return {"caption": self.caption, "dimensions": self.dimensions, "measures": self.measures}
+        zone = {"time-zone": self._time_zone} if self._time_zone else {}
+        aliases = {alias: names[0] if len(names) == 1 else names for alias, names in self._aliases.items() if names}
+        fields = {"dimensions": self.dimensions, "measures": self.measures}
+        return {"caption": self.caption, **zone, **fields, **({"aliases": aliases} if aliases else {})}
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,6 +77,7 @@ class TableRoles:
     profile: TableProfile
     roles: Mapping[str, ColumnRole]
     whole_dates: Sequence[ColumnRole] = ()  # the dates that are levels under their own names, beside their parts
+    zones: Mapping[str, str] = field(default_factory=dict)  # of the timestamps that are not in the zone of the cube
 
     @classmethod
     def of(cls, reader: Reader, profile: TableProfile) -> TableRoles:
@@ -82,10 +91,36 @@ class TableRoles:
                 each.column, Use.ID if each.column.distinct <= ID_MEMBERS_MAX else Use.LEVEL, "a key or an index"
             )
             for each in self.having(Use.OMITTED, Use.SUM, Use.MEAN, Use.ID)
-            if each.column.name in columns and each.column.kind != "other"
+            if each.column.name in columns and each.column.kind != "other" and each.reason != SPREADSHEET_DATE
         }
         dates = [replace(each, role=Use.ID) for each in self.having(Use.DATE) if each.column.name in columns]
         return replace(self, roles={**self.roles, **chosen}, whole_dates=dates)
+
+    def with_categories(self, columns: Collection[str]) -> TableRoles:
+        """Return the table with levels for the numbers that are declared as categories."""
+        chosen = {
+            each.column.name: ColumnRole(each.column, Use.LEVEL, "categories", is_averaged=each.role is Use.MEAN)
+            for each in self.having(Use.SUM, Use.MEAN)
+            if each.column.name in columns
+        }
+        return replace(self, roles={**self.roles, **chosen})
+
+    def with_percentages(self, columns: Collection[str]) -> TableRoles:
+        """Return the table with averages for the numbers that are written as percentages."""
+        numbers = (each.column for each in self.having(Use.SUM, Use.MEAN) if each.column.name in columns)
+        return replace(self, roles={**self.roles, **{e.name: ColumnRole(e, Use.MEAN, PERCENTAGES) for e in numbers}})
+
+    def write_date(self, role: ColumnRole, text: str) -> str:
+        """Return the expression of the dates or local times for which the column `text` stands."""
+        column = role.column
+        if role.reason == SPREADSHEET_DATE:
+            return f"TIMESTAMP '1899-12-30' + to_seconds(round(CAST({_operand(text)} AS DOUBLE) * 86400))"
+        if column.date_format:
+            digits = f"CAST(CAST({_operand(text)} AS BIGINT) AS VARCHAR)"
+            return f"strptime({_operand(text) if column.type.family == 'text' else digits}, '{column.date_format}')"
+        if zone := self.zones.get(column.name):
+            return f"timezone({literal(write_duckdb_zone(zone))}, {_operand(text)})"
+        return text
 
     def having(self, *roles: Use) -> list[ColumnRole]:
         """Return the columns with some roles, in the order of the table."""
@@ -106,13 +141,18 @@ class ReferredTable:
         """The name of its rows: `nation`, or `customer_nation` if suppliers have nations, too."""
         return "_".join(map(singular, self.path[-2:] if self.is_one_of_several else self.path[-1:]))
 
+    def write_caption(self, column: ColumnProfile) -> str:
+        """Return the caption of one of its columns, such as `Customer city`."""
+        label = column.label
+        return f"{caption(self.title)} {label}" if " " in label else caption(f"{self.title}_{label}")
+
     def expression(self, column: ColumnProfile) -> str:
         """Return a column of the table as an expression over the base table."""
         return ".".join(map(column_text, (*self.path, column.name)))
 
 
 def infer_cube(reader: Reader, base: TableRoles, referred: Sequence[ReferredTable] = ()) -> InferredCube:
-    """Return the cube over a table as an analyst would model it."""
+    """Return the fields that an analyst would look at first. `add_columns` adds all others."""
     builder = _Builder(base)
     hierarchies = find_hierarchies(reader, base.profile, _levels(base))
     periods = list(builder.periods()) or list(builder.referred_dates(referred))[:1]
@@ -125,15 +165,14 @@ def infer_cube(reader: Reader, base: TableRoles, referred: Sequence[ReferredTabl
     cube = builder.cube
     for dimension in dimensions:
         if dimension.document:
-            name = builder.unique_caption(dimension.caption)
+            name = choose_heading(dimension.caption, cube.dimensions)
             cube.dimensions[name] = dimension.document
             cube.reasons.update({("dimensions", name, *path): reason for path, reason in dimension.reasons.items()})
     builder.add_measures()
     for each in base.having(Use.OMITTED):
         if each.column.type.family == "array" and each.column.type.element.family == "float":
             builder.add_vector(each.column)
-        else:
-            cube.omitted[each.column.name] = each.reason
+    cube._aliases.update({former: [name] for former, name in builder.names.moved.items()})
     return lead_with_amount(cube)
 
 
@@ -199,9 +238,9 @@ class _Builder:
         name = base.profile.name
         self.cube = InferredCube(name, caption(name))
         self._base = base
-        self._names = {"grouping"}
-        self._captions: set[str] = set()
-        self._rows = self._name(name)
+        self.names = FieldNames(base.profile.columns)
+        self._name = self.names.choose
+        self._rows = self._name(name, suffix="rows")
 
     def periods(self) -> Iterator[_Dimension]:
         """Yield the calendar of columns such as year and month, and one for each date."""
@@ -212,36 +251,30 @@ class _Builder:
         calendar = {each.part: each for each in reversed(parts)}  # the first column of each part
         if calendar:
             levels = [each for each in parts if calendar[each.part] is each]
-            names = [self._name(each.column.name) for each in levels]
+            names = [self.names.name_column(each.column.name) for each in levels]
             document = {name: _level(each.column) for name, each in zip(names, levels, strict=True)}
             reasons: dict[Path, str] = {("levels", name): each.reason for name, each in zip(names, levels, strict=True)}
             members = next((each.column.distinct for each in levels if each.column.distinct > 1), 1)
             yield _Dimension("Calendar", {"levels": document}, reasons, Use.DATE, members, is_deep=len(levels) > 1)
         for each in self._base.having(Use.PART, Use.DATE):
             if each.role is Use.DATE:
-                yield self._date(each)
+                yield self._date(each.column, self._base.write_date(each, column_text(each.column.name)))
             elif calendar.get(each.part) is not each:
                 yield self._other_part(each)
+        for each in self._base.having(Use.ID):
+            if each.reason == SPREADSHEET_DATE:
+                low, high = (str(date(1899, 12, 30) + timedelta(int(days))) for days in each.column.range)
+                text = self._base.write_date(each, column_text(each.column.name))
+                yield self._date(replace(each.column, low=low, high=high), text)
 
     def referred_dates(self, referred: Sequence[ReferredTable]) -> Iterator[_Dimension]:
         """Yield the dates of other tables, the nearest first, such as the date of the order for its lines."""
         for table in referred:
             for each in table.table.having(Use.DATE):
-                yield self._date(each, table.expression(each.column))
+                yield self._date(each.column, table.table.write_date(each, table.expression(each.column)))
 
-    def _date(self, role: ColumnRole, text: str = "") -> _Dimension:
-        """Return the dimension of a date, only as fine as its values.
-
-        Args:
-            role: the date.
-            text: its expression; by default its column.
-        """
-        column, text = role.column, text or column_text(role.column.name)
-        if column.date_format:
-            digits = (
-                _operand(text) if column.type.family == "text" else f"CAST(CAST({_operand(text)} AS BIGINT) AS VARCHAR)"
-            )
-            text = f"strptime({digits}, '{column.date_format}')"
+    def _date(self, column: ColumnProfile, text: str) -> _Dimension:
+        """Return the dimension of a date with the expression `text`, only as fine as its values."""
         span = _Span.of(column)
         parts = ["year", "quarter", "month", "day"][: {"year": 1, "month": 3}.get(column.grain, 4)]
         if span.years == 1 and "quarter" in parts:
@@ -271,7 +304,7 @@ class _Builder:
                 {"expression": text, "caption": f"Hour of {_inside(column)}"},
                 24,
             )
-        document: dict[str, object] = {"levels": {self._name(name): level}}
+        document: dict[str, object] = {"levels": {self._name(name, owner=column.name): level}}
         return _Dimension(_caption(column), document, {(): part.reason}, Use.PART, members, is_text=False)
 
     def levels(self, hierarchy: Hierarchy) -> _Dimension:
@@ -280,7 +313,7 @@ class _Builder:
         reason = hierarchy[0].reason
         if others:
             reason = f"each {_shown(hierarchy[-1].column.name)} has one {_shown(hierarchy[-2].column.name)}"
-        levels = {self._name(each.column.name): _level(each.column) for each in hierarchy}
+        levels = {self.names.name_column(each.column.name): _level(each.column) for each in hierarchy}
         is_text = first.kind == "text"
         role, members = hierarchy[0].role, first.distinct
         return _Dimension(
@@ -297,7 +330,7 @@ class _Builder:
         name = referred.title
         hierarchies: dict[str, object] = {}
         for column in texts[:REFERRED_LEVELS_MAX]:
-            text = f"{caption(name)} {column.label}" if " " in column.label else caption(f"{name}_{column.label}")
+            text = referred.write_caption(column)
             level = {"column": referred.expression(column), "caption": text}
             hierarchies[text] = {"levels": {self._name(f"{name}_{column.label}"): level}}
         document: dict[str, object] = {"hierarchies": hierarchies} if hierarchies else {}
@@ -316,7 +349,7 @@ class _Builder:
             column, text = each.column, _caption(each.column)
             if each.role is Use.SUM:
                 document = {"sum": column_text(column.name), "caption": text, "format": _format(each)}
-                self._measure(self._name(column.name), document, each.reason)
+                self._measure(self.names.name_column(column.name), document, each.reason)
             else:
                 document = {
                     "avg": column_text(column.name),
@@ -330,34 +363,19 @@ class _Builder:
                 text = f"Distinct count of {_inside(column)}"
                 document = {"count_distinct": column_text(column.name), "caption": text, "format": "#,##0"}
                 self._measure(self._name(f"distinct_{column.name}"), document, each.reason)
+        for each in self._base.roles.values():
+            if each.is_averaged:
+                hidden = {"avg": column_text(each.column.name), "caption": f"Average {_inside(each.column)}"}
+                self._measure(self._name(f"avg_{each.column.name}"), {**hidden, "visible": False}, each.reason)
 
     def add_vector(self, column: ColumnProfile) -> None:
         """Add the sum of a column of vectors. It is hidden, because people look at its statistics."""
         document = {"sum": column_text(column.name), "caption": _caption(column), "visible": False}
-        self._measure(self._name(column.name), document, "vectors, summed element by element")
+        self._measure(self.names.name_column(column.name), document, "vectors, summed element by element")
 
     def _measure(self, name: str, document: dict[str, Any], reason: str) -> None:
         self.cube.measures[name] = document
         self.cube.reasons["measures", name] = reason
-
-    def _name(self, text: str) -> str:
-        """Return a name for a level or a measure, which is a plain word that no other has."""
-        chosen = base = re.sub(r"\W+", "_", text).strip("_")[:NAME_CHARS_MAX] or "column"
-        number = 1
-        while chosen.casefold() in self._names:
-            number += 1
-            chosen = f"{base}_{number}"
-        self._names.add(chosen.casefold())
-        return chosen
-
-    def unique_caption(self, text: str) -> str:
-        """Return a name for a dimension that no other has."""
-        chosen, number = text, 1
-        while chosen.casefold() in self._captions:
-            number += 1
-            chosen = f"{text} {number}"
-        self._captions.add(chosen.casefold())
-        return chosen
 
 
 def _caption(column: ColumnProfile) -> str:
@@ -392,8 +410,13 @@ def _shown(name: str) -> str:
 def _format(measure: ColumnRole) -> str:
     """Return the format of a number, according to its size."""
     column, (low, high), middle = measure.column, measure.column.range, abs(measure.column.quantiles[1])
+    is_part = measure.role is Use.MEAN and low >= 0 and high <= 1 and is_share(column.label)
+    if is_part or measure.reason == PERCENTAGES:
+        return "0.0%"
+    if column.kind == "decimal" and 0 < (size := middle or max(-low, high)) < 1:
+        digits = min(2 - floor(log10(size)), DECIMALS_MAX)  # three significant ones
+        is_exact = measure.role is Use.SUM and 0 < column.digits <= 2
+        return "#,##0." + "0" * (2 if is_exact else digits)
     if measure.role is Use.SUM:
         return "#,##0" if column.kind == "integer" or middle >= 100 else "#,##0.00"
-    if low >= 0 and high <= 1:
-        return "0.0%"
     return "#,##0" if middle >= 1000 else "0.0" if middle >= 10 else "0.00"

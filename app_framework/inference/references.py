@@ -6,14 +6,15 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from itertools import combinations
+from enum import IntEnum
+from itertools import combinations, product
 from math import prod
 
 from app_framework.database.model.quoting import names, quote
 from app_framework.database.model.schema import Reference
-from app_framework.inference.column_words import singular, split_name
+from app_framework.inference.column_words import CODES, ROW_NUMBERS, singular, split_name
 from app_framework.inference.model import ReferredTable, TableRoles
 from app_framework.inference.profile import ColumnProfile, Reader
 from app_framework.inference.roles import Use
@@ -22,6 +23,8 @@ FOUND_MIN = 0.5
 """The smallest share of values that a reference finds if the names of its columns agree."""
 TEXTS_FOUND_MIN = 0.9
 """The smallest share of texts that it finds if the names differ."""
+OWN_ID_MIN = 0.9
+"""The share of different values from which a column identifies the rows of its table, despite a few duplicates."""
 KEY_COLUMNS_MAX = 3
 REFERRED_TABLES_MAX = 12
 PATH_LENGTH_MAX = 4
@@ -43,18 +46,48 @@ class FoundReference:
         return "declared" if self.found is None else f"{self.found:.0%} of the values are found"
 
 
+class _Evidence(IntEnum):
+    """The reason to suspect a reference, the strongest first."""
+
+    TABLE_NAME = 1  # `customer_id` for `customers`
+    KEY_NAME = 2  # `tailnum` for `planes.tailnum`
+    TEXTS = 3  # `dest` for `airports.faa`
+
+
+@dataclass(frozen=True, slots=True)
+class _Candidate:
+    """A column that may refer to a unique column of another table."""
+
+    source: TableRoles
+    column: ColumnProfile
+    target: TableRoles
+    key: ColumnProfile
+    evidence: _Evidence
+
+
 def find_references(
-    reader: Reader, tables: Sequence[TableRoles], declared: Sequence[Reference] = ()
+    reader: Reader, tables: Sequence[TableRoles], declared: Sequence[Reference], keys: Mapping[str, Sequence[str]]
 ) -> list[FoundReference]:
     """Return the declared references, and those that are found between other pairs of tables. They form no circle."""
     given = [FoundReference(each, None) for each in declared]
-    joined = {(each.source, each.target) for each in declared}
+    pairs = {
+        (source.profile.name, target.profile.name): (source, target)
+        for source in sorted(tables, key=lambda table: -table.profile.rows)
+        for target in tables
+        if target.profile.name not in reach_tables(given, source.profile.name)
+    }
+    nouns = _name_rows([table.profile.name for table in tables])
+    candidates = [each for pair in pairs.values() for each in _list_candidates(*pair, nouns, keys)]
     found: list[FoundReference] = []
-    for source in sorted(tables, key=lambda table: -table.profile.rows):
-        for target in tables:
-            start, goal = source.profile.name, target.profile.name
-            if start != goal and (start, goal) not in joined and not _leads([*given, *found], goal, start):
-                found += _between(reader, source, target)
+    for each in sorted(candidates, key=lambda each: each.evidence):
+        if _is_open(each, [*given, *found]) and (share := _share(reader, each)) is not None:
+            found.append(_reference(each.source, (each.column,), each.target, (each.key,), share))
+    for (start, goal), (source, target) in pairs.items():
+        is_possible = source.profile.rows > target.profile.rows and not any(key.is_unique for key in _keys(target))
+        if is_possible and start not in reach_tables([*given, *found], goal):
+            found += _together(reader, source, target)
+    order = [*pairs]
+    found.sort(key=lambda each: order.index((each.reference.source, each.reference.target)))
     return [*given, *_named(found)]
 
 
@@ -62,10 +95,7 @@ def base_table(tables: Sequence[TableRoles], references: Iterable[FoundReference
     """Return the table from which most others can be reached; the longest of them."""
     known = list(references)
 
-    def reached(table: TableRoles) -> int:
-        return sum(_leads(known, table.profile.name, other.profile.name) for other in tables)
-
-    return max(tables, key=lambda table: (reached(table), table.profile.rows))
+    return max(tables, key=lambda table: (len(reach_tables(known, table.profile.name)), table.profile.rows))
 
 
 def referred_tables(
@@ -87,26 +117,94 @@ def referred_tables(
     return [replace(each, is_one_of_several=ways[each.path[-1]] > 1) for each in found[:REFERRED_TABLES_MAX]]
 
 
-def _leads(references: Iterable[FoundReference], start: str, goal: str) -> bool:
-    """Return whether references lead from one table to another."""
+def reach_tables(references: Iterable[FoundReference], start: str) -> set[str]:
+    """Return a table and all tables to which references lead from it."""
     known = [each.reference for each in references]
     reached = {start}
     while new := {each.target for each in known if each.source in reached} - reached:
         reached |= new
-    return goal in reached and start != goal
+    return reached
 
 
-def _between(reader: Reader, source: TableRoles, target: TableRoles) -> Iterator[FoundReference]:
-    """Yield the references from one table to another: by one column each, or else by several together."""
-    keys = [key for key in _keys(target) if key.is_unique]
-    is_found = False
-    for key in keys:
-        for column in _keys(source):
-            if (share := _share(reader, source, column, target, key)) is not None:
-                is_found = True
-                yield _reference(source, (column,), target, (key,), share)
-    if not is_found and not keys and source.profile.rows > target.profile.rows:
-        yield from _together(reader, source, target)
+def _name_rows(tables: Sequence[str]) -> dict[str, set[str]]:
+    """Return the words for a row of each table, also without the words that all tables share.
+
+    >>> sorted(_name_rows(["raw_orders", "raw_payments"])["raw_orders"])
+    ['order', 'orders', 'raworder', 'raworders']
+    """
+    shared = set.intersection(*({*split_name(name)} for name in tables)) | {"dim"}
+    nouns = {}
+    for name in tables:
+        spellings = {"".join(word for word in split_name(name) if word not in left) for left in (set(), shared)}
+        nouns[name] = {one for each in spellings for one in (each, singular(each), each.removesuffix("es"))} - {""}
+    return nouns
+
+
+def _list_candidates(
+    source: TableRoles, target: TableRoles, nouns: Mapping[str, set[str]], keys: Mapping[str, Sequence[str]]
+) -> Iterator[_Candidate]:
+    """Yield the pairs of columns whose names and types allow a reference."""
+    start, goal = source.profile.name, target.profile.name
+    unique = [key for key in _keys(target) if key.is_unique]
+    # In a short table, a city or a name is unique by chance. Only its ids count, if it has some.
+    ids = [key for key in unique if key.name in keys[goal] or _is_id(key) or _names_table(key, key, nouns[goal])]
+    for key, column in product(unique, _keys(source)):
+        if column.kind == "date" or not column.type.comparable_to(key.type):
+            continue
+        if column.is_unique and source.profile.rows < target.profile.rows:
+            continue  # the smaller table is not the one that refers
+        if _names_table(column, key, nouns[goal]):
+            yield _Candidate(source, column, target, key, _Evidence.TABLE_NAME)
+        elif _is_own_id(column, source, nouns[start]) or not (key in ids or key is unique[0] or not ids):
+            continue
+        elif _spell(column) & _spell(key):
+            # Among three tables, a repeated `id` may belong to either of the others.
+            if split_name(column.name) != ("id",) or (len(nouns) == 2 and 2 * column.distinct <= column.filled):
+                yield _Candidate(source, column, target, key, _Evidence.KEY_NAME)
+        elif column.kind == key.kind == "text" and 2 < column.distinct <= key.distinct / TEXTS_FOUND_MIN:
+            yield _Candidate(source, column, target, key, _Evidence.TEXTS)
+
+
+def _spell(column: ColumnProfile) -> set[str]:
+    """Return the letters of a column's name, also without a short prefix of its table, as in `l_orderkey`."""
+    words = split_name(column.name)
+    return {"".join(words), "".join(column.words if column.words != ("id",) else words)} - {""}
+
+
+def _is_id(column: ColumnProfile) -> bool:
+    return bool(column.words) and (column.words[-1] in CODES or column.words[-1].endswith(("id", "key")))
+
+
+def _is_own_id(column: ColumnProfile, table: TableRoles, nouns: set[str]) -> bool:
+    """Return whether a column identifies the rows of its own table."""
+    is_first = column.name == next(iter(table.roles))
+    is_named = "".join(column.words) in {"id", *(f"{noun}id" for noun in nouns)}
+    is_generic = len(column.words) == 1 and (_is_id(column) or column.words in ROW_NUMBERS)
+    return column.distinct >= OWN_ID_MIN * column.rows and (is_first or is_named or is_generic or not _is_id(column))
+
+
+def _names_table(column: ColumnProfile, key: ColumnProfile, nouns: set[str]) -> bool:
+    """Return whether a column is named after a table, alone or with its key: `customer`, `customer_id`."""
+    own = "".join(key.words)
+    if _spell(column) & {each for noun in nouns for each in (noun, noun + own, own + noun)}:
+        return True
+    return any(name.removeprefix(noun) in CODES - {name} for name in _spell(column) & _spell(key) for noun in nouns)
+
+
+def _is_open(candidate: _Candidate, found: Sequence[FoundReference]) -> bool:
+    """Return whether the references with better evidence leave room for another one."""
+    start, goal = candidate.source.profile.name, candidate.target.profile.name
+    column, key = (candidate.column.name,), (candidate.key.name,)
+    for each in (one.reference for one in found):
+        is_same_pair = (each.source, each.target) == (start, goal)
+        if is_same_pair and (each.target_columns != key or candidate.column.words == ("id",)):
+            return False
+        if (each.source, each.source_columns) == (start, column):
+            # A second table that begins with the same key describes the same things, such as the budgets of shops.
+            is_first = candidate.key.name == next(iter(candidate.target.roles))
+            if not is_first or candidate.evidence is _Evidence.TEXTS:
+                return False
+    return start not in reach_tables(found, goal)
 
 
 def _keys(table: TableRoles) -> list[ColumnProfile]:
@@ -114,27 +212,14 @@ def _keys(table: TableRoles) -> list[ColumnProfile]:
     return [each.column for each in table.roles.values() if each.role not in _NO_KEYS and '"' not in each.column.name]
 
 
-def _share(
-    reader: Reader, source: TableRoles, column: ColumnProfile, target: TableRoles, key: ColumnProfile
-) -> float | None:
-    """Return the share of a column's values that a key has, None if it does not refer to the key."""
-    agree = _name_agrees(column, key, target.profile.name)
-    is_text = column.kind == key.kind == "text" and column.distinct > 2 and not column.is_unique
-    may_refer = agree or (is_text and key.distinct >= TEXTS_FOUND_MIN * column.distinct)
-    if not may_refer or not column.type.comparable_to(key.type) or column.kind == "date":
-        return None
-    if column.is_unique and source.profile.rows < target.profile.rows:
-        return None  # the smaller table is not the one that refers
+def _share(reader: Reader, candidate: _Candidate) -> float | None:
+    """Return the share of a column's values that a key has, None if these are too few for a reference."""
+    source, column, target, key = candidate.source, candidate.column, candidate.target, candidate.key
+    least = TEXTS_FOUND_MIN if candidate.evidence is _Evidence.TEXTS else FOUND_MIN
     values = f"SELECT DISTINCT {quote(column.name)} AS v FROM {quote(source.profile.name)}"
     known = f"SELECT {quote(key.name)} FROM {quote(target.profile.name)}"
     share = reader.rows(f"SELECT avg(CAST(v IN ({known}) AS INTEGER)) FROM ({values}) WHERE v IS NOT NULL")[0][0]
-    return share if isinstance(share, float) and share >= (FOUND_MIN if agree else TEXTS_FOUND_MIN) else None
-
-
-def _name_agrees(column: ColumnProfile, key: ColumnProfile, target: str) -> bool:
-    """Return whether a name is that of the key, of its table, or of both: `id`, `customer`, `customer_id`."""
-    name, own, table = "".join(column.words), "".join(key.words), singular("".join(split_name(target)))
-    return bool(name) and name in {own, table, table + own, own + table}
+    return share if isinstance(share, float) and share >= least else None
 
 
 def _together(reader: Reader, source: TableRoles, target: TableRoles) -> Iterator[FoundReference]:

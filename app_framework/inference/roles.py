@@ -26,7 +26,7 @@ class Use(Enum):
     ID = "id"
     SUM = "sum"
     MEAN = "mean"
-    OMITTED = "omitted"
+    OMITTED = "omitted"  # from the first view
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,12 +37,16 @@ class ColumnRole:
     role: Use
     reason: str
     part: str = ""  # the part of a date: year, month, …, `clock` for numbers such as 1530, `time` for times
+    is_averaged: bool = False  # whether it also has a hidden average, whose name earlier releases inferred
 
 
 LEVEL_MEMBERS_MAX = 1_000
 """The most different texts of a level. More of them name single things."""
 NUMBERED_MEMBERS_MAX = 12
 """The most different whole numbers of a level."""
+SPREADSHEET_DAYS = range(10_000, 73_051)
+"""The numbers with which spreadsheets store the days from 1927 to 2099."""
+SPREADSHEET_DATE = "days since 1899-12-30, as spreadsheets store dates"
 IN_DOUBT = "nothing suggests that it can be summed"
 
 _PARTS: Mapping[str, tuple[str, int, int]] = MappingProxyType(
@@ -76,7 +80,7 @@ def find_roles(reader: Reader, table: TableProfile) -> dict[str, ColumnRole]:
 def _role(column: ColumnProfile, table: TableProfile, *, is_first: bool) -> ColumnRole:
     missing = 1 - column.filled / column.rows if column.rows else 1.0
     if column.kind == "other":
-        return ColumnRole(column, Use.OMITTED, "lists and structs cannot be members")
+        return ColumnRole(column, Use.OMITTED, f"values of type {column.type.name}")
     if missing > 0.95:
         return ColumnRole(column, Use.OMITTED, "it has no values" if not column.filled else f"{missing:.0%} missing")
     if column.kind == "date":
@@ -123,6 +127,8 @@ def _text(column: ColumnProfile) -> ColumnRole:
 
 
 def _number(column: ColumnProfile, table: TableProfile, *, is_first: bool) -> ColumnRole:
+    if _is_spreadsheet_date(column):
+        return ColumnRole(column, Use.ID, SPREADSHEET_DATE)
     if column.kind == "integer" and (code := _code(column, table, is_first=is_first)):
         return code
     if set(column.words) & w.PLACES:
@@ -131,10 +137,9 @@ def _number(column: ColumnProfile, table: TableProfile, *, is_first: bool) -> Co
     is_total = set(column.words) & w.COUNTS or any(word.startswith("total") for word in column.words)
     if w.is_statistic(column.label) or (has_word(column.words, w.RATES) and not is_total):
         return ColumnRole(column, Use.MEAN, "a rate, price or size, which cannot be summed")
-    if column.kind == "decimal" and low >= -1 and high <= 1:
-        return ColumnRole(column, Use.MEAN, "between 0 and 1, like a share")
     if is_total or has_word(column.words, w.TOTALS):
-        return ColumnRole(column, Use.SUM, "its name suggests that it can be summed")
+        is_small = column.kind == "decimal" and low >= -1 and high <= 1
+        return ColumnRole(column, Use.SUM, "its name suggests that it can be summed", is_averaged=is_small)
     # Values alone prove nothing: rates and codes differ by orders of magnitude, too. A wrong sum misleads more than a
     # wrong mean, so the mean is the default.
     small, _, large = column.quantiles
@@ -142,6 +147,17 @@ def _number(column: ColumnProfile, table: TableProfile, *, is_first: bool) -> Co
     if column.kind == "integer" and low >= 0 and is_spread and w.is_count(column.words):
         return ColumnRole(column, Use.SUM, "its name and its values suggest a number of things")
     return ColumnRole(column, Use.MEAN, IN_DOUBT)
+
+
+def _is_spreadsheet_date(column: ColumnProfile) -> bool:
+    """Return whether numbers have the name of a date and the size of days, unlike `sales_to_date` or `per_day`."""
+    words, (low, high) = column.words, column.range
+    if not words or {"to", "per"} & {*words} or not SPREADSHEET_DAYS.start <= low <= high < SPREADSHEET_DAYS.stop:
+        return False
+    if words[-1].endswith(("date", "datum", "datetime", "timestamp")) or words[:2] == ("date", "of"):
+        return True
+    is_named = words[0] == "date" or words[-1] in {*w.PERIODS, *_PARTS, "at", "on"} - {"data"}
+    return is_named and not has_word(words, w.TOTALS | w.RATES | w.CODES)
 
 
 def _code(column: ColumnProfile, table: TableProfile, *, is_first: bool) -> ColumnRole | None:

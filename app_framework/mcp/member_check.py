@@ -57,8 +57,8 @@ class MemberCheck:
 
     def __init__(self, manager: Manager, access: AccessCheck, cube: str, time_zone: str | None = None) -> None:
         self._manager, self._access, self._cube = manager, access, cube
-        self._time_zone = time_zone
         self._described: Described = manager.describe(cube)
+        self._time_zone = time_zone or self._described.get("time_zone")
         self._levels = list(named_levels(self._described))
         self._members: dict[str, Sequence[Any]] = {}
         self._until_s = time.monotonic() + OTHER_LEVELS_S
@@ -91,7 +91,7 @@ class MemberCheck:
         for name, hierarchy, level in self._levels:
             kind, full = DataType.parse(level["type"]), level["full_name"]
             if not isinstance(filter_, AtPath):
-                if written in (level["name"], f"{hierarchy['name']}.{level['name']}", full):
+                if written in (level["name"], f"{hierarchy['name']}.{level['name']}", full, *level.get("aliases", ())):
                     yield name, kind, filter_
             elif written in (hierarchy["name"], full.removesuffix(f".{level['name']}")):
                 depth = hierarchy["levels"].index(level)

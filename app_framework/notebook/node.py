@@ -23,11 +23,11 @@ from app_framework.client.background_loop import run_in
 from app_framework.database import Database
 from app_framework.errors import UserError
 from app_framework.inference.application import InferredApplication
-from app_framework.inference.autoconfigure import InferenceConfiguration, LevelColumns
+from app_framework.inference.autoconfigure import FrameDeclarations, InferenceConfiguration
 from app_framework.notebook.inputs import UNNAMED, Inputs, InputTables, prepare_tables
 from app_framework.notebook.pages import NotebookPages
 from app_framework.notebook.saved_rows import ModelWithRows
-from app_framework.olap import Manager
+from app_framework.olap import Cube, Manager
 from app_framework.studio.opened_model import OpenedModel
 from app_framework.web.app import Routes
 
@@ -47,7 +47,8 @@ class NotebookNode:
         self.pages = NotebookPages()
         with ExitStack() as stack:
             folder = Path(stack.enter_context(TemporaryDirectory(prefix="af-open-")))
-            self._tables = tables = prepare_tables(inputs, folder)
+            tables = prepare_tables(inputs, folder)
+            self.frames = tables.frames.keys()
             self.views = folder / "views.json"
             config = write_configuration(tables.opened.tables, folder, 0, self.views, inputs.references)
             # Without the variables of the process, no setting of another application can open this node to the network.
@@ -60,15 +61,24 @@ class NotebookNode:
             self.manager.listen(self.pages.count_change)
             self.url = context.addresses["http"]
             self.client = stack.enter_context(connect(self.url, failover=False))
-            self.summary = _write_as_arguments(summary(self.model.application, warnings, for_python=True))
+            self.model.application.cube.omitted.update(tables.omitted)
+            text = summary(self.model.application, warnings, for_python=True, converted=tables.converted)
+            self.summary = _write_as_arguments(text)
             self._stack = stack.pop_all()
+
+    @property
+    def cube(self) -> Cube:
+        """The cube with the current model."""
+        cube = self.manager.cube(self.model.application.cube.name)
+        assert isinstance(cube, Cube), "opened tables are in the database of this node"
+        return cube
 
     @property
     def identity(self) -> tuple[str, ...]:
         """The main table, as a cell gives it each time: a frame's name, an unnamed frame's columns, or files."""
         application = self.model.application
         table = next(each for each in application.tables if each.name == application.cube.name)
-        if table.name in self._tables.indexes:
+        if table.name in self.frames:
             return (table.name, *(application.profiles[UNNAMED].columns if table.name == UNNAMED else ()))
         assert table.source is not None
         return tuple(map(os.path.normpath, table.source.files))
@@ -139,14 +149,14 @@ def _list_sources(tables: InputTables, pages: NotebookPages) -> Sequence[type]:
         """The components that this node has beside those of `af open`."""
 
         @bean
-        def level_columns(self) -> LevelColumns:
-            """The named indexes of the data frames."""
-            return LevelColumns(tables.indexes)
+        def frame_declarations(self) -> FrameDeclarations:
+            """The indexes, categories and time zones of the data frames."""
+            return FrameDeclarations(tables.frames)
 
         @bean
         def opened_model(self, inferred: InferredApplication, database: Database) -> OpenedModel:
             """The model that Python and the Studio both change."""
-            return ModelWithRows(inferred, database, tables.indexes.keys())
+            return ModelWithRows(inferred, database, tables.frames.keys())
 
         @bean
         def notebook_routes(self) -> Routes:

@@ -8,16 +8,23 @@ import threading
 import warnings
 import weakref
 from collections.abc import Mapping
+from functools import wraps
+from html import escape
 from pathlib import Path
-from typing import Any, NoReturn, Self
+from typing import TYPE_CHECKING, Any, NoReturn, Self
 
-from app_framework.client import Cube
+from typing_extensions import override
+
+from app_framework.client import Answer, Cube
 from app_framework.client.query_document import Names, Where, json_value, names
 from app_framework.errors import UserError
 from app_framework.inference.saved_application import ApplicationExistsError
+from app_framework.notebook.frames import convert_rows
 from app_framework.notebook.inputs import Inputs
 from app_framework.notebook.node import NotebookNode
 from app_framework.notebook.pivot import CELLS_MAX, Pivot, tabulate, write_layout
+from app_framework.notebook.repeated_sums import describe_repeated_sums
+from app_framework.olap import CubeQuery
 from app_framework.olap.http.section import cube_url
 
 _open: dict[NotebookNode, weakref.ref[OpenedCube]] = {}
@@ -33,7 +40,7 @@ class OpenedCube(Cube):
     def __init__(self, inputs: Inputs) -> None:
         self._node = node = NotebookNode(inputs)
         super().__init__(node.client, node.model.application.cube.name)
-        self.url = node.url
+        self.url, self._summary = node.url, node.summary
         earlier, _open[node] = dict(_open), weakref.ref(self)
         # A notebook keeps the outputs of its cells, so it cannot be left to the garbage collector to close a cube.
         for other, reference in earlier.items():
@@ -60,6 +67,27 @@ class OpenedCube(Cube):
                 raise UserError(f'{name}={field!r} is not a definition. Write a formula, such as {name}="sum(amount)".')
         bodies = {name: {"formula": each} if isinstance(each, str) else each for name, each in fields.items()}
         self._node.run(self._node.model.define(json_value(bodies), self._node.manager))
+        for text in describe_repeated_sums(self._node.cube.model, json_value(bodies)):
+            warnings.warn(text, stacklevel=2)
+
+    if not TYPE_CHECKING:  # these keep the signatures of the client
+
+        @wraps(Cube.query)
+        def query(self, *arguments: Any, **named: Any) -> Answer:
+            """Answer a query, and warn of repeated sums among its definitions."""
+            answer = super().query(*arguments, **named)
+            if named.get("define"):
+                query = CubeQuery([*named["define"]], define=json_value(named["define"]))
+                for text in describe_repeated_sums(self._node.cube._model_for(query)[0], query.definitions):
+                    warnings.warn(text, stacklevel=2)
+            return answer
+
+        @wraps(Cube.insert)
+        def insert(self, table: str, rows: Any, **named: Any) -> Any:
+            """Insert rows. A data frame is converted like the one that was opened."""
+            if table in self._node.frames and hasattr(rows, "__arrow_c_stream__"):
+                rows = convert_rows(table, rows, self._node.cube.database.tables[table].columns)
+            return super().insert(table, rows, **named)
 
     def pivot(
         self,
@@ -69,7 +97,7 @@ class OpenedCube(Cube):
         *,
         where: Where | None = None,
         branch: str | None = None,
-        height: int = 520,
+        height: int = 640,
     ) -> Pivot:
         """Return the Studio's pivot table, for the last line of a cell.
 
@@ -92,12 +120,13 @@ class OpenedCube(Cube):
             first = self._node.client.get_json(f"{page}?format=json")["first"]
             values, down = first["values"], down if down or across else first["rows"]
         answer = self.query(values, [*down, *across], where=where, branch=branch, limit=CELLS_MAX + 1)
-        short = {full: full.rpartition(".")[2] for full in self.levels}  # the page knows levels by these names
+        model = self._node.cube.model  # the page knows neither full names nor aliases
+        short = {name: level.name for name in (*down, *across, *(where or ())) for level in model.find_levels(name)}
         layout = write_layout(
             {
                 "rows": [short.get(name, name) for name in down],
                 "columns": [short.get(name, name) for name in across],
-                "values": values,
+                "values": [*map(model._resolve_measure, values)],
                 "where": {short.get(name, name): json_value(each) for name, each in (where or {}).items()},
                 "branch": branch,
             }
@@ -127,6 +156,10 @@ class OpenedCube(Cube):
     def close(self) -> None:
         """Stop the node, and discard everything that was not saved. The end of the process does this, too."""
         self._close("is closed. Call open_cube again")
+
+    @override
+    def _repr_html_(self) -> str:
+        return f'{super()._repr_html_()}<pre style="white-space: pre-wrap">{escape(self._summary)}</pre>'
 
     def __enter__(self) -> Self:
         return self

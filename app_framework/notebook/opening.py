@@ -32,7 +32,7 @@ def open_cube(
         *files: files, folders, patterns or addresses, as for `af open`. One of them can be a data frame, which becomes
             the table ``data``.
         keys: the columns that identify a row, by table. A unique named index of pandas is the key by default.
-        references: references in addition to the inferred ones, such as ``"trades.book -> books.code"``.
+        references: joins, which replace the guesses between their tables, such as ``"trades.book -> books.code"``.
         settings: the notation of the files, as for `af open --set`, such as ``"decimal=,"``.
         **frames: pandas or Polars data frames, or Arrow tables, by the names of their tables. Their rows are copied.
 

@@ -114,6 +114,7 @@ _CUBE = {
         _object(descriptions.CUBE, {
             "auto": {"type": "boolean"}, "dimensions": DIMENSIONS, "measures": measure_schema(),
             "aggregates": _AGGREGATES, "calendars": {"type": "array", "items": _TEXT},
+            "aliases": _mapping({"type": ["string", "array"], "items": _TEXT}), "time-zone": _TEXT,
             "facts": {"enum": ["rows", "flat"]}, **_ABOUT,
         }),
     ]

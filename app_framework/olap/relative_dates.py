@@ -69,10 +69,14 @@ class RelativeDates:
         cube: the cube as its user sees it, which is asked for its last day with data.
         clock: knows today.
         model_for: returns the model of the cube with the levels that a query defines.
+        time_zone: the zone of queries that name none; by default UTC.
     """
 
-    def __init__(self, cube: Queryable, clock: Clock, model_for: Callable[[CubeQuery], CubeModel]) -> None:
+    def __init__(
+        self, cube: Queryable, clock: Clock, model_for: Callable[[CubeQuery], CubeModel], time_zone: str = ""
+    ) -> None:
         self._cube = cube
+        self._time_zone = time_zone or "UTC"
         self._clock = clock
         self._model_for = model_for
         self._latest = RecentValues[str, tuple[Mapping[str, int], date | None]](LATEST_KEPT)
@@ -80,7 +84,7 @@ class RelativeDates:
 
     def today(self, query: CubeQuery) -> date:
         """Return the present day in the time zone of a query."""
-        return self._clock.now().astimezone(load_zone(query.time_zone or "UTC")).date()
+        return self._clock.now().astimezone(load_zone(query.time_zone or self._time_zone)).date()
 
     async def pin(self, query: CubeQuery) -> CubeQuery:
         """Return the query with a date in each of its relative periods.
@@ -225,7 +229,7 @@ class RelativeDates:
     def _keep(
         self, key: str, levels: DayLevels, probe: CubeQuery, cells: CellSet
     ) -> tuple[Mapping[str, int], date | None]:
-        zone = load_zone(probe.time_zone or "UTC")
+        zone = load_zone(probe.time_zone or self._time_zone)
         days = []
         for row in cells.rows:
             members = row[-1 - len(levels.levels) : -1]

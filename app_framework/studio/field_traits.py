@@ -70,8 +70,8 @@ def _read_traits(dates: DateLevels, *, keeps_keys: bool) -> FieldTraits:
         own |= {"measured": True} if level.measured else {}
         own |= {"joined": True} if keeps_keys and level.joins and not level.measured else {}
         own |= {"part": part} if (part := _find_part(dates, level)) else {}
-        if found:
-            own |= {"unit": found.unit}
+        own |= {"unit": found.unit} if found else {}
+        if found and not model._is_spare(level):
             ways[key].append(found)
         if span := dates.find_span(level):
             own |= {"span": span}

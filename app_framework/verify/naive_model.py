@@ -59,6 +59,8 @@ class NaiveModel:
         measures: the measures by name.
         columns: the columns of `rows` that levels and measures read, by their SQL.
         computed: the columns with members that are computed from other columns, each with its SQL.
+        aliases: the levels and measures for which further names stand.
+        time_zone: the zone of questions that name none; an empty text for UTC.
     """
 
     def __init__(
@@ -71,6 +73,7 @@ class NaiveModel:
         is_part: bool = False,
     ) -> None:
         self._is_part = is_part
+        self.aliases, self.time_zone = dict(definition.aliases), definition.time_zone
         self.columns: dict[str, NaiveColumn] = {}
         self.computed: dict[str, str] = {}
         self.levels: dict[str, NaiveLevel] = {}
@@ -106,6 +109,7 @@ class NaiveModel:
     def level(self, name: str) -> NaiveLevel:
         """Return the level with a name: ``level``, ``Hierarchy.level`` or ``Dimension.Hierarchy.level``."""
         found = [level for full, level in self.levels.items() if full == name or full.endswith(f".{name}")]
+        found = found or [self.level(own) for own in self.aliases.get(name, ()) if own not in self.measures]
         if len(found) != 1:
             raise NotVerifiedError(f"the level {name!r} is not in the model, or there are several")
         return found[0]

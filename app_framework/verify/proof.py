@@ -21,7 +21,9 @@ from zipfile import ZipFile
 from app_framework._internal.marks import describe_marks
 from app_framework.database.model.quoting import literal
 from app_framework.errors import FrameworkError, UserError
+from app_framework.olap.builder.query_measures import define_aliases
 from app_framework.olap.builder.row_formulas import split_formulas
+from app_framework.olap.cube import Cube
 from app_framework.olap.errors import TooLargeError
 from app_framework.olap.freshness import is_repeatable
 from app_framework.olap.query import CubeQuery
@@ -105,6 +107,8 @@ def prove(cube: Queryable, query: CubeQuery, coordinates: Mapping[str, object]) 
         QueryError, TooLargeError: as for drillthroughs.
         DifferentNumberError: the answer is wrong.
     """
+    if isinstance(cube, Cube):
+        query = replace(define_aliases(cube.model, query), time_zone=query.time_zone or cube.model._time_zone or None)
     if query.time_zone and OFFSET.search(json.dumps(query.to_dict(), default=str)):
         raise NoProofError("With a time zone, a proof needs filters with times of this zone, without an offset.")
     if query.fresh:  # first, because relative periods may depend on the new rows

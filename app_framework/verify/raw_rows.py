@@ -127,8 +127,9 @@ class RawRows:
             first = self.run(f"SELECT {level.column} FROM {ROWS} GROUP BY 1 ORDER BY {order} LIMIT 1")
             self.model.slicing[level] = first[0][0] if first else None
 
-    def show(self, time_zone: str = "UTC", *, keep_calendars: bool = False) -> None:
-        """Make `rows` again, with the local times of a time zone."""
+    def show(self, time_zone: str = "", *, keep_calendars: bool = False) -> None:
+        """Make `rows` again, with the local times of a time zone, by default that of the cube."""
+        time_zone = time_zone or self.model.time_zone or "UTC"
         if not keep_calendars:
             self.calendars.forget()
         sql = self._rows_sql.replace(LOCAL.format("UTC"), LOCAL.format(write_duckdb_zone(time_zone)))
@@ -139,7 +140,7 @@ class RawRows:
         batches: Iterable[ArrowBatch],
         columns: Sequence[NaiveColumn],
         computed: Mapping[str, str],
-        time_zone: str = "UTC",
+        time_zone: str = "",
     ) -> None:
         """Make `rows` from rows that have some columns already, in this order.
 

@@ -52,8 +52,8 @@ PAIR_EVERY = 5
 ZONE_EVERY = 8
 """After so many questions, they are asked in another time zone, if the model has times with a zone."""
 
-UTC: Mapping[str, str] = {}
-TIME_ZONES = (UTC, UTC, {"time-zone": "Asia/Kathmandu"}, {"time-zone": "America/Phoenix"})
+OWN_ZONE: Mapping[str, str] = {}
+TIME_ZONES = (OWN_ZONE, OWN_ZONE, {"time-zone": "Asia/Kathmandu"}, {"time-zone": "America/Phoenix"})
 """Zones that do not set their clocks back, so equal local times are equal moments."""
 
 STATEMENT_S = 10.0
@@ -95,7 +95,7 @@ class Verification:
         self._report = Report(subject.cube.name, seed)
         self._sizes: dict[str, int] = {}
         self._is_hurried = False
-        self._time_zone = UTC
+        self._time_zone = OWN_ZONE
 
     def run(self) -> Report:
         """Ask questions until one differs or the time is over."""
@@ -125,7 +125,7 @@ class Verification:
                 again = kept.copy()
             if number % ZONE_EVERY == 0 and self._has_zones():
                 self._time_zone = self._chance.choice(TIME_ZONES)
-                self._raw.show(self._time_zone.get("time-zone", "UTC"))
+                self._raw.show(self._time_zone.get("time-zone", ""))
             question: Question = again.pop() if again else self._generator.question()
             if number % AGGREGATE_EVERY == 0:
                 self._aggregate(question)
@@ -174,12 +174,12 @@ class Verification:
         """Make the next change. After the first one, all rows are there, and the model gets advice."""
         changes.pop(0)()
         self._load()
-        self._time_zone = UTC
+        self._time_zone = OWN_ZONE
         if len(changes) == 1:
             self._report.advice = [*advise(self._raw)]
 
     def _has_zones(self) -> bool:
-        """Return whether answers depend on a time zone. Times in measures of the model are always in UTC."""
+        """Return whether answers depend on a time zone. Times in measures of the model are in the cube's zone."""
         columns = self._raw.model.columns
         zoned = {name for name, column in columns.items() if column.type and column.type.family == "zoned"}
         statement = NaiveStatement(self._raw, {})

@@ -59,7 +59,7 @@ def test_a_file_opens_with_a_first_view(
     assert warned == ""
     assert told.splitlines() == [
         "sales: 399 rows, 3 columns",
-        "levels    Day (year, quarter, month, day), City",
+        "levels    Day (year, quarter, month, day), Day weekday, City",
         "measures  Amount, Rows",
         "",
         "Saved as my shop/application.yml. Start it with: cd 'my shop' && af run",

@@ -1,4 +1,4 @@
-"""What becomes of a column: a level, a part of the calendar, a sum, a mean, or nothing."""
+"""What becomes of a column: a level, a part of the calendar, a sum, or a mean."""
 
 from __future__ import annotations
 
@@ -43,20 +43,23 @@ USES = {
     "dep_delay": ([row % 97 - 20 for row in range(ROWS)], "avg"),
     "share": ([round(DRAW.random(), 3) for _ in range(ROWS)], "avg"),
     "x": ([round(DRAW.gauss(50, 4), 3) for _ in range(ROWS)], "avg"),
-    "country": (["United States"] * ROWS, "always United States"),
-    "fax": (["" if row % 100 else "1" for row in range(ROWS)], "99% missing"),
-    "nothing": ([""] * ROWS, "it has no values"),
-    "comment": (["ok" if row % 2 else "good" for row in range(ROWS)], "free text"),
-    "told": ([f"the parcel number {row} came late again" for row in range(ROWS)], "free text"),
-    "lat": ([round(DRAW.uniform(-60, 60), 4) for _ in range(ROWS)], "coordinates cannot be averaged"),
+    "country": (["United States"] * ROWS, "other"),
+    "fax": (["" if row % 100 else "1" for row in range(ROWS)], "other"),
+    "nothing": ([""] * ROWS, "other"),
+    "comment": (["ok" if row % 2 else "good" for row in range(ROWS)], "other"),
+    "told": ([f"the parcel number {row} came late again" for row in range(ROWS)], "other"),
+    "lat": ([round(DRAW.uniform(-60, 60), 4) for _ in range(ROWS)], "other"),
 }
 """Columns with their values, and the use that a person would make of them."""
 
 
 def test_a_column_is_used_as_its_name_and_values_suggest(infer: Infer) -> None:
     cube = infer(data={name: values for name, (values, _) in USES.items()}).cube
-    found: dict[str, list[str]] = {name: [reason] for name, reason in cube.omitted.items()}
-    for dimension in cube.dimensions.values():
+    others = cube.dimensions.pop("Other columns")["hierarchies"].values()
+    found: dict[str, list[str]] = {name: ["other"] for each in others for name in each["levels"]}
+    del cube.dimensions["Column values"]
+    for heading, each in cube.dimensions.items():
+        dimension = each["hierarchies"][heading] if "hierarchies" in each else each
         if "date" in dimension:
             text = str(dimension["date"])
             found.setdefault(re.sub(r'strptime\("|",.*', "", text), []).append(f"date {text}")
@@ -70,9 +73,10 @@ def test_a_column_is_used_as_its_name_and_values_suggest(infer: Infer) -> None:
     assert {name: ", ".join(found.get(name, [])) for name in USES} == {name: use for name, (_, use) in USES.items()}
 
 
-def test_row_numbers_are_left_out_only_as_the_first_column(infer: Infer) -> None:
+def test_row_numbers_are_set_aside_only_as_the_first_column(infer: Infer) -> None:
     numbers = range(1, ROWS + 1)
-    assert infer(data={"": numbers, "colour": COLOURS}).cube.omitted == {"column0": "numbers the rows"}
+    cube = infer(data={"": numbers, "colour": COLOURS}).cube
+    assert [*cube.dimensions, *cube.measures] == ["Colour", "Other columns", "data"]
     assert "sum" in infer(data={"colour": COLOURS, "steps": numbers}).cube.measures["steps"]
 
 
@@ -106,16 +110,25 @@ def test_dates_are_only_as_fine_as_the_data(infer: Infer) -> None:
 
 
 def test_formats_follow_the_size_of_the_numbers(infer: Infer) -> None:
-    values = {"rate": 0.25, "temp": 21.5, "altitude": 4_321.5, "fee": 1.25, "length": 3.21}
+    values = {
+        "share": 0.25,
+        "price": 0.645,
+        "dose": 0.002,
+        "temp": 21.5,
+        "altitude": 4_321.5,
+        "fee": 1.25,
+        "length": 3.21,
+    }
     columns = {name: [value * (1 + row % 3 / 10) for row in range(ROWS)] for name, value in values.items()}
     measures = infer(data=columns).cube.measures
     formats = {name.removeprefix("avg_"): measure["format"] for name, measure in measures.items()}
     assert formats == {
-        "data": "#,##0", "rate": "0.0%", "temp": "0.0", "altitude": "#,##0", "fee": "#,##0.00", "length": "0.00"
+        "data": "#,##0", "share": "0.0%", "price": "#,##0.000", "dose": "#,##0.00000",
+        "temp": "0.0", "altitude": "#,##0", "fee": "#,##0.00", "length": "0.00"
     }  # fmt: skip
 
 
 def test_lists_and_structures_are_left_out(tmp_path: Path) -> None:
     file = tmp_path / "data.json"
     file.write_text(json.dumps([{"colour": colour, "tags": [{"a": 1}]} for colour in COLOURS]))
-    assert open_files(file).cube.omitted == {"tags": "lists and structs cannot be members"}
+    assert open_files(file).cube.omitted == {"tags": "values of type struct(a ubigint)[] cannot be grouped"}

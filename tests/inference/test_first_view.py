@@ -33,12 +33,12 @@ def test_few_rows_prove_no_hierarchy(infer: Infer) -> None:
 
 def test_years_come_first(infer: Infer) -> None:
     cube = infer(data={"city": CITY, "region": REGION, "sold": dates(5), "amount": AMOUNT}).cube
-    assert list(cube.dimensions) == ["Sold", "Region"]
+    assert list(cube.dimensions) == ["Sold", "Region", "Column values"]
 
 
 def test_months_come_first_within_one_year(infer: Infer) -> None:
     cube = infer(data={"city": CITY, "sold": dates(1)}).cube
-    assert list(cube.dimensions["Sold"]["levels"].values()) == ["year", "month", "day"]
+    assert list(cube.dimensions["Sold"]["hierarchies"]["Sold"]["levels"].values()) == ["year", "month", "day"]
     assert next(iter(cube.dimensions)) == "Sold"
 
 

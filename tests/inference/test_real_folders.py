@@ -129,7 +129,8 @@ def test_only_amounts_are_summed(infer: Infer) -> None:
     shares = {"Total reached": [f"{row % 97}.5%" for row in range(300)]}
     cube = infer(data=dict.fromkeys([*others, *amounts], spread) | shares).cube
     assert {each["sum"].strip('"') for each in cube.measures.values() if "sum" in each} == set(amounts)
-    assert cube.omitted == {"column0": "numbers the rows"}
+    assert cube.measures["avg_Total_reached"]["format"] == "0.0%"
+    assert [*cube.dimensions["Other columns"]["hierarchies"]] == ["Column0"]
 
 
 @pytest.mark.slow
@@ -144,5 +145,6 @@ def test_a_wide_file_opens_within_a_small_memory_limit(tmp_path: Path, missing: 
 def test_dates_of_eight_digits_are_a_calendar(infer: Infer) -> None:
     days = [20240105 + row % 12 * 100 + row % 20 for row in range(60)]
     cube = infer(data={"day": days, "sent": [day + 50 for day in days]}).cube
-    assert cube.dimensions["Day"]["levels"] == {"day_year": "year", "day_month": "month", "day_day": "day"}
+    levels = cube.dimensions["Day"]["hierarchies"]["Day"]["levels"]
+    assert levels == {"day_year": "year", "day_month": "month", "day_day": "day"}
     assert "avg_sent" in cube.measures

@@ -50,7 +50,8 @@ def test_it_shows_the_same_with_any_names(tmp_path: Path) -> None:
     assert str(tmp_path) not in saved.read_text(encoding="utf-8")
     fields, answer = shown(ContextRunner(AUTO).directory(saved.parent))
     assert (fields, answer) == shown(opened)
-    assert len(fields["measures"]) + len(fields["dimensions"]) == len(NAMES) + 1
+    assert sum(len(each["hierarchies"]) for each in fields["dimensions"]) == len(NAMES)
+    assert len(fields["measures"]) == len(NAMES) // 3 + 1
     assert len(answer) == 7
 
 
@@ -92,10 +93,18 @@ schemas:
         dimensions:
           City:    # 2 distinct values
             levels: {city: {column: city, caption: City}}
+          Column values:    # to group and filter by the names of columns
+            hierarchies:
+              Amount values:
+                levels: {amount_values: {expression: amount, caption: Amount values, visible: false}}
+          Other columns:    # not a part of the first view
+            hierarchies:
+              Land:
+                levels: {land: {column: land, caption: Land}}
         measures:
           amount: {sum: amount, caption: Amount, format: "#,##0"}    # its name suggests that it can be summed
           sales: {count: "*", caption: Rows, format: "#,##0"}    # the rows
-# Left out: land (always DE)
+        aliases: {amount: amount_values}
 """
     )
 

@@ -48,10 +48,33 @@ def test_names_agree_without_prefixes_and_with_the_name_of_the_table(infer: Infe
     )  # fmt: skip
     assert references(application) == {"lines.l_order_id -> orders.id"} | {"orders.customer -> customers.customer_id"}
     cube = application.cube
-    assert cube.dimensions["Placed"]["date"] == "orders.placed"
+    assert cube.dimensions["Placed"]["hierarchies"]["Placed"]["date"] == "orders.placed"
     assert cube.dimensions["Customer"]["hierarchies"]["Customer country"]["levels"] == {
         "customer_country": {"column": "orders.customers.country", "caption": "Customer country"}
     }
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("own", ["id", "code", "Row ID"])
+def test_own_ids_are_not_joined_even_with_a_duplicate(infer: Infer, own: str) -> None:
+    application = infer(
+        raw_payments={own: [1, *range(1, 40)], "order": [1 + row * 7 % 30 for row in range(40)]},
+        raw_orders={own: range(1, 31), "user_id": [1 + row % 9 for row in range(30)]},
+        raw_customers={own: range(1, 26), "city": ["Ulm"] * 25},
+    )
+    joins = [(each.reference.source_columns, each.reference.target) for each in application.references]
+    assert joins == [(("order",), "raw_orders")]
+
+
+@pytest.mark.slow
+def test_a_column_that_is_unique_by_chance_is_no_target(infer: Infer) -> None:
+    cities = ["Ulm", "Hof", "Kiel"]
+    application = infer(
+        customers={"customer_id": range(30), "city": cities * 10, "region_id": [1, 2, 3] * 10},
+        stores={"store_id": range(3), "city": cities, "region_id": [1, 2, 3]},
+        regions={"region_id": [1, 2, 3], "name": ["a", "b", "c"]},
+    )
+    assert {each.reference.target for each in application.references} == {"regions"}
 
 
 def test_numbers_never_match_by_content_alone(infer: Infer) -> None:

@@ -214,9 +214,7 @@ def test_an_ambiguous_file_is_refused_with_the_argument_that_decides_it() -> Non
         (["books.csv"], {}, "books.csv"),
         ([TRADES], {"keys": {"trades": "trade"}}, "the tables are data"),
         ([TRADES], {"references": "data.owner -> books.code"}, "books"),
-        ([pd.DataFrame({"mixed": [1, "a"]})], {}, "column mixed"),
-        ([pd.DataFrame({"wait": pd.to_timedelta([1], "s")})], {}, "total_seconds"),
-        ([pd.DataFrame({"at": pd.to_datetime([1], unit="ns", utc=True)})], {}, "finer than microseconds"),
+        ([pd.DataFrame({"empty": [{}]})], {}, "no columns. 'empty' cannot be read"),
     ],
 )
 def test_mistakes_are_explained(unnamed: list[object], named: dict[str, Any], message: str) -> None:

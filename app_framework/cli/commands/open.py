@@ -31,6 +31,13 @@ EXAMPLE = "Examples: af open sales.csv    af open data/    af open orders.parque
 @click.command("open", epilog=EXAMPLE, **TAKES_SETTINGS)
 @click.argument("words", nargs=-1, required=True, type=click.UNPROCESSED, metavar="FILE… [--KEY=VALUE]...")
 @SET
+@click.option(
+    "--reference",
+    "references",
+    metavar="JOIN",
+    multiple=True,
+    help='Join two tables, as in "orders.user_id -> customers.id". Can be repeated.',
+)
 @click.option("--save", metavar="DIR", type=_FOLDER, help="Save an application in DIR, to start with `af run`.")
 @click.option("--overwrite", is_flag=True, help="Replace the application in DIR.")
 @click.option("--no-browser", is_flag=True, help="Do not open the browser.")
@@ -45,6 +52,7 @@ EXAMPLE = "Examples: af open sales.csv    af open data/    af open orders.parque
 def command(
     words: tuple[str, ...],
     settings: tuple[str, ...],
+    references: tuple[str, ...],
     save: Path | None,
     overwrite: bool,
     no_browser: bool,
@@ -74,7 +82,9 @@ def command(
     tables = opened.tables
     sizes = _sizes(tables)
     with TemporaryDirectory(prefix="af-open-") as folder, collected_warnings(opened) as warnings:
-        config = write_configuration(tables, Path(folder), _free_port() if port is None else port, _find_views(files))
+        config = write_configuration(
+            tables, Path(folder), _free_port() if port is None else port, _find_views(files), references
+        )
         run_in_foreground(
             Selection(settings=options, config=config, debug=debug),
             ready_file,

@@ -267,6 +267,9 @@ def _json(value: object) -> Json:
 def _undistributable(model: CubeModel, definition: CubeDefinition, concealed: Concealed) -> Iterator[ModelProblem]:
     from app_framework.olap.partial.plan_splitter import distributable
 
+    if definition.time_zone:
+        text = "a distributed cube has no time zone of its own. Remove it, and give queries a `time-zone`."
+        yield ModelProblem((*definition.path, "time-zone"), "NOT_DISTRIBUTABLE", text)
     for written in definition.measures:
         if written.name not in concealed.measures:
             reason = distributable(model.measures[written.name], model.measures)

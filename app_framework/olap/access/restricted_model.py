@@ -226,8 +226,9 @@ class _PartReader:
             alike = {level.full_name for level in model.levels if level.sql in same}
             hierarchies |= found
             levels |= alike
-            measures |= {name} & {*model.measure_names}
-            if not (found or alike or name in model.measure_names):
+            own = {model._resolve_measure(name)} & {*model.measure_names}
+            measures |= own
+            if not (found or alike or own):
                 self._unknown(name)
         concealed = Concealed(frozenset(hierarchies), levels=frozenset(levels))
         while True:

@@ -105,6 +105,7 @@ class ModelBuilder:
                 text = f"there are two cubes called {cube.name!r}; a cube's name is unique in the application."
                 self._reader.add(cube.path, "DUPLICATE_CUBE", text, of_key=True)
             names.add(cube.name)
+            self._reader.time_zone = cube.time_zone
             if table := self._database.tables.get(cube.base):
                 whole = derive_cube(cube, table._of_source, self._database.references) if cube.auto else cube
                 whole = add_part_level(whole) if table.parts else whole
@@ -120,7 +121,7 @@ class ModelBuilder:
         """Return a model with other calendars, without reading rows. Measures that do not fit them are unavailable."""
         cube = model.definition
         assert cube is not None, "a model that was built has a definition"
-        self._reader.checks_rows = False
+        self._reader.checks_rows, self._reader.time_zone = False, cube.time_zone
         rows, trees = self._with_trees(cube, self._rows_of(self._database.tables[cube.base]))
         built = _CubeBuilder(cube, self._database, self._aggregations, self._reader, rows, trees, roles).build()
         reason = " ".join(["the rows of the calendar table do not allow it:", *(e.message for e in self.problems)])
@@ -179,6 +180,7 @@ class _CubeBuilder:
 
             self._dimensions.measured = OriginFinder(cube, self._draft, self.reader).found()
         self._check_calendars()
+        self._check_aliases()
         model = self._model()
         if self.database._widenings:
             from app_framework.olap.builder.widened_columns import check_widened_columns  # few starts widen a column
@@ -195,6 +197,20 @@ class _CubeBuilder:
                 path = (*self.cube.path, "calendars", position)
                 self.reader.add(path, "UNKNOWN_TABLE", text, near_matches(name, known), word=name)
 
+    def _check_aliases(self) -> None:
+        levels = Counter(level.name for level in self.cube.levels)
+        measures = Counter({*(measure.name for measure in self.cube.measures), *self.cube.refused})
+        for alias, names in self.cube.aliases:
+            path = (*self.cube.path, "aliases", alias)
+            for name in (each for each in names if each not in levels and each not in measures):
+                text = f"cube {self.cube.name!r} has no level or measure {name!r}."
+                self.reader.add(path, "UNKNOWN_NAME", text, near_matches(name, [*levels, *measures]), word=name)
+            if alias == RESERVED or not alias.strip():
+                self.reader.add(path, "RESERVED_NAME", f"the name {alias!r} cannot be used.", of_key=True)
+            for kind, known in (("level", levels), ("measure", measures)):
+                if sum(known[name] for name in (alias, *names)) > 1:
+                    self.reader.add(path, "DUPLICATE_NAME", f"{alias!r} would stand for several {kind}s.", of_key=True)
+
     def _model(self) -> CubeModel:
         """Return the dimensions and measures."""
         cube = self.cube
@@ -205,6 +221,11 @@ class _CubeBuilder:
         outline = CubeModel(
             cube.name, self._joins, dimensions, MappingProxyType({}), cube.schema, cube.caption, cube.description
         )
+        aliases: dict[str, list[str]] = {}
+        for alias, names in cube.aliases:
+            for name in names:
+                aliases.setdefault(name, []).append(alias)
+        outline = replace(outline, _aliases=aliases, _time_zone=cube.time_zone)
         return replace(outline, measures=MappingProxyType(self._measures(outline, {})), _roles=roles)
 
     def _draft(self, measured: Origins) -> tuple[CubeModel, bool]:

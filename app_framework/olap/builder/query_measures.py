@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from app_framework._internal.recent import RecentValues
 from app_framework.database.errors import ModelProblem
+from app_framework.database.model.quoting import quote
 from app_framework.errors import near_matches
 from app_framework.olap.builder.computed_levels import EXPRESSION, LevelComputer, with_computed
 from app_framework.olap.builder.cube_builder import ModelBuilder
@@ -77,7 +78,7 @@ class DefinedMeasures:
         """
         if not query.define:
             return self.model, ()
-        zone = query.time_zone or ""
+        zone = query.time_zone or self.model._time_zone
         key = json.dumps([query.to_dict()["define"], zone], sort_keys=True, default=str)
         if (known := self._models.get(key)) is not None:
             return known
@@ -173,6 +174,16 @@ class DefinedMeasures:
             return None
         text = f"`{measure.kind}` {ONLY_IN_MODELS[measure.kind]}; only the model of the cube can have such a measure."
         return ModelProblem(measure.path, "NOT_IN_QUERIES", text)
+
+
+def define_aliases(model: CubeModel, query: CubeQuery) -> CubeQuery:
+    """Return a query that defines the aliases of measures that it names, so that its answer has these names."""
+    formulas = {
+        name: {"formula": quote(own), **({"format": pattern} if (pattern := model.measures[own].format) else {})}
+        for name in (*query.measures, *query.having)
+        if name not in query.define and (own := model._resolve_measure(name)) != name
+    }
+    return query._copy_with(define={**query.define, **formulas}) if formulas else query
 
 
 def _query_problem(problem: ModelProblem, unavailable: Mapping[str, str]) -> QueryProblem:

@@ -19,7 +19,7 @@ Body = Mapping[str, object]
 
 _TOKEN = re.compile(
     r"""'[^']*'|"[^"]*"|--[^\n]*|/\*.*?(?:\*/|$)|[()]"""
-    r"|(?<![\w.])(?P<kind>sum|avg|average|min|max|median|stddev|variance|count|count_distinct)\s*\(",
+    r"|(?<![\w.])(?P<kind>sum|avg|average|mean|min|max|median|stddev|variance|count|count_distinct)\s*\(",
     re.IGNORECASE | re.DOTALL,
 )
 _DISTINCT = re.compile(r"distinct\b\s*", re.IGNORECASE)
@@ -85,5 +85,5 @@ def _find_calls(text: str) -> Iterator[_Call]:
             kind, argument = opening["kind"].lower(), text[opening.end() : token.start()].strip()
             if kind == "count" and (distinct := _DISTINCT.match(argument)):
                 kind, argument = "count_distinct", argument[distinct.end() :]
-            yield _Call(opening.start(), token.end(), {"avg" if kind == "average" else kind: argument})
+            yield _Call(opening.start(), token.end(), {"avg" if kind in ("average", "mean") else kind: argument})
             opening = None

@@ -78,13 +78,14 @@ def type_in(description: Mapping[str, Any], name: str) -> str:
     if name == BRANCH_LEVEL:
         return "string"
     for level in _levels(description):
-        if f".{level['full_name']}".endswith(f".{name}"):
+        if f".{level['full_name']}".endswith(f".{name}") or name in level.get("aliases", ()):
             return str(level["type"])
     for dimension in description["dimensions"]:
         for each in dimension["hierarchies"]:
             if each.get("tree") and name in (each["name"], f"{dimension['name']}.{each['name']}"):
                 return str(each["levels"][0]["type"])
-    return next((str(measure["type"]) for measure in description["measures"] if measure["name"] == name), "")
+    measures = (each for each in description["measures"] if name in (each["name"], *each.get("aliases", ())))
+    return next((str(measure["type"]) for measure in measures), "")
 
 
 def _levels(description: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:

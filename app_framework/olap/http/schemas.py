@@ -213,6 +213,7 @@ class Level(Shown):
     type: Annotated[str, about("`string`, `int64`, `decimal(38,2)`, `date`, `timestamp[UTC]`, …")]
     order: Annotated[str | None, about("Order of its members, if it is not that of the values: `by month`.")]
     expression: Annotated[str, about("The column or expression that it is made of.")]
+    aliases: NotRequired[Annotated[list[str], about("Further names that queries may use.")]]
     calendar: NotRequired[Annotated[str, about("Of a level of time: where its members in the calendar come from.")]]
 
 
@@ -251,6 +252,7 @@ class Measure(Shown):
     kind: Annotated[str, about("`sum`, `count`, …, `formula`.")]
     expression: Annotated[str, about("The column, expression or formula that it is made of.")]
     partial: Partial
+    aliases: NotRequired[Annotated[list[str], about("Further names that queries may use.")]]
     applications: NotRequired[Annotated[list[str], about("Of a query cube: the applications that have it.")]]
 
 
@@ -263,6 +265,7 @@ class Cube(Described):
     model: Annotated[str, about("Fingerprint of the model, which changes with it.")]
     dimensions: list[Dimension]
     measures: list[Measure]
+    time_zone: NotRequired[Annotated[str, about("Time zone of queries that name none, if it is not UTC.")]]
     application: NotRequired[Annotated[str, about("Of a data cube.")]]
     state: NotRequired[Annotated[str, about("Of a data cube: `joined` or `stopped`.")]]
     placement: NotRequired[Annotated[dict[str, Any], about("Over a placed table: the nodes with each part.")]]

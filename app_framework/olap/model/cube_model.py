@@ -84,6 +84,9 @@ class CubeModel:
     # names that queries cannot use now, each with the reason, as a sentence
     unavailable: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
     _roles: CalendarRoles | None = field(default=None, repr=False, compare=False)
+    # the further names of each level and measure that has some
+    _aliases: Mapping[str, Sequence[str]] = field(default_factory=dict, repr=False, compare=False)
+    _time_zone: str = field(default="", repr=False, compare=False)  # of queries that name none; empty for UTC
     _levels: Mapping[str, tuple[Level, ...]] = field(init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:
@@ -125,7 +128,26 @@ class CubeModel:
 
     def find_levels(self, name: str) -> tuple[Level, ...]:
         """Return the levels with a name: one, none or several."""
-        return self._levels.get(name, ())
+        if name in self._levels or not self._aliases:
+            return self._levels.get(name, ())
+        return tuple(level for level in self.levels if self._find_alias(level, name))
+
+    def _find_alias(self, level: Level, written: str) -> str:
+        """Return the alias by which a name refers to a level, also behind its hierarchy; "" if there is none."""
+        for alias in self._aliases.get(level.name, ()):
+            if written in (alias, f"{level.hierarchy}.{alias}", f"{level.dimension}.{level.hierarchy}.{alias}"):
+                return alias
+        return ""
+
+    def _resolve_measure(self, name: str) -> str:
+        """Return the measure for which an alias stands. Any other name is returned as it is."""
+        if name in self.measures:
+            return name
+        return next((own for own, aliases in self._aliases.items() if name in aliases and own in self.measures), name)
+
+    def _is_spare(self, level: Level) -> bool:
+        """Return whether a level only answers to an alias, while browsers show its column through other fields."""
+        return not level.visible and level.name in self._aliases
 
     def find_hierarchies(self, name: str) -> tuple[Hierarchy, ...]:
         """Return the hierarchies with a name of the form ``Hierarchy`` or ``Dimension.Hierarchy``."""
@@ -152,6 +174,8 @@ def unknown_measure(model: CubeModel, name: str) -> tuple[str, tuple[str, ...]]:
     if name in model.unavailable:
         return model.unavailable[name], ()
     text = f"cube {model.name!r} has no measure {name!r}."
+    if (own := model._resolve_measure(name)) != name:
+        return f"{text} It is an alias, which only `measures` and `having` take.", (own,)
     if model.find_levels(name):
         return f"{text} It is a level: write it in `levels`.", ()
     near = near_matches(name, model.measure_names)
@@ -462,6 +486,8 @@ def fingerprint(model: CubeModel) -> str:
     text = f"{__version__}{_write_parts(model, {})}"
     if model.definition is not None and model.definition.calendars is not None:
         text += repr(sorted(model.definition.calendars))
+    if model._aliases or model._time_zone:
+        text += repr((model._aliases, model._time_zone))
     return blake2b(text.encode("utf-8", "surrogatepass"), digest_size=16).hexdigest()
 
 
@@ -499,21 +525,26 @@ def describe_model(model: CubeModel) -> dict[str, object]:
         "description": model.description,
         "schema": model.schema,
         "base": model.joins.base.name,
-        "dimensions": [_dimension(dimension) for dimension in model.dimensions],
-        "measures": [_measure(model.measures[name]) for name in model.measure_names],
+        "dimensions": [_dimension(dimension, model) for dimension in model.dimensions],
+        "measures": [_measure(model.measures[name]) | _describe_aliases(model, name) for name in model.measure_names],
+        **({"time_zone": model._time_zone} if model._time_zone else {}),
     }
 
 
-def _dimension(dimension: Dimension) -> dict[str, object]:
+def _describe_aliases(model: CubeModel, name: str) -> dict[str, object]:
+    return {"aliases": [*model._aliases[name]]} if name in model._aliases else {}
+
+
+def _dimension(dimension: Dimension, model: CubeModel) -> dict[str, object]:
     return {
         "name": dimension.name,
         "caption": dimension.caption or dimension.name,
         "description": dimension.description,
-        "hierarchies": [_hierarchy(hierarchy) for hierarchy in dimension.hierarchies],
+        "hierarchies": [_hierarchy(hierarchy, model) for hierarchy in dimension.hierarchies],
     }
 
 
-def _hierarchy(hierarchy: Hierarchy) -> dict[str, object]:
+def _hierarchy(hierarchy: Hierarchy, model: CubeModel) -> dict[str, object]:
     return {
         "name": hierarchy.name,
         "caption": hierarchy.caption or hierarchy.name,
@@ -522,7 +553,7 @@ def _hierarchy(hierarchy: Hierarchy) -> dict[str, object]:
         "visible": hierarchy.visible,
         "slicing": hierarchy.slicing,
         "default": hierarchy.default,
-        "levels": [_level(level) for level in hierarchy.levels],
+        "levels": [_level(level) | _describe_aliases(model, level.name) for level in hierarchy.levels],
         **({"tree": True} if hierarchy.tree else {}),
     }
 

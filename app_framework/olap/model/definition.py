@@ -139,6 +139,8 @@ class CubeDefinition:
         auto: whether levels and measures are derived from the base table, in addition to the declared ones.
         flat: has no effect.
         calendars: the referenced tables that are calendars; None to recognise them by their rows and names.
+        aliases: further names that queries may use, each with the level or measure that it stands for, or one of each.
+        time_zone: the time zone of queries that name none; an empty text for UTC.
 
     >>> CubeDefinition.of("flights", base="flights", dimensions={"Carrier": ["carrier"]},
     ...                   measures={"flights": {"count": "*"}})
@@ -159,6 +161,8 @@ class CubeDefinition:
     aggregates: AggregatesDefinition = AggregatesDefinition()
     flat: bool = False
     calendars: tuple[str, ...] | None = None
+    aliases: tuple[tuple[str, tuple[str, ...]], ...] = ()
+    time_zone: str = ""
 
     @property
     def levels(self) -> tuple[LevelDefinition, ...]:
@@ -237,13 +241,22 @@ def _read(
     *,
     auto: bool,
 ) -> CubeDefinition:
+    document: dict[str, object] = {"dimensions": dimensions, "measures": measures, "caption": caption}
+    document |= {} if calendars is None else {"calendars": calendars}
+    document |= {"description": description, "auto": auto, "aggregates": aggregates, "facts": facts}
+    return read_cube(name, base, document)
+
+
+def read_cube(name: str, base: str, document: Mapping[str, object]) -> CubeDefinition:
+    """Return a cube that is written as in a configuration.
+
+    Raises:
+        ModelError: a value has the wrong shape.
+    """
     # The reader creates these classes, so it can be imported only after they are defined.
     from app_framework.olap.model.reader import ModelReader
 
     reader = ModelReader()
-    document: dict[str, object] = {"dimensions": dimensions, "measures": measures, "caption": caption}
-    document |= {} if calendars is None else {"calendars": calendars}
-    document |= {"description": description, "auto": auto, "aggregates": aggregates, "facts": facts}
     cube = reader.cube(name, document, base, ("cubes", name), ("cubes", name, "base"))
     if reader.problems or cube is None:
         raise ModelError(reader.problems)

@@ -17,6 +17,8 @@ CATALOG = {"cubes": "Names of the cubes in this catalog, or `all`."}
 CUBE = {
     "aggregates": "Precomputed cells: `auto` chooses them from the queries, `none` keeps none, or list their levels.",
     "auto": "Derives further levels and measures from the columns of the base table.",
+    "aliases": "Further names for queries, each with the level or measure that it stands for, or one of each.",
+    "time-zone": "Time zone of queries that name none, such as Europe/Vienna. Default: UTC.",
     "calendars": "The referenced tables that are calendars. By default, their rows and names decide.",
     "dimensions": "Dimensions by name, by which queries group and filter: `Place: [country, city]`.",
     "facts": "Has no effect.",

@@ -38,7 +38,8 @@ def find_hidden_columns(model: CubeModel) -> set[ColumnKey]:
     """
     fields = [*list_field_columns(model)]
     hidden: set[ColumnKey] = set()
-    for group in (fields, [each for each in fields if each.is_plain]):
+    spare = {level.name for level in model.levels if model._is_spare(level)}
+    for group in (fields, [each for each in fields if each.is_plain and each.name not in spare]):
         shown = {column for each in group if each.visible for column in each.columns}
         others = {column for each in group if not each.visible for column in each.columns}
         hidden |= _add_equal_keys(model.joins, others) - _add_equal_keys(model.joins, shown)

@@ -29,6 +29,7 @@ from app_framework.olap.model.definition import (
 )
 from app_framework.olap.model.language import FORMS, SIGNS, Form
 from app_framework.olap.model.tree import DEPTH_MAX
+from app_framework.olap.query import is_time_zone
 
 TEXTS = ("caption", "description")
 """The keys that every part of a model may have."""
@@ -106,7 +107,7 @@ def lacks(document: object, key: str) -> bool:
     return not any(near_matches(str(other), (key,)) for other in document if other != key)
 
 
-CUBE_KEYS = ("auto", "dimensions", "measures", "aggregates", "calendars", "facts", *TEXTS)
+CUBE_KEYS = ("auto", "dimensions", "measures", "aggregates", "calendars", "facts", "aliases", "time-zone", *TEXTS)
 
 
 def read_model(
@@ -192,7 +193,28 @@ class ModelReader(ShapeReader):
             self._aggregates(entries, (*path, "aggregates")),
             self._flat(entries, (*path, "facts")),
             self._read_calendars(entries, (*path, "calendars")),
+            tuple(self._read_aliases(entries, path).items()),
+            self._read_time_zone(entries, path),
         )
+
+    def _read_aliases(self, entries: Mapping[str, object], path: ConfigurationPath) -> dict[str, tuple[str, ...]]:
+        aliases = {}
+        for alias, value in self.entries(entries, "aliases", path).items():
+            names = tuple(value) if isinstance(value, list | tuple) else (value,)
+            if names and all(isinstance(name, str) for name in names):
+                aliases[alias] = names
+            else:
+                text = "an alias has the name of a level or a measure, or a list with one of each."
+                self.add((*path, "aliases", alias), "INVALID_SHAPE", text)
+        return aliases
+
+    def _read_time_zone(self, entries: Mapping[str, object], path: ConfigurationPath) -> str:
+        zone = self.text(entries, "time-zone", path)
+        if zone is None or is_time_zone(zone):
+            return zone or ""
+        text = f"there is no time zone {zone!r}; write one such as Europe/Vienna."
+        self.add((*path, "time-zone"), "INVALID_SHAPE", text)
+        return ""
 
     def _read_calendars(self, entries: Mapping[str, object], path: ConfigurationPath) -> tuple[str, ...] | None:
         value = entries.get("calendars")
@@ -486,6 +508,9 @@ class MeasureReader(ShapeReader):
         if not isinstance(document, Mapping):
             self.add(path, "INVALID_SHAPE", f"measure {name!r} is written `{{sum: column}}` or `{{formula: …}}`.")
             return None
+        if "mean" not in self._aggregations and "avg" not in document:  # the word of pandas and Polars
+            document = {"avg" if key == "mean" else key: value for key, value in document.items()}
+            document |= {"aggregate": "avg"} if document.get("aggregate") == "mean" else {}
         kind = self._kind(name, document, path)
         if kind is None:
             return None

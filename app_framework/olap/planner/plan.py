@@ -398,7 +398,8 @@ class _Planner:
         self._query = query
         self._known = tuple(known)
         self._problems = ProblemList(known)
-        self._zone = "" if query.time_zone in (None, *UTC_NAMES) else str(query.time_zone)
+        zone = query.time_zone or model._time_zone
+        self._zone = "" if zone in UTC_NAMES else zone
         self._names = NameReader(model, self._add, self._zone, query.define)
         self._fields: dict[Condition, str] = {}
 
@@ -495,7 +496,7 @@ class _Planner:
         if level.measured is not None:  # the rows of other members of slicing hierarchies may have none
             conditions = (*conditions, *self._slices([], []))
         joins = self._joins((key,), [*conditions], ())
-        plan = QueryPlan(self._model.name, self._model.joins, joins, conditions, (key,))
+        plan = QueryPlan(self._model.name, self._model.joins, joins, conditions, (key,), time_zone=self._zone)
         return self._with_measured(plan, (), ())
 
     def _listed(self, field: str, names: Sequence[str]) -> list[tuple[str, str]]:
@@ -568,6 +569,7 @@ class _Planner:
         names = Counter(level.name for _, _, level in found)
         seen: dict[str, str] = {}
         keys: dict[str, Level] = {}
+        aliases: dict[str, str] = {}
         for field, written, level in found:
             if level.full_name in seen:
                 text = f"{written!r} and {seen[level.full_name]!r} are the same level."
@@ -575,6 +577,8 @@ class _Planner:
                 continue
             seen[level.full_name] = written
             name = level.name if names[level.name] == 1 else written
+            if (alias := self._model._find_alias(level, written)).casefold() not in measures:
+                aliases[name] = alias
             if keys.setdefault(name, level) is not level:
                 text = f"two levels would be called {name!r}; name one of them {level.full_name!r}."
                 self._add(INVALID_QUERY, field, text)
@@ -583,7 +587,9 @@ class _Planner:
                 self._add(INVALID_QUERY, field, text)
         twins = Counter(name.casefold() for name in keys)
         return tuple(
-            Key(name, level) if twins[name.casefold()] == 1 else Key(f"#level {i} {name}", level, name)
+            Key(name, level, aliases.get(name, ""))
+            if twins[name.casefold()] == 1
+            else Key(f"#level {i} {name}", level, aliases.get(name) or name)
             for i, (name, level) in enumerate(keys.items())
         )
 

@@ -27,6 +27,7 @@ class CubeNames:
     ordered: frozenset[str]  # the columns of levels that have an order of their own
     kinds: Mapping[str, str]  # the aggregation of the measure of each column
     has_one_base: bool = True  # whether all measures are over the same rows, unlike those of several applications
+    time_zone: str = "UTC"  # of queries that name none
 
     @staticmethod
     def of(described: Mapping[str, Any]) -> CubeNames:
@@ -43,7 +44,15 @@ class CubeNames:
         columns += [CubeColumn(each["name"], each["type"], True, each["description"] or "") for each in shown]
         table = CubeTable(described["name"], tuple(columns), described["description"] or "")
         kinds = {each["name"]: each["kind"] for each in shown}
-        return CubeNames(table, levels, short, frozenset(ordered), kinds, len(described.get("applications", ())) < 2)
+        return CubeNames(
+            table,
+            levels,
+            short,
+            frozenset(ordered),
+            kinds,
+            len(described.get("applications", ())) < 2,
+            described.get("time_zone", "UTC"),
+        )
 
     def column(self, name: str) -> CubeColumn | None:
         """Return a column, None if there is none. Names without quotes may have another case."""

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from itertools import count
-from typing import Any, TypeVar
+from typing import TypeVar
 
 import duckdb
 import pyarrow as pa
@@ -119,7 +119,6 @@ class CubeResults:
         self._access = access
         self._cursor = cursor
         self._zone = name_zone(settings.get("timezone", "UTC"))
-        self._shared: dict[str, Any] = {} if self._zone == "UTC" else {"time_zone": self._zone}
         self._known: list[str] = []
         self.asked: list[ExecutedQuery] = []  # the queries of the last answer
         self._numbers = count(1)
@@ -274,7 +273,7 @@ class CubeResults:
         levels = list(dict.fromkeys(question.levels))  # different expressions can be the same after folding
         query = CubeQuery(
             measures=list(dict.fromkeys([*measures, *places])), levels=levels, where=question.where,
-            define=question.define, limit=limit, order=order, **self._shared,
+            define=question.define, limit=limit, order=order, time_zone=self._choose_zone(question),
         )  # fmt: skip
         name = question.cube.table.name
         audited = self._access.check_query(name, query)
@@ -290,6 +289,10 @@ class CubeResults:
         found = [*map(levels.index, question.levels), *(table.column_names.index(measure) for measure in measures)]
         return pa.table([table.column(place) for place in found[: len(columns)]], names=list(columns))
 
+    def _choose_zone(self, question: CubeQuestion) -> str | None:
+        """Return the zone of the connection, which decides in SQL; None if the cube has the same."""
+        return None if self._zone == question.cube.time_zone else self._zone
+
     async def _rows(self, read: CubeRead) -> pa.Table:
         """Return rows of the cube. Of its measures, only sums and counts have values."""
         cube = read.cube
@@ -302,7 +305,8 @@ class CubeResults:
         while True:
             drillthrough = Drillthrough(
                 columns=[*(cube.levels[name] for name in levels), *map(name_share, shared)], where=question.where,
-                limit=None if question.left or not read.first else read.first.count, **self._shared,
+                limit=None if question.left or not read.first else read.first.count,
+                time_zone=self._choose_zone(question),
             )  # fmt: skip
             audited = self._access.check_drillthrough(cube.table.name, drillthrough)
             try:

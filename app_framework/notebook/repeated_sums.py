@@ -1,0 +1,41 @@
+"""Warnings about sums of joined tables, which count each value once for every row that refers to it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from app_framework.inference.definitions import Definitions
+from app_framework.olap.builder.row_formulas import split_formulas
+from app_framework.olap.model.cube_model import AggregateMeasure, CubeModel
+from app_framework.olap.model.dimension import Path
+
+SUMS = frozenset({"sum", "sum_product", "square_sum", "long", "short"})
+
+
+def describe_repeated_sums(model: CubeModel, definitions: Definitions) -> Iterator[str]:
+    """Yield a warning for each sum in some definitions whose columns all lie behind one reference."""
+    for name, part in split_formulas(definitions).items():
+        measure = model.measures.get(name)
+        if not isinstance(measure, AggregateMeasure) or measure.kind not in SUMS or not measure.joins:
+            continue
+        path = min(measure.joins, key=len)
+        while any(each[: len(path)] != path for each in measure.joins):
+            path = path[:-1]
+        reference = model.joins.joins[path].reference
+        if reference is not None and _is_repeated(model, path):
+            each, keys = f"{part.owner}_each", [".".join((*path, key)) for key in reference.target_columns]
+            cure = {each: f"max({measure.text})", "total": {"per": keys, "of": each, "aggregate": "sum"}}
+            yield (
+                f"{part.owner}: {measure.kind}({measure.text}) counts a row of {reference.target} once for each row of"
+                f" {model.joins.base.name} that refers to it. To count it once, use `per`"
+                + (f": define(**{cure})" if measure.kind == "sum" else ".")
+            )
+
+
+def _is_repeated(model: CubeModel, path: Path) -> bool:
+    """Return whether several facts may lead to the same row. Keys rule this out, also for rows that are added later."""
+    for length in range(len(path)):
+        source, reference = model.joins.joins[path[:length]].table, model.joins.joins[path[: length + 1]].reference
+        if reference is None or reference.latest or not source.key or not {*source.key} <= {*reference.source_columns}:
+            return True
+    return False
