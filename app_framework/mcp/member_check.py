@@ -58,7 +58,7 @@ class MemberCheck:
     def __init__(self, manager: Manager, access: AccessCheck, cube: str, time_zone: str | None = None) -> None:
         self._manager, self._access, self._cube = manager, access, cube
         self._described: Described = manager.describe(cube)
-        self._time_zone = time_zone or self._described.get("time_zone")
+        self._time_zone = time_zone or str(self._described.get("time_zone", "")) or None
         self._levels = list(named_levels(self._described))
         self._members: dict[str, Sequence[Any]] = {}
         self._until_s = time.monotonic() + OTHER_LEVELS_S

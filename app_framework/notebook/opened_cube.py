@@ -97,7 +97,7 @@ class OpenedCube(Cube):
         *,
         where: Where | None = None,
         branch: str | None = None,
-        height: int = 640,
+        height: int = 520,
     ) -> Pivot:
         """Return the Studio's pivot table, for the last line of a cell.
 

@@ -222,6 +222,9 @@ class NaiveModel:
             if not self._is_part:
                 raise
             sql, reads, unordered = "", frozenset(), "it is computed from a hidden column"
+        kinds = (self.columns[each].type for each in reads)
+        if "timezone(" in sql and any(kind and kind.family == "zoned" for kind in kinds):  # the rows have local times
+            return NaiveLevel(name, full, hierarchy, "", reason="it converts times to a zone of its own")
         self._texts[full] = level.text
         if self._is_part and sql not in self.columns and not (len(reads) == 1 and self.is_time(*reads)):
             self._texts[full] = quote(full)

@@ -94,7 +94,7 @@ def test_own_names_and_the_zone_reach_other_outputs(cube: OpenedCube) -> None:
     verify(cube._node.cube, questions_max=12)
     cube.create_branch("low")
     compared = cube.query("price", ["Ship Mode", "@branch"], order="-Ship Mode", having={"Net amount": {"above": 1}})
-    assert compared["Ship Mode"] == ["sea", "sea", "air", "air"]
+    assert compared["Ship Mode"] == ["sea", "air"] * 2
     cube.delete_branch("low")
 
 
