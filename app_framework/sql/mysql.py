@@ -38,6 +38,10 @@ _ROLLBACK_TO = re.compile(r"ROLLBACK TO SAVEPOINT\b")
 def guard_transactions(engine: Engine, section: str) -> None:
     """Let the transactions of an engine be all or nothing, and read-only on request."""
 
+    @event.listens_for(engine, "checkout")
+    def taken(_: object, entry: ConnectionPoolEntry, _proxy: object) -> None:
+        entry.info[_WRITES] = _PendingWrites(section)  # a two-phase transaction has no event "begin"
+
     @event.listens_for(engine, "begin")
     def begun(connection: Connection) -> None:
         connection.info[ROLLED_BACK_BY], connection.info[_WRITES] = None, _PendingWrites(section)
@@ -85,7 +89,7 @@ def guard_transactions(engine: Engine, section: str) -> None:
 
     @event.listens_for(engine, "rollback")
     def rolling_back(connection: Connection) -> None:
-        if not connection.invalidated and _WRITES in connection.info:
+        if not connection.invalidated:
             with suppress(connection.dialect.loaded_dbapi.Error):
                 connection.info[_WRITES].ask_server(connection)  # for the log
 

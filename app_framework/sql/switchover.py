@@ -9,6 +9,7 @@ from __future__ import annotations
 import math
 import socket
 import time
+from collections.abc import Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass
 from logging import getLogger
@@ -102,7 +103,9 @@ class ServerRole:
         return check.time_s > self._doubted_s and time.monotonic() - check.time_s < max(lasts_s, CHECK_EVERY_S)
 
     def _query_role(self, connection: Any) -> bool:
-        with closing(connection.cursor()) as cursor:
+        flags: Sequence[object] = ()
+        # Other servers speak these protocols without having the setting. A lost connection fails with the rollback.
+        with suppress(Exception), closing(connection.cursor()) as cursor:
             cursor.execute(_ROLE_QUERIES[self._url.get_backend_name()])
             (flags,) = cursor.fetchall()
         connection.rollback()

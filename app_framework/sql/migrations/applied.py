@@ -86,7 +86,8 @@ class AppliedMigrations:
             if not self._has_table():
                 table.create(connection)
                 if connection.dialect.name == "postgresql":  # applications often run as another user than migrations
-                    connection.execute(sa.DDL("GRANT SELECT ON %(fullname)s TO PUBLIC").against(table))
+                    name = connection.dialect.identifier_preparer.format_table(table)
+                    connection.exec_driver_sql(f"GRANT SELECT ON {name} TO PUBLIC")
             if undone := self._recorded.keys() - self.done:
                 connection.execute(table.delete().where(self._is_ours, table.c.revision.in_(undone)))
             if new := sorted(self.done - self._recorded.keys()):

@@ -13,7 +13,7 @@ from typing import Any
 from sqlalchemy import Connection, NullPool, create_engine, event
 
 from app_framework.sql.errors import MigrationError
-from app_framework.sql.migrations.reflection import VERSION_TABLE
+from app_framework.sql.migrations.applied import VERSION_TABLE
 from app_framework.sql.migrations.sql_text import quote
 
 _READS = ("SELECT", "BEGIN", "COMMIT", "PRAGMA DATABASE_LIST", "PRAGMA MAIN.", "PRAGMA TEMP.", "EXPLAIN")
