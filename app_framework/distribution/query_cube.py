@@ -151,6 +151,7 @@ class QueryCube(BaseCube, Forwarder):
         self._running = AsyncExitStack()
         self._looked_up = list_lookup_tables(own_measures(self.measures, (), []))
         self._own: OwnNode | None = None
+        self._is_copied = False  # whether other nodes answer for it while its own data cubes are loading
         self._guard = WriteGuard(self._rules)
         self._shared: SharedTables | None = None  # in an application with placement, unless it has declared data cubes
 
@@ -608,9 +609,10 @@ class QueryCube(BaseCube, Forwarder):
         from app_framework.distribution.model.federated_model import FederatedModel
 
         inherited = self._own.list_measures(topology) if self._own else []
+        loading = self._own.list_cubes() if self._own and self._is_copied and not topology.is_complete else ()
         return FederatedModel.of(
             self.name,
-            topology.outlines,
+            {**{each.application: each.outline for each in loading}, **topology.outlines},
             measures=self.measures,
             dimensions=self.dimensions,
             inline=self._inline,

@@ -57,6 +57,8 @@ class CubeCopies:
         self._tables = sorted(tables)
         self.copied = {name: copy for name in self._tables if (copy := self.database.tables[name]._copy)}
         self.nodes = list_common_nodes(each.nodes for each in self.copied.values())
+        if self._query_cube is not None:
+            self._query_cube._is_copied = bool(self.copied)
         self._last = ""
         self._parts = RecentValues[str, Queryable](SEEN_MAX)
 
