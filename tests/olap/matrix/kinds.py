@@ -307,6 +307,28 @@ def restricted_placed(shop):
         yield subject.load().restrict()
 
 
+def copy_orders(settings, nodes):
+    return settings | {"distribution": {"placement": {"orders": {"nodes": [*nodes], "copies": "all"}}}}
+
+
+@kind(marks=None)
+def whole_copy(shop):
+    with start_cluster(shop, copy_orders(shop.configure(), "abc"), [*"abc"]) as subject:
+        yield subject.load()
+
+
+@kind()
+def copy_of_another_node(shop):
+    with start_cluster(shop, copy_orders(shop.configure(), "bc"), [*"abc"]) as subject:
+        yield subject.load()
+
+
+@kind(marks=None)
+def restricted_copy_of_another_node(shop):
+    with start_cluster(shop, add_rule(copy_orders(shop.configure(regions=WITH_SECRET), "bc")), [*"abc"]) as subject:
+        yield subject.load().restrict()
+
+
 @kind(family="query cube", marks=None)
 def fact_tables(shop):
     settings = shop.configure(cube="part") | {"distribution": {"query-cubes": {"sales": {"cubes": ["part", "goals"]}}}}
