@@ -120,6 +120,26 @@ def test_an_incomplete_month_is_marked_and_meets_the_same_days(js: Evaluate, cub
     assert compare(js, cube, "", "this month")["rows"] == {"": [1_000, 1_000, 0, 0]}
 
 
+@pytest.mark.parametrize(
+    ("cube", "rows", "days", "where", "marked"),
+    [
+        ("sales", "month", None, {}, []),
+        ("columns", "month", None, {}, []),
+        ("weeks", "week", None, {}, []),
+        ("fiscal", "quarter", None, {}, []),
+        ("sales", "month year", None, {}, ["2/2023", "6/2025"]),
+        ("sales", "month", "this year", {}, ["6"]),
+        ("sales", "month", None, {"year": 2023}, ["2"]),
+    ],
+)
+def test_a_sum_over_several_years_is_not_incomplete(
+    js: Evaluate, cube: str, rows: str, days: str | None, where: object, marked: list[str]
+) -> None:
+    table = compare(js, cube, rows, days, None, where=where)
+    assert table["marked"] == marked
+    assert any(note.startswith("Incomplete") for note in table["notes"]) == bool(marked)
+
+
 def test_filters_by_time_move_with_the_comparison(js: Evaluate) -> None:
     table = compare(js, "sales", "date_by_month", None, where={"date": {"from": "2025-02-01", "to": "2025-03-15"}})
     assert [table["rows"][month][:2] for month in ("2025-02-01", "2025-03-01")] == [[2_800, 3_100], [1_500, 1_500]]

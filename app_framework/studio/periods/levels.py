@@ -42,6 +42,10 @@ class GregorianLevel:
         """Return the member of a day. Times are told by their date."""
         return PART_VALUES[self.part](day) if self.part else span_of(day, self.unit)[self.is_last_day]
 
+    def are_apart(self, day: date, other: date) -> bool:
+        """Return whether two days with the same member are in different periods, such as the Junes of two years."""
+        return abs(day - other).days > 2 * self.length
+
 
 @dataclass(frozen=True, slots=True)
 class ListedLevel:
@@ -85,6 +89,10 @@ class ListedLevel:
     def find_member(self, day: date) -> object:
         """Return the member of a day; None outside the calendar."""
         return self.members[self.find_position(day)] if self.spans[0].first <= day <= self.spans[-1].last else None
+
+    def are_apart(self, day: date, other: date) -> bool:
+        """Return whether two days with the same member are in different periods."""
+        return self.find_position(day) != self.find_position(other)
 
 
 TimeLevel = GregorianLevel | ListedLevel

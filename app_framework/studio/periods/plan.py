@@ -180,8 +180,18 @@ class _PeriodPlanner:
                     if is_running
                     else min(max(day, coverage.rows.first), coverage.rows.last)
                 )
-                found.append({"members": members, side: known})
+                found.append({"members": members, side: known, "repeats": self._list_repeats(day, members, coverage)})
         return found
+
+    def _list_repeats(self, day: date, members: Mapping[str, object], coverage: Coverage) -> list[dict[str, object]]:
+        """Return the levels whose member on a day also has rows in another period, with all levels that agree there."""
+        levels, inside = [each for each in self.shown if each.name in members], coverage.covered.intersect(self.days)
+        found: set[tuple[str, tuple[str, ...]]] = set()
+        for other in self.kept or coverage.days:
+            if inside.first <= other <= inside.last:
+                same = {each.name: each for each in levels if each.find_member(other) == members[each.name]}
+                found.update((name, tuple(same)) for name, each in same.items() if each.are_apart(day, other))
+        return [{"level": name, "same": names} for name, names in sorted(found)]
 
     def _list_partners(self, members: Mapping[str, object]) -> list[dict[str, object]]:
         """Return the time before some members and the same a year ago; for a day, also that of the week before."""

@@ -3,7 +3,8 @@
 //   days, data    the range, and the days with rows; each is {from, to} or null. `endsEarly`: the data ends before the range
 //   hasToday      whether the range has rows of today, which may get more
 //   levels        the shown levels whose members are periods
-//   incomplete    [{members, from or to}]: the members of which some days are missing
+//   incomplete    [{members, from or to, repeats}]: the members of which some days are missing. `repeats` are [{level, same}]:
+//                 the member of this level has rows in another period too, which the `same` levels do not tell apart
 //   earlier       the `days` to compare with, and how many `weeks` earlier they are if the grain has decided that. `moved` and
 //                 `movedDay` are the expressions that give their rows the later members. The partners of `uncovered` members
 //                 begin before the data, and `unpaired` members of the `dayLevels` have none. `hasData`: the range meets the data.
@@ -53,12 +54,18 @@ const matcherOf = (list, fields) => {
   };
 };
 
+// Returns those of some levels by which an incomplete member is one period. Q2 without its year may be the sum of many.
+const dropRepeated = (levels, { repeats }) => {
+  const repeated = repeats.find(({ level, same }) => levels.includes(level) && levels.every((each) => same.includes(each)));
+  return repeated ? dropRepeated(levels.filter((each) => each !== repeated.level), { repeats }) : levels;
+};
+
 // The marks of a grid: its incomplete periods, and the cells whose change would mislead.
 export class PeriodMarks {
   constructor(plans, grid) {
     const { earlier } = plans[0];
     this.grid = grid;
-    this.plans = plans.map((plan) => ({ ...plan, isCut: matcherOf(plan.incomplete.map(({ members }) => members), grid.fields) }));
+    this.plans = plans.map((plan) => ({ ...plan, incomplete: plan.incomplete.map((cut) => ({ ...cut, matches: matcherOf([cut.members], grid.fields) })) }));
     this.isUncovered = matcherOf(earlier ? [...earlier.uncovered, ...earlier.running] : [], grid.fields);
     this.isUnpaired = matcherOf(earlier?.unpaired ?? [], grid.fields);
   }
@@ -70,9 +77,9 @@ export class PeriodMarks {
   // Whether some days of a cell are missing.
   isIncomplete(row, column) {
     const members = this.#membersOf(row, column);
-    return this.plans.some(({ levels, isCut }) => {
+    return this.plans.some(({ levels, incomplete }) => {
       const own = levels.filter((level) => Object.hasOwn(members, level));
-      return own.length > 0 && isCut(own, members);
+      return own.length > 0 && incomplete.some((cut) => cut.matches(own, members) && dropRepeated(own, cut).length === own.length);
     });
   }
 
@@ -95,11 +102,15 @@ export class PeriodMarks {
   // The same in sentences.
   get notes() {
     const [{ days, data, endsEarly, hasToday, earlier, incomplete }] = this.plans;
-    const cut = this.plans.flatMap((plan) => plan.incomplete).map(({ members, from, to }) => `${nameOfMembers(this.grid.fields, members)} (${from ? `from ${from}` : `until ${to}`})`);
+    const marked = this.plans.flatMap((plan) => plan.incomplete).flatMap((each) => {
+      const levels = dropRepeated(Object.keys(each.members), each);
+      return levels.length ? [{ ...each, members: Object.fromEntries(levels.map((level) => [level, each.members[level]])) }] : [];
+    });
+    const cut = marked.map(({ members, from, to }) => `${nameOfMembers(this.grid.fields, members)} (${from ? `from ${from}` : `until ${to}`})`);
     const isShortened = earlier?.hasData && !earlier.running.length && (endsEarly || incomplete.some(({ to }) => to));
     return [
       cut.length && `Incomplete: ${cut.join("; ")}.`,
-      endsEarly && !incomplete.some(({ to }) => to === data.to) && `Data ends on ${data.to}.`,
+      endsEarly && !marked.some(({ to }) => to === data.to) && `Data ends on ${data.to}.`,
       hasToday && "Today is not over.",
       isShortened && "The earlier period ends at the same point.",
       earlier?.running.length && "The latest period is not over, so its change is left out.",
