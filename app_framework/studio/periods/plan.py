@@ -168,18 +168,15 @@ class _PeriodPlanner:
             cuts[1] = last, last
         found: list[dict[str, object]] = []
         for side, (day, other) in zip(("from", "to"), cuts, strict=True):
+            nearest = min(max(day, coverage.rows.first), coverage.rows.last)  # sparse rows cover days beyond them
             members = {
                 level.name: member
                 for level in self.shown
-                if (member := level.find_member(day)) == level.find_member(other)
+                if (member := level.find_member(day)) == level.find_member(other) == level.find_member(nearest)
             }
             if members and inside.length:
                 is_running = day == other and coverage.unit != "day"
-                known = (
-                    coverage.complete.last + DAY
-                    if is_running
-                    else min(max(day, coverage.rows.first), coverage.rows.last)
-                )
+                known = coverage.complete.last + DAY if is_running else nearest
                 found.append({"members": members, side: known, "repeats": self._list_repeats(day, members, coverage)})
         return found
 
