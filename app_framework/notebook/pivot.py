@@ -16,6 +16,8 @@ CELLS_MAX = 1_000
 """The most cells that are read for the plain table."""
 ROWS_MAX = 60
 COLUMNS_MAX = 30
+HEIGHT = 620
+"""The height in pixels with which a frame begins, unless the user has chosen one."""
 
 # A frame also reports that it has loaded when it shows the browser's error, so only an answer of notebook.js counts.
 # Viewers that remove scripts leave the plain table. The frame has its width while it is hidden, to lay out its page.
@@ -28,6 +30,7 @@ const show = (isLive) => {
 };
 const patience = setTimeout(show, 3000, false);
 channel.port1.onmessage = ({ data }) => {
+  if (typeof data === 'number') return 'grows' in this.dataset && (this.style.height = `${data}px`);
   clearTimeout(patience);
   show(data);
   if (!data) live.remove();
@@ -52,7 +55,7 @@ class Pivot:
 
     url: str  # the same table in the Studio
     _framed_url: str
-    _height: int
+    _height: int | None  # None lets the page ask for more room
     _plain: PlainTable
 
     def __repr__(self) -> str:
@@ -63,11 +66,12 @@ class Pivot:
     def _repr_html_(self) -> str:
         plain = self._plain
         note = plain.note and f"<p>{escape(plain.note)}</p>"
+        height, grows = (HEIGHT, " data-grows") if self._height is None else (self._height, "")
         return (
             f'<div style="width: 100%"><div>{html_table(plain.heads, plain.rows, plain.numbers)}{note}</div>'
             '<div style="height: 0; overflow: hidden; visibility: hidden">'
             f'<iframe src="{escape(self._framed_url)}" title="Pivot table" allow="clipboard-write" '
-            f'style="display: block; width: 100%; height: {self._height:d}px; border: 0" '
+            f'style="display: block; width: 100%; height: {height:d}px; border: 0"{grows} '
             f'onload="{escape(" ".join(_ON_LOAD.split()))}"></iframe>'
             f'<a href="{escape(self.url)}" target="_blank" rel="noopener">Open in the Studio</a></div></div>'
         )

@@ -139,7 +139,7 @@ const showLinks = () => {
   try {
     for (const [name, { link }] of figures) link.href = addressOfPivot(cube.name, overTime([name]));
     for (const [level, each] of rankings) each.linkTo(addressOfPivot(cube.name, byLevel(level)));
-    one("to-pivot").href = addressOfPivot(cube.name, overTime(state.measures));
+    one("to-pivot").href = addressOfPivot(cube.name, { ...overTime(state.measures), chart: null });
   } catch {
     one("to-pivot").href = pageOf(cube.name); // the period is wrong, which the load reports
   }
