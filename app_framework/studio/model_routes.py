@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator
-from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -14,10 +12,9 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from app_framework.boot import ApplicationContext
-from app_framework.database.expressions.parser import UnresolvedNameError
-from app_framework.olap import Cube, Manager
+from app_framework.olap import Manager
 from app_framework.olap.http.section import CUBES_PAGE
-from app_framework.olap.model.hidden_columns import find_hidden_columns, list_field_columns
+from app_framework.studio.open_columns import list_open_columns
 from app_framework.studio.saving import ApplicationToSave, Corrections
 from app_framework.web.access import access_of
 from app_framework.web.autowired import Autowired
@@ -25,7 +22,6 @@ from app_framework.web.pages import json_page
 from app_framework.web.request_body import JsonBody
 
 if TYPE_CHECKING:
-    from app_framework.olap.model.cube_model import CubeModel
     from app_framework.studio.opened_model import OpenedModel
 
 INFERRED: Any = "app_framework.inference.application:InferredApplication"
@@ -48,10 +44,9 @@ def add_model_routes(router: APIRouter, context: ApplicationContext, views_file:
 
     @router.get(CUBES_PAGE + "/{cube}/columns")
     async def list_columns(cube: str, request: Request, manager: Autowired[Manager]) -> Response:
-        """Return the columns that the page suggests in formulas. Those of a query cube are on other nodes."""
-        found = manager._find_local(cube) or manager.cube(cube)
+        """Return the columns that the page suggests in formulas."""
         access_of(request).check("POST", f"/cubes/{cube}/query")
-        return json_page({"columns": [*_describe_columns(found.model)] if isinstance(found, Cube) else []})
+        return json_page({"columns": list_open_columns(manager, cube)})
 
     @router.get(CUBES_PAGE + "/{cube}/application")
     async def show_fields(cube: str) -> Response:
@@ -79,15 +74,3 @@ def add_model_routes(router: APIRouter, context: ApplicationContext, views_file:
         )
         warning = {"warning": text} if (text := model.describe_unsaved()) else {}
         return json_page({"file": str(file), "folder": str(file.parent), **warning})
-
-
-def _describe_columns(model: CubeModel) -> Iterator[dict[str, object]]:
-    """Yield the columns that visible fields read, each with the fields that stand for it."""
-    hidden, fields = find_hidden_columns(model), dict[tuple[str, ...], list[str]]()
-    for field in list_field_columns(model):
-        for path, name in sorted(field.columns - hidden) if field.visible else ():
-            fields.setdefault((*path, name), []).extend([field.name] if field.is_plain else [])
-    for parts, names in fields.items():
-        with suppress(UnresolvedNameError):  # a rule hides it
-            model.joins.resolve(parts)
-            yield {"path": parts, "fields": names}

@@ -5,6 +5,7 @@ import { copyText, one, openMenu, rove, select } from "./dom.js";
 import { Questions } from "./drill/questions.js";
 import { entryOf } from "./model/entries.js";
 import { CHARTS, EMPTY, fromHash, nameOfTop, toHash, withFilter } from "./model/layout.js";
+import { describeRepeatedSums } from "./own/summaries.js";
 import { FieldPanel } from "./panel/fields.js";
 import { PeriodControl } from "./period/control.js";
 import { periodOf, withPeriod } from "./period/in_layout.js";
@@ -51,6 +52,8 @@ export class Controls {
     this.panel.update(layout);
     this.period.update(periodOf(layout, this.page.cube), layout);
     this.openView.update(layout);
+    one("repeated").textContent = describeRepeatedSums(this.page.cube, layout);
+    one("repeated").hidden = !one("repeated").textContent;
     one("to-overview").hash = toHash({ ...EMPTY, where: layout.where, period: layout.period && { compare: "previous", ...layout.period } });
     select(one("top"), layout.top ?? "", "");
     for (const option of one("top").options) if (option.value) option.text = `${nameOfTop(layout.top && layout.sort)} ${option.value}`;
@@ -142,7 +145,7 @@ export class Controls {
     one("top").append(...TOPS.map((top) => new Option(`Top ${top}`, top)));
     one("charts").append(...Object.entries(CHARTS).map(([kind, name]) => new Option(name, kind)));
     const own = Intl.DateTimeFormat().resolvedOptions().timeZone;
-    if (own !== "UTC") select(one("zone"), own, own);
+    for (const zone of ["UTC", own]) if (zone !== (cube.time_zone ?? "UTC")) select(one("zone"), zone, zone);
     one("zone").value = page.layout.zone ?? "";
     document.querySelector("[data-cubes]")?.addEventListener("change", ({ target }) => location.assign(target.value));
     rove(document.querySelector(".tools"), "button, select");

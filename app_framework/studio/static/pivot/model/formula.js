@@ -5,7 +5,7 @@ export const TOKENS = /"(?:[^"]|"")*"|'(?:[^']|'')*'|[\p{L}_][\p{L}\p{N}_]*|\d*\
 export const quoted = (name) => `"${name.replaceAll('"', '""')}"`;
 
 export const unquoted = (token) => (token.startsWith('"') ? token.slice(1, -1).replaceAll('""', '"') : token);
-export const isOverRows = (text) => /^(sum|avg|average|min|max|median|stddev|variance|count|count_distinct)\s*\(/i.test(text);
+export const isOverRows = (text) => /^(sum|avg|average|mean|min|max|median|stddev|variance|count|count_distinct)\s*\(/i.test(text);
 
 // Cuts a formula around calls such as sum(a * b), whose names are columns.
 export const piecesOf = (formula) => {

@@ -19,7 +19,7 @@ export const EMPTY = {
   columns: [],
   values: [],
   all: [], // the levels that also show members without rows
-  zone: null, // the time zone; null for UTC
+  zone: null, // the time zone; null for that of the cube
   where: {}, // filters by level
   only: [], // the cells that are kept, as alternative lists of members by level. Unlike filters, they leave cohorts as they are
   having: {}, // filters by measure

@@ -1,5 +1,4 @@
 // The columns that formulas over rows read, and the translation of what people type into the names of the node.
-import { request } from "../../request.js";
 import { isOverRows, piecesOf } from "../model/formula.js";
 import { inFormula } from "./completion.js";
 
@@ -9,11 +8,7 @@ const KEYWORD = /^(and|as|case|distinct|else|end|false|in|is|like|not|null|or|th
 const fold = (text) => text.trim().toLowerCase().replaceAll("_", " ");
 
 // Returns the columns of a cube as {name, text, fields}. Without them, formulas need the exact names.
-export const readColumns = async (cube) => {
-  const answer = await request(`/studio/cubes/${encodeURIComponent(cube.name)}/columns`).catch(() => null);
-  const { columns = [] } = answer?.ok ? await answer.json() : {};
-  return columns.map(({ path, fields }) => ({ name: path.join("."), text: path.map(inFormula).join("."), fields: fields.map((name) => cube.fields.get(name)).filter(Boolean) }));
-};
+export const readColumns = (cube) => (cube.open_columns ?? []).map(({ path, fields }) => ({ name: path.join("."), text: path.map(inFormula).join("."), fields: fields.map((name) => cube.fields.get(name)).filter(Boolean) }));
 
 // Replaces each name that means one of some choices {name, text, captions}. In brackets, captions come first.
 const replaceNames = (text, choices) => text.replace(NAME, (token, inQuotes, inBrackets, bare) => {

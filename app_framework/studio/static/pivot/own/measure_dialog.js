@@ -30,8 +30,8 @@ const askForTotal = async (model, layout, name, signal) => {
 };
 
 // `before` is the name of the measure to edit, undefined for a new one. `done` gets the layout with the measure.
-export const editMeasure = async (cube, layout, before, done) => {
-  const columns = await readColumns(cube);
+export const editMeasure = (cube, layout, before, done) => {
+  const columns = readColumns(cube);
   const known = entryOf(layout.define, before) ?? {};
   const measures = [...cube.fields.values()].filter(({ role, visible, name }) => role === "measure" && visible && name !== before);
   const example = measures.slice(0, 2).map(({ name }) => inFormula(name)).reverse().join(" / ");

@@ -7,6 +7,7 @@ import { describeFilter, describeOnly } from "../model/filter.js";
 import { hasRanges } from "../model/fields.js";
 import { PLACES, STYLES, move, put, remove, withFilter } from "../model/layout.js";
 import { rememberFields } from "../own/last_fields.js";
+import { addSummary, findColumn, listSummaries, listValueLevels, nameColumn } from "../own/summaries.js";
 import { filteredBy, isPlaced, putField, removeField } from "../tree/field.js";
 
 const HINTS = { rows: "Drop or click a field", columns: "Drop a field here", values: "Drop or click a measure" };
@@ -96,6 +97,31 @@ export class FieldPanel {
     return field && hasRanges(field) ? [["Group into ranges\u2026", () => this.act.ranges(name)], ...edit] : edit;
   }
 
+  // Returns the level with the values of the column behind a field, if the cube has one.
+  #findLevel(name) {
+    const level = findColumn(this.cube, name)?.level;
+    return level ? this.cube.fields.get(level) : undefined;
+  }
+
+  // The choice that aggregates the column behind a field. The result takes the place of the value `replaced`.
+  #summaryChoices(button, name, replaced = null) {
+    return findColumn(this.cube, name) ? [["Summarize by\u2026", () => this.#chooseSummary(button, name, replaced)]] : [];
+  }
+
+  #chooseSummary(button, name, replaced = null) {
+    const column = findColumn(this.cube, name);
+    const choices = listSummaries(column).map(([kind, text]) => [text, () => this.act.change(addSummary(this.layout, this.cube.fields, column, kind, replaced))]);
+    openMenu(button, "Summarize by", choices, { heading: nameColumn(column, this.cube.fields) });
+  }
+
+  // The choices that group and filter by the single values of a number or a date, which the tree does not list.
+  #valueChoices(name) {
+    const level = this.#findLevel(name);
+    if (!level || level.visible) return [];
+    const places = ["rows", "columns"].map((place) => [`Add ${level.caption} to ${place}`, () => this.act.change(put(this.layout, level.name, place))]);
+    return [null, ...places, [`Filter by ${level.caption}\u2026`, () => this.act.filter(level.name)]];
+  }
+
   async #editModel(name) {
     (await import("../own/model_dialog.js")).editModel(this.cube, this.layout, name);
   }
@@ -127,8 +153,9 @@ export class FieldPanel {
     const { role, caption } = this.cube.fields.get(name);
     const places = role === "measure" ? ["values"] : ["rows", "columns"];
     const choices = places.map((place) => [`Add to ${place}`, () => this.act.change(putField(this.layout, name, this.cube.fields, place))]);
-    choices.push(["Filter\u2026", () => this.act.filter(name)], ...this.#ownChoices(name));
+    choices.push(...this.#summaryChoices(button, name), ["Filter\u2026", () => this.act.filter(name)], ...this.#ownChoices(name));
     if (this.cube.fields.get(name).isOwn) choices.push(["Delete", () => this.act.deleteField(name)]);
+    choices.push(...this.#valueChoices(name));
     if (isPlaced(this.layout, name, this.cube.fields)) choices.push(null, ["Remove", () => this.act.change(removeField(this.layout, name, this.cube.fields))]);
     openMenu(button, caption, choices);
   }
@@ -153,7 +180,8 @@ export class FieldPanel {
   }
 
   #chooseFilter(button) {
-    const fields = [...this.cube.fields.values()].filter(({ visible, name }) => visible && !Object.hasOwn(this.layout.where, name) && !Object.hasOwn(this.layout.having, name));
+    const values = listValueLevels(this.cube);
+    const fields = [...this.cube.fields.values()].filter(({ visible, name }) => (visible || values.includes(name)) && !Object.hasOwn(this.layout.where, name) && !Object.hasOwn(this.layout.having, name));
     const choices = (role) => fields.filter((field) => field.role === role).map(({ caption, name }) => [caption, () => this.act.filter(name)]);
     openMenu(button, "Filter by", [...choices("tree"), ...choices("level"), null, ...choices("measure")]);
   }
@@ -191,7 +219,7 @@ export class FieldPanel {
   #change(button, place, name, at, count) {
     const { role, caption } = this.cube.fields.get(name) ?? { role: "level", caption: name };
     const change = (layout) => () => this.act.change(layout);
-    const choices = [];
+    const choices = role === "measure" ? this.#summaryChoices(button, name, name) : [];
     if (at > 0) choices.push(["Move left", change(move(this.layout, place, name, -1))]);
     if (at < count - 1) choices.push(["Move right", change(move(this.layout, place, name, 1))]);
     if (role === "level") {
@@ -220,10 +248,12 @@ export class FieldPanel {
 
   #acceptDrops(place) {
     const shelf = this.shelves.querySelector(`[data-place="${place}"]`);
-    const accepts = (name) => {
+    const fits = (name) => {
       const role = this.cube.fields.get(name)?.role;
       return place === "values" ? role === "measure" : role === "level" || role === "tree";
     };
+    // Any other field stands for its column: a level is summarized, and a measure groups or filters by its single values.
+    const accepts = (name) => fits(name) || (name !== null && (place === "values" ? findColumn(this.cube, name) : this.#findLevel(name)));
     shelf.addEventListener("dragover", (event) => {
       if (!accepts(dragged)) return;
       event.preventDefault();
@@ -233,13 +263,15 @@ export class FieldPanel {
     shelf.addEventListener("drop", (event) => {
       event.preventDefault();
       shelf.classList.remove("over");
-      if (place === "filters") return this.act.filter(dragged);
+      if (place === "values" && !fits(dragged)) return this.#chooseSummary(shelf, dragged);
+      const name = fits(dragged) ? dragged : this.#findLevel(dragged).name;
+      if (place === "filters") return this.act.filter(name);
       const chips = [...shelf.querySelectorAll("[data-chip]")];
       const next = chips.find((chip) => {
         const box = chip.getBoundingClientRect();
         return event.clientY < box.bottom && event.clientX < box.left + box.width / 2;
       });
-      this.act.change(putField(this.layout, dragged, this.cube.fields, place, next?.dataset.chip.slice(place.length + 1) ?? null));
+      this.act.change(putField(this.layout, name, this.cube.fields, place, next?.dataset.chip.slice(place.length + 1) ?? null));
     });
   }
 }

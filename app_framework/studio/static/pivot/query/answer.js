@@ -28,13 +28,14 @@ export const answerOf = async (model, wanted, signal) => {
   const planned = planner?.then(({ askForPlans }) => askForPlans(cube, wanted, signal));
   planned?.catch(() => {}); // it is awaited below, unless a query fails first
   const comparison = wanted.period?.compare ? await import("../period/comparison.js") : null;
-  const layout = comparison?.withComparison(wanted, cube.fields) ?? { ...wanted, values: wanted.values.filter((name) => !versusOf(name)) };
+  let layout = comparison?.withComparison(wanted, cube.fields) ?? { ...wanted, values: wanted.values.filter((name) => !versusOf(name)) };
   const earlier = comparison?.earlierLayoutOf(layout, cube, (await planned)[0].earlier) ?? null;
   const earlierCube = earlier && cubeFor(model, earlier);
   const [queries, earlierQueries] = [queriesOf(layout, cube), earlier ? queriesOf(earlier, earlierCube).map((each) => ({ ...each, cube: earlierCube })) : []];
   const all = await ask(cube, [...queries, ...earlierQueries], signal);
   const [answers, earlierAnswers] = [all.slice(0, queries.length), all.slice(queries.length)];
   learnTypes(cube, answers.at(-1));
+  if (comparison) layout = comparison.withComparison(wanted, cube.fields); // a formula may have turned out to be a date or a text
   const grid = new Grid(layout, queries, answers, measuresOf(layout, cube), cube.fields);
   const plans = (await planned) ?? [];
   if (planner) grid.marks = new (await planner).PeriodMarks(plans, grid);

@@ -66,7 +66,7 @@ const aboutOf = ({ cube, grid, layout, answers, at, fields }) => [
   ...Object.entries(layout.define).filter(([, { formula }]) => formula).map(([name, { formula }]) => [`formula: ${name}`, formula]),
   ...(layout.branch ? [["branch", layout.branch]] : []),
   ...(layout.top === null ? [] : [["rows", `the ${nameOfTop(layout.sort).toLowerCase()} ${layout.top} of each group`]]),
-  ...(layout.zone ? [["times in", layout.zone]] : []),
+  ...(layout.zone || cube.time_zone ? [["times in", layout.zone ?? cube.time_zone]] : []),
   ["read at", at.toISOString()],
   ...Object.entries(answers[0].versions).map(([node, version]) => [`version of ${node}`, String(version)]),
   ...(remarkOf(answers[0], grid) ? [["incomplete", remarkOf(answers[0], grid)]] : []),
