@@ -97,7 +97,7 @@ class OpenedCube(Cube):
         *,
         where: Where | None = None,
         branch: str | None = None,
-        height: int = 520,
+        height: int | None = None,
     ) -> Pivot:
         """Return the Studio's pivot table, for the last line of a cell.
 
@@ -109,7 +109,7 @@ class OpenedCube(Cube):
             columns: the levels of the columns.
             where: filters, as for `query`.
             branch: the branch to show instead of master.
-            height: the height in pixels.
+            height: the height in pixels. By default, the frame grows until it shows 15 rows.
 
         Raises:
             ProblemError: if the cube refuses the query.
@@ -132,7 +132,8 @@ class OpenedCube(Cube):
             }
         )
         framed = f"{self.url}{page}?{self._node.pages.frame_query}#{layout}"
-        return Pivot(f"{self.url}{page}#{layout}", framed, int(height), tabulate(answer, len(down), len(across)))
+        height = None if height is None else int(height)
+        return Pivot(f"{self.url}{page}#{layout}", framed, height, tabulate(answer, len(down), len(across)))
 
     def save(self, folder: str | os.PathLike[str], *, overwrite: bool = False) -> Path:
         """Write an application that `af run` starts in a folder, and return its `application.yml`.
