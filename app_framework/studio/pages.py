@@ -32,7 +32,6 @@ from app_framework.olap.scenarios.level import BRANCH_LEVEL, BRANCHES_MAX
 from app_framework.security.access_rules import VIEWS_DATABASE
 from app_framework.studio.field_traits import FieldTraits, describe_branch_level, find_traits
 from app_framework.studio.model_routes import INFERRED, add_model_routes
-from app_framework.studio.open_columns import list_open_columns
 from app_framework.studio.overview import choose_fields, find_spans
 from app_framework.studio.periods.plan import PeriodRequest, plan_period
 from app_framework.studio.perspective_layout import describe_columns, read_queries
@@ -111,8 +110,6 @@ def cubes_router(context: ApplicationContext, properties: StudioProperties) -> A
             return render_page(
                 TEMPLATES / "no_columns.html", node=describe_node(context), cube=document, why=_why_empty(manager, cube)
             )
-        if access_of(request).allows("POST", f"/cubes/{cube}/query"):
-            document["open_columns"] = list_open_columns(manager, cube)
         return render_page(
             TEMPLATES / "pivot.html",
             node=describe_node(context),

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import html
 import json
 import re
 from collections.abc import Iterator
@@ -76,8 +75,10 @@ def url(cube: OpenedCube) -> str:
 
 
 def read_model(url: str) -> Any:
-    (text,) = re.findall('data-pivot="([^"]*)"', httpx.get(f"{url}/studio/cubes/sales", timeout=60).text)
-    return json.loads(html.unescape(text))
+    model, columns = (
+        httpx.get(f"{url}/studio/cubes/sales{end}", timeout=60).json() for end in ("?format=json", "/columns")
+    )
+    return model | {"open_columns": columns["columns"]}
 
 
 def choose_for_field(pivot: Pivot, field: str, *choices: str) -> None:

@@ -16,6 +16,12 @@ import { OpenView } from "./views/open_view.js";
 const TOPS = [5, 10, 20, 50];
 
 export class Controls {
+  // Adds the columns that the reader may aggregate to a cube. Without them, the menus offer only its fields.
+  static async loadColumns(cube) {
+    const answer = await request(`/studio/cubes/${encodeURIComponent(cube.name)}/columns`).then((each) => each.json()).catch(() => ({}));
+    cube.open_columns = answer.columns;
+  }
+
   // `page` has the cube, the table, the first layout, `layout` and `shown` as they are now, and the functions of page.js.
   constructor(page) {
     const { cube, table, change, tell } = page;

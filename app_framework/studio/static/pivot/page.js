@@ -238,7 +238,7 @@ addEventListener("popstate", open);
 const opened = open();
 
 const { Controls } = await import("./controls.js");
-await opened;
+await Promise.all([opened, Controls.loadColumns(cube)]);
 controls = new Controls({ cube, table, first, change, cancel, refresh, say, tell, fromPerspective, get layout() { return layout; }, get shown() { return shown; } });
 controls.update(layout);
 if (shown) controls.follow(shown.layout);

@@ -3,6 +3,9 @@ import { el } from "../dom.js";
 import { writerOf } from "../model/format.js";
 import { describeMissing } from "../query/answer.js";
 import { post } from "../query/queries.js";
+import { loadStyles } from "../style_sheets.js";
+
+await loadStyles("drill/dialogs.css");
 
 const signed = (write) => (value) => `${Number(value) > 0 ? "+" : ""}${write(value)}`;
 

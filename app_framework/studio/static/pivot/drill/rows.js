@@ -5,6 +5,9 @@ import { save, toCsv, XLSX } from "../table/export.js";
 import { compare, isNumeric, writerOf } from "../model/format.js";
 import { describeMissing } from "../query/answer.js";
 import { post } from "../query/queries.js";
+import { loadStyles } from "../style_sheets.js";
+
+await loadStyles("drill/dialogs.css");
 
 const ROWS_SHOWN = 200;
 const ROWS_SAVED = 100_000;

@@ -1,6 +1,7 @@
 // The dialog that corrects the model of opened files: names, hidden fields and aggregations. The node changes its cube.
-import { addressOfPath, request } from "../../request.js";
+import { request } from "../../request.js";
 import { el, openForm } from "../dom.js";
+import { loadStyles } from "../style_sheets.js";
 import { baseOf } from "../model/derived.js";
 import { captionOfDate } from "../model/fields.js";
 import { remove, toHash } from "../model/layout.js";
@@ -15,10 +16,6 @@ const send = async (cube, options = {}) => {
   if (!answer.ok) throw new Error(detail);
   return fields;
 };
-
-const loadStyles = () => document.getElementById("model-styles") ?? new Promise((resolve) => {
-  document.head.append(el("link", { id: "model-styles", rel: "stylesheet", href: addressOfPath("/assets/pivot/own/model.css"), onload: resolve, onerror: resolve }));
-});
 
 // Returns the caption of a measure with another aggregation, so that a sum is not called "Average stock".
 const suggestCaption = ({ caption, aggregation }, wanted) => {
@@ -69,7 +66,7 @@ const removeFields = (layout, names) => [...layout.rows, ...layout.columns, ...l
 export const editModel = async (cube, layout, name = "") => {
   let fields;
   try {
-    [fields] = await Promise.all([send(cube), loadStyles()]);
+    [fields] = await Promise.all([send(cube), loadStyles("own/model.css")]);
   } catch (error) {
     openForm("Edit model", el("p", { role: "alert" }, error instanceof Error ? error.message : ""), "Reload", () => location.reload());
     return;

@@ -1,0 +1,13 @@
+// Loads the style sheets of dialogs when they are first needed, so that the table does not wait for them.
+import { addressOfPath } from "../request.js";
+import { el } from "./dom.js";
+
+/** @type {Map<string, Promise<unknown>>} */
+const loading = new Map();
+
+/** @param {string} path the file, from this folder */
+export const loadStyles = (path) => {
+  const href = addressOfPath(`/assets/pivot/${path}`);
+  if (!loading.has(path)) loading.set(path, new Promise((resolve) => document.head.append(el("link", { rel: "stylesheet", href, onload: resolve, onerror: resolve }))));
+  return loading.get(path);
+};
