@@ -143,8 +143,13 @@ def _unused_tables(application: InferredApplication, *, for_python: bool) -> Ite
     reached = reach_tables(application.references, application.cube.name)
     unused = [each for each in application.profiles.values() if each.name not in reached]
     if unused := [each for each in unused if each.rows != 1 or not for_python]:  # a single row has parameters
-        key = next((name for name, each in unused[0].columns.items() if each.is_unique and name.isidentifier()), "KEY")
-        example = f"{application.cube.name if len(reached) == 1 else 'TABLE'}.COLUMN -> {unused[0].name}.{key}"
+        keys = (
+            f"{table.name}.{name}"
+            for table in unused
+            for name, each in table.columns.items()
+            if each.is_unique and name.isidentifier()
+        )
+        example = f"{application.cube.name if len(reached) == 1 else 'TABLE'}.COLUMN -> {next(keys, 'OTHER.KEY')}"
         advice = f'--reference "{example}", or open their files separately'
         if for_python:
             advice = f'references="{example}", or read them with a `lookup`'
@@ -173,7 +178,9 @@ def _decisions(application: InferredApplication, *, for_python: bool) -> Iterato
         levels = [_levels(own or name, one) for name, each in dimensions for own, one in list_hierarchies(each).items()]
     if any(levels):
         yield "levels", [*filter(None, levels)]
-    yield "measures", [*measures.values()]
+    columns = application.profiles[cube.name].columns if for_python else {}
+    own = {name: f" (or {column!r})" for column in columns for name in cube._aliases.get(column, ())}
+    yield "measures", [text + own.get(name, "") for name, text in measures.items()]
     if unclear := [measures[path[1]] for path, why in cube.reasons.items() if why == IN_DOUBT]:
         yield "in doubt", [f"{_listed(unclear)}: not summed, because nothing shows that the values are amounts"]
     base = next(table for table in application.tables if table.name == cube.name)

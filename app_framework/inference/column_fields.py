@@ -65,6 +65,8 @@ class _ColumnAdder:
             self._cube.omitted[full_name] = f"{role.reason} cannot be grouped"
         if role.role is Use.DATE or role.reason == SPREADSHEET_DATE:
             self._add_parts(table, role)
+        if full_name.startswith("#"):  # no measure of an answer can have such a name
+            fields = [each for each in fields if each not in self._cube.measures]
         aliases = [full_name]
         if table.path:
             aliases += [] if table.is_one_of_several else [f"{table.path[-1]}.{column.name}"]

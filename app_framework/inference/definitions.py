@@ -62,6 +62,8 @@ def _release_aliases(cube: InferredCube, name: str, *, is_level: bool) -> None:
     for alias, names in cube._aliases.items():
         if alias == name:  # a query defines an alias of a measure, so no level can have its name either
             names[:] = [each for each in names if is_measure and each not in cube.measures]
+        elif alias.casefold() == name.casefold():
+            names[:] = [each for each in names if each not in cube.measures]
         elif name in names and (name in cube.measures) != is_measure:
             names.remove(name)
 

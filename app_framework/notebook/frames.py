@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field
+from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from functools import partial
 from numbers import Real
+from types import NoneType
 from typing import Any
 
 import pyarrow
@@ -19,6 +22,8 @@ from app_framework.errors import UserError
 INDEX = "index"
 """The column of an index without a name, as pandas calls it."""
 UNREADABLE = (pyarrow.ArrowException, TypeError, ValueError, OverflowError)
+_APART = (date, time, timedelta, bytes, bool)
+"""The types that Arrow would mix with others by a guess."""
 _PER_SECOND = {"s": 1.0, "ms": 1e3, "us": 1e6, "ns": 1e9}
 
 _Column = tuple[str, Callable[[], Any]]
@@ -30,6 +35,7 @@ class ConvertedFrame:
 
     columns: dict[str, Any] = field(default_factory=dict)
     index: list[str] = field(default_factory=list)
+    levels: list[str] = field(default_factory=list)  # the index, unless it is the unnamed calendar of a time series
     key: list[str] = field(default_factory=list)  # the named index, if it identifies the rows
     converted: dict[str, str] = field(default_factory=dict)
     omitted: dict[str, str] = field(default_factory=dict)
@@ -102,8 +108,10 @@ def _read_index(frame: Any, result: ConvertedFrame) -> Any:
         if len(frame) and frame.index.min() > len(frame):  # such as years
             result.omitted[INDEX] = 'integers without a name; keep them with .rename_axis("name")'
         return include_index(frame)
+    is_calendar = not named and frame.index.dtype.kind == "M"
     frame = _name_index(frame)
     result.index, frame = [*map(str, frame.index.names)], include_index(frame)
+    result.levels = [] if is_calendar else result.index
     values = frame[named]  # a column with the same name takes the place of the index
     if named and not values.duplicated().any() and not values.isna().any(axis=None):
         result.key = [*map(str, named)]
@@ -148,11 +156,18 @@ def _read_pandas(name: str, series: Any, result: ConvertedFrame) -> Any:
 
 def _read_objects(name: str, values: Any, result: ConvertedFrame) -> Any:
     """Return values with their common type. Without one, they become floats if all are numbers, and otherwise text."""
-    try:
-        return pyarrow.array(values)
-    except UNREADABLE:
-        values = values.astype(object).where(values.notna(), None) if hasattr(values, "notna") else values
-    kinds = {type(each) for each in values if each is not None}
+    if str(getattr(values, "dtype", getattr(values, "type", "object"))) != "object":
+        with suppress(*UNREADABLE):
+            return pyarrow.array(values)
+    values = values.astype(object).where(values.notna(), None) if hasattr(values, "notna") else [*values]
+    kinds = {*map(type, values)} - {NoneType}
+    if date in kinds and len(kinds) > 1 and all(issubclass(kind, date) for kind in kinds):
+        result.converted[name] = "dates as timestamps"
+        return pyarrow.array([datetime.combine(each, time()) if type(each) is date else each for each in values])
+    # Arrow would read the 45000 among timestamps as a moment in 1970.
+    if len({next((each for each in _APART if issubclass(kind, each)), None) for kind in kinds}) <= 1:
+        with suppress(*UNREADABLE):
+            return pyarrow.array(values)
     if kinds != {int} and all(issubclass(kind, Real | Decimal) for kind in kinds):
         result.converted[name] = "mixed numbers as floats"
         return pyarrow.array([None if each is None else float(each) for each in values])
@@ -163,6 +178,8 @@ def _read_objects(name: str, values: Any, result: ConvertedFrame) -> Any:
 def _convert_type(values: Any) -> tuple[Any, str]:
     """Return values with a type that levels can have, and a note if they have changed."""
     kind, types = values.type, pyarrow.types
+    if types.is_null(kind):
+        return values.cast(pyarrow.string()), ""
     if types.is_duration(kind):  # Parquet would keep the number and lose its unit
         ticks = values.cast(pyarrow.int64()).cast(pyarrow.float64(), safe=False)
         return pyarrow.compute.divide(ticks, _PER_SECOND[kind.unit]), "durations in seconds"

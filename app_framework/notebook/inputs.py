@@ -69,7 +69,7 @@ def prepare_tables(inputs: Inputs, folder: Path) -> InputTables:
             pyarrow.parquet.write_table(rows := pyarrow.table(read.columns), file)
         except UNREADABLE as error:
             raise UserError(f"The data frame {name!r} cannot be read: {'; '.join(map(str, error.args))}") from None
-        found.frames[name] = replace(read_declarations(rows), levels=read.index)
+        found.frames[name] = replace(read_declarations(rows), levels=read.levels)
         prefix = f"{name}." if files or len(frames) > 1 else ""
         found.converted.update({prefix + column: text for column, text in read.converted.items()})
         found.omitted.update({prefix + column: text for column, text in read.omitted.items()})

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import ast
 from collections.abc import Iterator
-from datetime import timedelta
+from datetime import date, timedelta
 from decimal import Decimal
 from pathlib import Path
 from typing import Any
@@ -130,6 +130,8 @@ def test_odd_columns_are_converted_or_left_out_by_name(capsys: pytest.CaptureFix
     odd: dict[str, tuple[Any, list[object]]] = {
         "wait": (pd.to_timedelta([1.5, None], "s"), [1.5, None]),
         "mixed": ([1, "a"], ["1", "a"]),
+        "due": ([date(2024, 1, 1), 45000], ["2024-01-01", "45000"]),
+        "left": ([date(2024, 1, 1), pd.Timestamp("2024-01-01 05:00")], ["2024-01-01T00:00:00", "2024-01-01T05:00:00"]),
         "numbers": ([Decimal(1), 2.5], [1, 2.5]),
         "quarter": (pd.period_range("2024Q1", periods=2, freq="Q"), ["2024Q1", "2024Q2"]),
         "bins": (pd.cut([20, 7], [5, 10, 50]), ["(5, 10]", "(10, 50]"]),
