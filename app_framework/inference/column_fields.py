@@ -97,7 +97,8 @@ class _ColumnAdder:
         column, (stem, shown) = role.column, _name_column(table, role)
         date = table.table.write_date(role, table.expression(column))
         if date in self._dates:
-            (dimension, known), stem = self._dates[date], column.name
+            dimension, known = self._dates[date]
+            stem, shown = column.name, dimension
         else:
             dimension, known = choose_heading(shown, self._cube.dimensions), []
             levels = {self._names.choose(f"{stem}_{part}"): part for part in STANDARD}

@@ -74,6 +74,25 @@ def test_names_orders_and_zones_hold_before_and_after_saving(cube: OpenedCube, t
         compare_with_pandas(client.cubes["sales"])
 
 
+def test_a_rule_hides_a_column_under_all_of_its_names(cube: OpenedCube, tmp_path: Path) -> None:
+    security = """
+security:
+  users: {ana: {password: a-long-password, roles: [reader], groups: [staff]}}
+  cube-rules: [{cube: sales, groups: [staff], where: {Ship Mode: air}, hide: [price]}]
+"""
+    runner = ContextRunner().installed().directory(tmp_path).yaml(cube.save(tmp_path).read_text() + security)
+    with (
+        runner.properties({"server.port": 0, "app.data-dir": tmp_path / "node"}).run() as context,
+        connect(context.addresses["http"], failover=False, auth=("ana", "a-long-password")) as client,
+    ):
+        seen = client.cubes["sales"]
+        assert seen.query("Net amount", "sold_hour")["sold_hour"] == sorted({*SALES.sold[::2].dt.hour})
+        assert "price" not in str(seen.discovery())
+        for query in (["price"], ["avg_price"], ["sales", "price"], ["sales", "price_values"]):
+            with pytest.raises(ProblemError, match="has no"):
+                seen.query(*query)
+
+
 def test_names_of_the_last_release_keep_their_meaning(cube: OpenedCube) -> None:
     measures = ["sales_2", "Net_amount", "avg_price", "avg_width", "avg_profit"]
     assert cube.query(measures, ["Ship_Mode", "sold_year_2"])[0] == pytest.approx(
