@@ -8,7 +8,7 @@ from fnmatch import fnmatchcase
 from tests.architecture.source_tree import Module, When, is_ours, is_third_party, modules, packages
 
 ROOTS = ("_internal", "errors")
-"""The package and the module that every package may import. They import only the standard library."""
+"""The package and the module that every package may import. Beside `errors`, they import only the standard library."""
 
 LAYERS: tuple[tuple[str, ...], ...] = (
     ROOTS,
@@ -157,6 +157,7 @@ LIBRARY_HOMES: dict[str, tuple[str, ...]] = {
         "backup.storage",
         "database.files.remote",
         "database.lakes",
+        "inference.declarations",
         "olap.execution.arrow",
         "olap.execution.unpacked_size",
         "olap.partial",
@@ -164,7 +165,7 @@ LIBRARY_HOMES: dict[str, tuple[str, ...]] = {
         "sql_endpoint",
         "engines",
     ),
-    "sqlalchemy": ("sql", "outbox", "cli.commands.migrate", "testing.sql"),
+    "sqlalchemy": ("sql", "outbox", "cli.commands.migrate", "testing.sql", "testing.uncommitted_writes"),
     "pydantic": (
         "boot",
         "messaging.typed",
@@ -221,7 +222,7 @@ def may_import(module: Module, target: str, when: When = "at once") -> bool:
     if module.package in ALONE:
         return target in ALONE_MAY_IMPORT
     if target in ROOTS:
-        return module.package not in ROOTS
+        return module.package != "errors"
     part = ".".join(module.local_name.split(".")[:2])
     if target == UPWARD.get(part) or (part.endswith(".http") and target in HTTP_MAY_IMPORT):
         return True

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from app_framework.olap.execution.attempt import UNCORRECTABLE
+
 CANCELLATION_MAX = 256
 """Removed doubles may be so many times as large as the remaining sum, which costs it 8 of its 53 bits."""
 
-UNCORRECTABLE = "the aggregate cannot be corrected"
 FAIL = f"error('{UNCORRECTABLE}')"
 
 

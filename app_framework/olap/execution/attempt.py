@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from app_framework.olap.aggregates.aggregate import Aggregate
 
 T = TypeVar("T")
+UNCORRECTABLE = "the aggregate cannot be corrected"
 
 
 @dataclass(slots=True)
@@ -38,8 +39,6 @@ class Attempt:
 
     def fall_back(self, error: EngineError | ResultTooLargeError) -> bool:
         """Give up the shortcut that may have caused an error, and return whether there was one."""
-        from app_framework.olap.aggregates.correction import is_uncorrectable
-
         if self.among is None and is_uncorrectable(error):
             self.among = ()
             return True
@@ -47,3 +46,8 @@ class Attempt:
             self.may_rewrite = False
             return True
         return False
+
+
+def is_uncorrectable(error: BaseException) -> bool:
+    """Return whether a statement failed because an aggregate cannot give its answer."""
+    return isinstance(error, EngineError) and UNCORRECTABLE in error.reason
