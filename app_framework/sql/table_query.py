@@ -7,7 +7,7 @@ from __future__ import annotations
 import re
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from typing import Any
 
@@ -97,7 +97,10 @@ class TableQuery(ABC):
     def cancel(self) -> None:
         """End the running statement, from any thread. Not every driver can do this."""
         driver = self._driver
-        if end := getattr(driver, "cancel", None) or getattr(driver, "interrupt", None):
+        if hasattr(driver, "cancel_safe"):  # psycopg's `cancel` holds the GIL until the server answers
+            with suppress(self.database.engine.dialect.loaded_dbapi.Error):
+                driver.cancel_safe(timeout=self.database.settings.pool_timeout_s)
+        elif end := getattr(driver, "cancel", None) or getattr(driver, "interrupt", None):
             end()
 
     @abstractmethod
