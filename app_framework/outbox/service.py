@@ -277,7 +277,7 @@ class DurableEvents(Lifecycle):
                 advice = (
                     f"The code on {users[subject]} has one, so deploy the same version everywhere"
                     if subject in users
-                    else f"If it was removed or rolled back, run: af messages retire {name} --type {subject}"
+                    else f"Unless a deployment is about to add one, run: af messages retire {name} --type {subject}"
                 )
                 text = f"{name!r} is subscribed to {subject}, for which no running worker has a method"
                 yield (target, subject, subject in users), f"{text}. Such events hold back their keys. {advice}"

@@ -123,7 +123,7 @@ def retire(connection: Connection, name: str, subject: str | None, base_path: st
     click.echo(f"Retired {name}{f' for {types}' if types else ''}.{f' It still takes {kept}.' if kept else ''}")
     for each, count in done.get("left", {}).items():
         events = f"{count:,} event{' is' if count == 1 else 's are'}"
-        click.echo(f"{events} kept. If {each} will never return: af messages discard {name} --type {each}")
+        click.echo(f"{events} kept, and will be delivered if {name} takes {each} again.")
 
 
 def _call(
