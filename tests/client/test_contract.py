@@ -30,6 +30,7 @@ from app_framework.client import (
     Tables,
     connect,
 )
+from app_framework.errors import UserError
 from app_framework.testing import ContextRunner, DistributionTestHelper
 
 pytestmark = pytest.mark.slow
@@ -256,6 +257,7 @@ class Contract:
     async def run(self, api: object, owners: str = "aaa") -> list[str]:
         await self.use(api, log := Transcript(), owners)
         methods = {f"{each.__name__}.{name}" for each in self.classes for name in vars(each) if name[0] != "_"}
+        methods -= {"AsyncCubes.unrestricted"}  # a client must refuse it, see below
         assert methods <= log.called or isinstance(api, self.blocking)
         return log.lines
 
@@ -286,3 +288,12 @@ def test_every_method_does_the_same_on_one_node_on_three_and_in_the_client(contr
         distribution.advance("5s")
         assert a.run(contract.run(a[contract.asynchronous], "abc")) == expected
         assert b.run(lambda: contract.run_blocking(b[contract.blocking], "abc")) == expected
+
+
+@pytest.mark.slow
+def test_a_client_cannot_lift_the_rules() -> None:
+    runner = ContextRunner.of(Application("a")).properties(ONE | {"server": {"port": 0, "enabled": True}})
+    with runner.run() as context, connect(context.addresses["http"]) as client:
+        for cubes in (client.cubes, client.cubes.asynchronous):
+            with pytest.raises(UserError, match="Only components of a node can read all rows"):
+                cubes.unrestricted()
