@@ -178,7 +178,7 @@ that reads Parquet files, and needs Java 17.""",
         """\
 All queries run in the measuring process, on {rows} rows. With a calendar table, the facts have 20 regions and refer to
 days by keys such as 20240131, and the aggregate has a row for each day and region. A cube computes its calendar once
-for each version of the data, so the first query after a commit reads the rows twice.""",
+and updates it by the days of the rows that a commit has changed.""",
         {
             "along-time": Comparison(along_time),
             "calendar-table": Comparison(lambda ground: compare_with_sums(ground.rows), 20),

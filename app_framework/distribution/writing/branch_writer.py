@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from app_framework.distribution.writing.table_write import Caller
 
 READINGS_MAX = 20
-"""How often nodes read their sources for a new branch, in search of a moment without changes."""
+"""The most readings of the sources for a new branch, in search of a moment without changes."""
 
 
 @dataclass(frozen=True, slots=True)
