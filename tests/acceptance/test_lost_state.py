@@ -176,6 +176,7 @@ def operate(node: ClusterNode, command: str) -> None:
 def test_decisions_that_two_earlier_disks_lack_are_kept_by_the_third(third: str, command: str, tmp_path: Path) -> None:
     with cluster(tmp_path) as nodes:
         a, b, c = start_trio(nodes)
+        create(a, "Elsewhere", members=["node1", "node2"])  # the third node forwards its requests
         create(a, "Shop", members=["node1", "node2", "node3"])
         until_copied(c, "Shop")
         lagging = (copy := c.folder / "data/cluster/snapshot.json").read_bytes()
@@ -215,7 +216,9 @@ def test_decisions_that_two_earlier_disks_lack_are_kept_by_the_third(third: str,
                     120,
                 )
             assert "node3 cannot store" in health(a)
-            assert (c.get(NAME).status_code, c.put(f"{NAME}?index=0", {"value": 1}).status_code) == (503, 503)
+            for path in (NAME, NAME.replace("Shop", "Elsewhere")):
+                for refused in (c.get(path), c.put(f"{path}?index=0", {"value": 1})):
+                    assert (refused.status_code, bool(advice.search(refused.text))) == (503, True), refused.text
             nodes.until_tolerates(0)
             until(lambda: read_names(b, later) == later, "the majority goes on", nodes.describe)
         if command == "recover":

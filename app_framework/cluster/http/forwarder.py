@@ -19,6 +19,7 @@ from starlette.responses import Response, StreamingResponse
 from starlette.types import Message
 
 from app_framework._internal.features import ClusterFeatures, Feature
+from app_framework.cluster.state.view import DIVERGED
 from app_framework.errors import ServiceUnavailableError
 from app_framework.security.access_rules import ONLY_READ_BY_POST
 from app_framework.security.node_certificate import NodeCertificate
@@ -154,10 +155,13 @@ class DatabaseForwarder:
             is_last: whether no other node could answer instead, so that this one gets more time.
 
         Raises:
-            NodeUnavailableError: the node does not answer.
+            NodeUnavailableError: the node does not answer, or this one has another history than the majority.
         """
         import httpx
 
+        # Otherwise, a client would get the values of both histories from one address.
+        if (trouble := self.find().view().reason).startswith(DIVERGED):
+            raise NodeUnavailableError(f"this node forwards nothing, because {trouble}", may_try_another=True)
         request = outgoing.request
         patience_s = None if outgoing.is_safe and is_last else outgoing.patience_s
         body = _ForwardedBody(outgoing)
