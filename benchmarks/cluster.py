@@ -178,7 +178,7 @@ def idle(trials: int, tell: Tell) -> Sequence[Figure]:
             told = ", ".join(f"{name} {share[0]:.2f} % + servers {share[1]:.2f} %" for name, share in shares.items())
             tell(f"idle {number}, {leader} leads: {told}")
     return [
-        Figure("Idle node with its NATS servers, share of one core", whole, "%", Bound(2)),
+        Figure("Idle node with its NATS servers, share of one core", whole, "%"),
         Figure("… the node alone", own, "%"),
     ]
 

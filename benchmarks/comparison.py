@@ -7,7 +7,7 @@ import random
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from statistics import median
 from typing import Literal
 
@@ -28,11 +28,13 @@ class Target:
         limit: the largest ratio, or the most milliseconds.
         of: which of the two it is.
         every: whether it is about every reference, not about the first one only.
+        plus_ms: the fixed cost that is allowed on top of a ratio.
     """
 
     limit: float
     of: Literal["ratio", "ms"] = "ratio"
     every: bool = False
+    plus_ms: float = 0
 
     def judge(self, middle: float, best: float) -> Verdict:
         """A busy machine can spoil the median or the best; both at once is no accident.
@@ -45,7 +47,9 @@ class Target:
         return "missed" if best > self.limit else "unclear"
 
     def __str__(self) -> str:
-        return f"≤ {self.limit:g} ms" if self.of == "ms" else f"≤ {ratio_text(self.limit)}"
+        if self.of == "ms":
+            return f"≤ {self.limit:g} ms"
+        return f"≤ {ratio_text(self.limit)}" + (f" + {self.plus_ms:g} ms" if self.plus_ms else "")
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,9 +129,10 @@ class Line:
             return ""
         if self.target.of == "ms":
             return self.target.judge(self.ours.median, self.ours.best)
-        assert self.ratio is not None, "a ratio needs a reference"
-        assert self.best_ratio is not None
-        return self.target.judge(self.ratio, self.best_ratio)
+        rest = replace(self, ours=Samples([ms - self.target.plus_ms for ms in self.ours.ms]))
+        assert rest.ratio is not None, "a ratio needs a reference"
+        assert rest.best_ratio is not None
+        return self.target.judge(rest.ratio, rest.best_ratio)
 
 
 def ratio_text(ratio: float) -> str:

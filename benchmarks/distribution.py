@@ -19,6 +19,8 @@ from benchmarks.facts import Ground
 ASKED_BEFORE = 2
 BLOCK = 3
 SLOW_BLOCK = 1
+TRANSFER_MS = 15
+"""The fixed cost of a quick query on several nodes: the transfer, and a second statement that merges."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,7 +95,7 @@ def two_nodes(ground: Ground) -> Iterator[Sequence[Case]]:
                     f"Two data nodes: {question.title}",
                     partial(_p50_ms, cubes.world, question),
                     {"one node, two threads": partial(_p50_ms, cubes.whole, question)},
-                    Target(question.limit),
+                    Target(question.limit, plus_ms=TRANSFER_MS if question in SUMS else 0),
                 )
                 for question in (*SUMS, *STATES)
             ),

@@ -26,7 +26,8 @@ METHOD = f"""\
 queries are timed against another engine or against SQL, their answers are compared. Times are the median of the
 rounds, with the best round in parentheses. A ratio is our time divided by that of the reference, so less than 1 means
 that we are faster: the median of the rounds, and in parentheses our best time divided by its best time. A target is
-*met* if the median meets it, *unclear* if only the best does, and *missed* otherwise.
+*met* if the median meets it, *unclear* if only the best does, and *missed* otherwise. A target such as
+"≤ 1.20 + 15 ms" allows a fixed cost on top of the ratio.
 
 **Experiments** are repeated as a whole. A target is *missed* if the median exceeds it, and *unclear* if only some
 samples do. Figures that a busy machine distorts, such as ratios of times, are judged like benchmarks. A single sample

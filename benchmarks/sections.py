@@ -47,6 +47,8 @@ from benchmarks.readers import readers_and_writer
 from benchmarks.relational import relational_copy
 from benchmarks.relational_request import relational_request
 from benchmarks.request import autowired_request
+from benchmarks.shapes.timing import compare_shapes
+from benchmarks.small_query import compare_small_queries
 from benchmarks.spark import compare_with_spark
 from benchmarks.sql_answers import idle_connections, sql_over_the_wire
 from benchmarks.star.pivots import compare_pivots
@@ -107,7 +109,8 @@ SECTIONS: Sequence[Section] = (
 The route with three components gets two singletons and one component that is opened and closed for each request. Each
 framework serves it in one process without an access log, to 8 connections. With FastAPI, it belongs to an `APIRouter`,
 as ours does; FastAPI is somewhat faster for routes that are declared on the application itself. A start is timed from
-launching the process to its first successful response.""",
+launching the process to the first answer of a cube, or of the same SQL in a route. With only the starter `web`, it ends
+with the first answer of a route. The fixed costs of a start have no target: tests cap its modules and components.""",
         {
             "routes": Comparison(lambda _: compare_with_frameworks(), 25),
             "request": Comparison(lambda _: autowired_request()),
@@ -139,6 +142,17 @@ there, the cube has seen the 13 queries before and has finished building its agg
         {"ssb": Comparison(compare_star_queries, 25), "pivots": Comparison(compare_pivots, 25)},
     ),
     Section(
+        "query-shapes",
+        "Query shapes of ClickBench and h2oai",
+        """\
+The queries have the shapes of ClickHouse's ClickBench and of the group-by part of h2oai's db-benchmark. The rows
+are our own: a third of {rows}, generated. So the times cannot be compared with published results. Both sides read
+copies of one file in the measuring process, with one thread and without aggregates, and all times are processor
+time. A cube always sorts its answer, and the SQL only does where the original does. Queries for the first rows in
+an order are drillthroughs. The run prints the times of each shape.""",
+        {"shapes": Experiment(compare_shapes)},
+    ),
+    Section(
         "engine",
         "Cube queries",
         """\
@@ -148,6 +162,7 @@ help. Polars, DataFusion and chdb hold the same data in the form that suits each
 that reads Parquet files, and needs Java 17.""",
         {
             "cube": Comparison(lambda _: cube_queries(), 30),
+            "small-query": Comparison(lambda _: compare_small_queries()),
             "suite": Comparison(engine_suite, 25),
             "dashboard": Comparison(dashboard),
             "totals": Comparison(subtotals_and_distinct),

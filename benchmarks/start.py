@@ -9,6 +9,7 @@ import subprocess
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from urllib.parse import quote
 
 from benchmarks.comparison import Case, Target
 from benchmarks.processes import ROOT, af, environment, python, run_ms, served, until_ready_ms
@@ -17,6 +18,10 @@ DATA = ROOT / "sample_app" / "data" / "nycflights13"
 SAMPLE = af("run", "sample_app.main:app", "--server.port={port}")
 READY = "/actuator/health/readiness"
 HEALTH = "/health"
+FLIGHTS = "/cubes/flights/query?measures=flights&levels=origin"
+FLIGHTS_BY_HAND = f"/rows?sql={quote('SELECT origin, count(*) FROM flights GROUP BY 1 ORDER BY 1')}"
+SALES = "/cubes/sales/query?measures=amount&levels=store"
+SALES_BY_HAND = f"/rows?sql={quote('SELECT store, sum(amount) FROM sales GROUP BY 1 ORDER BY 1')}"
 SMALL = "benchmarks.subjects.wired_route:app"
 CLUSTERED = ("--cluster.enabled=true",)
 SMALL_FILE = "store,month,amount\nGraz,1,10\nGraz,2,12\nLinz,1,7\nLinz,2,9\nWien,1,20\nWien,2,24\n"
@@ -36,15 +41,14 @@ BARE_NODE = python("-m", "benchmarks.subjects.bare_node", "{port}", str(DATA))
 
 @contextlib.contextmanager
 def node_start() -> Iterator[Sequence[Case]]:
-    """Time the whole process until its first response. An untimed start lets Python compile the modules."""
-    start_ms(SAMPLE, READY), start_ms(BARE_NODE, HEALTH)
+    """Time the whole process until its first answer with data. An untimed start lets Python compile the modules."""
+    start_ms(SAMPLE, FLIGHTS), start_ms(BARE_NODE, FLIGHTS_BY_HAND)
     yield [
         Case(
             "start",
             "Start of the sample application",
-            lambda: start_ms(SAMPLE, READY),
-            {"FastAPI + uvicorn + DuckDB, same Parquet files": lambda: start_ms(BARE_NODE, HEALTH)},
-            Target(1.5),
+            lambda: start_ms(SAMPLE, FLIGHTS),
+            {"FastAPI + uvicorn + DuckDB, same Parquet files": lambda: start_ms(BARE_NODE, FLIGHTS_BY_HAND)},
         )
     ]
 
@@ -53,14 +57,13 @@ def node_start() -> Iterator[Sequence[Case]]:
 def small_start() -> Iterator[Sequence[Case]]:
     """An application that is one file: a cube over six rows."""
     with small_application() as (node, bare):
-        start_ms(node, READY), start_ms(bare, HEALTH)
+        start_ms(node, SALES), start_ms(bare, SALES_BY_HAND)
         yield [
             Case(
                 "small",
                 "Start of a node with a small CSV file",
-                lambda: start_ms(node, READY),
-                {"FastAPI + uvicorn + DuckDB, same file": lambda: start_ms(bare, HEALTH)},
-                Target(1.5),
+                lambda: start_ms(node, SALES),
+                {"FastAPI + uvicorn + DuckDB, same file": lambda: start_ms(bare, SALES_BY_HAND)},
             )
         ]
 

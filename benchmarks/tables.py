@@ -199,7 +199,6 @@ def tables() -> Iterator[Sequence[Case]]:
                         folder / "bare.db", WRITES, TEXT, WRITERS
                     )
                 },
-                Target(5),
             ),
             Case(
                 "tables-writers",

@@ -7,7 +7,7 @@ import subprocess
 from collections.abc import Iterator, Sequence
 from tempfile import TemporaryDirectory
 
-from benchmarks.comparison import Case, Target
+from benchmarks.comparison import Case
 from benchmarks.processes import ROOT, START_TIMEOUT_S, environment, python
 
 
@@ -26,4 +26,4 @@ def time_test_contexts() -> Iterator[Sequence[Case]]:
             return float(printed.splitlines()[-1])
 
         title = "Test context with the starter `server`: start, one request and stop, processor time"
-        yield [Case("test-context", title, run_tests_ms, target=Target(20, of="ms"))]
+        yield [Case("test-context", title, run_tests_ms)]

@@ -11,7 +11,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from benchmarks.applications.installation import install_starter
-from benchmarks.comparison import Case, Target
+from benchmarks.comparison import Case
 from benchmarks.machine import read_processor_time_s
 from benchmarks.processes import START_TIMEOUT_S, served
 from benchmarks.trials import Bound, Figure, Tell
@@ -40,7 +40,7 @@ def compare_web_start() -> Iterator[Sequence[Case]]:
         bare = partial(_start_ms, [python, "-m", "benchmarks.subjects.bare_route", "{port}"])
         ours(), bare()
         title = "Start with only the starter `web`, processor time"
-        yield [Case("web-start", title, ours, {"FastAPI + uvicorn": bare}, Target(1.3))]
+        yield [Case("web-start", title, ours, {"FastAPI + uvicorn": bare})]
 
 
 def request_during_reloads(trials: int, _: Tell) -> Sequence[Figure]:

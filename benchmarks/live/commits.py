@@ -47,7 +47,7 @@ def compare_commits(ground: Ground) -> Iterator[Sequence[Case]]:
             each.measure_one()  # a node builds its index
         title = f"Processor time: commit of one row into {rows:,}"
         yield [
-            Case("live-commit", title, ours.measure_one, {REFERENCE: theirs.measure_one}, Target(4)),
+            Case("live-commit", title, ours.measure_one, {REFERENCE: theirs.measure_one}),
             Case(
                 "live-writers",
                 f"… with {WRITERS} writers",

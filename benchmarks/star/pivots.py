@@ -42,7 +42,7 @@ def _select_period(first: str, last: str) -> str:
                WHERE lo_day BETWEEN DATE '{first}' AND DATE '{last}' GROUP BY ALL ORDER BY ALL"""
 
 
-PIVOTS: Mapping[str, tuple[Query, float]] = {
+PIVOTS: Mapping[str, tuple[Query, float | None]] = {
     "top": (
         Query(
             "Top 10 customers by a joined level",
@@ -68,7 +68,7 @@ PIVOTS: Mapping[str, tuple[Query, float]] = {
             _request(["lo_discount"], where={"year": 1995, "month": 3}),
             _select_period("1995-03-01", "1995-03-31"),
         ),
-        1.3,
+        None,  # mostly fixed costs; `small-query` has their target
     ),
     "years": (
         Query(
@@ -113,10 +113,10 @@ def compare_pivots(ground: Ground) -> Iterator[Sequence[Case]]:
     """Yield a comparison for each pivot, and one for the members that a filter dialog shows."""
     with open_warehouse(ground.rows, {"orders": CUBE}, is_sorted=True) as warehouse:
 
-        def compare(name: str, query: Query, reference: str, limit: float) -> Case:
+        def compare(name: str, query: Query, reference: str, limit: float | None) -> Case:
             warehouse.check(query)
             ours, theirs = _time_block(warehouse.time_node_ms, query), _time_block(warehouse.time_sql_ms, query)
-            return Case(f"pivots-{name}", query.name, ours, {reference: theirs}, Target(limit))
+            return Case(f"pivots-{name}", query.name, ours, {reference: theirs}, Target(limit) if limit else None)
 
         yield [
             *(compare(name, query, BY_HAND, limit) for name, (query, limit) in PIVOTS.items()),

@@ -26,6 +26,10 @@ def main(port: int, folder: Path) -> None:
     def health() -> dict[str, str]:
         return {"status": "UP"}
 
+    @api.get("/rows")
+    def read_rows(sql: str) -> Response:
+        return Response(orjson.dumps({"rows": fetch(sql, [])}), media_type="application/json")
+
     @api.post("/sql")
     async def sql(request: Request) -> Response:
         question = orjson.loads(await request.body())

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from benchmarks.applications.installation import install_starter
+from benchmarks.start import SMALL_APPLICATION, SMALL_FILE
 from tests.architecture.source_tree import PACKAGE, ROOT, modules
 
 pytestmark = pytest.mark.acceptance  # `make check` runs them, too
@@ -145,7 +146,7 @@ def test_health_checks_of_a_node_without_own_routes_load_no_fastapi() -> None:
     assert {f"{PACKAGE}.{name}" for name in UNUSED_BY_A_SMALL_NODE} & loaded == set()
 
 
-WEB_START_MODULES_MAX = 200  # the small modules of `_internal.system` are among them
+WEB_START_MODULES_MAX = 199  # the small modules of `_internal.system` are among them
 """Each of our modules adds about a millisecond to a start. Before raising this, run the benchmark `web-start`."""
 WEB_START_PACKAGES = {"_internal", "boot", "errors", "security", "web"}
 WEB_START_OTHERS = {
@@ -166,6 +167,32 @@ def test_a_start_with_only_the_starter_web_stays_within_its_budget(tmp_path: Pat
         == set()
     )
     assert len(ours) <= WEB_START_MODULES_MAX
+
+
+FIRST_ANSWER = """
+import asyncio, os, sys, urllib.request
+from app_framework import Application
+
+async def start():
+    os.chdir(sys.argv[1])
+    async with Application("small").context(properties={"server.port": 0}) as context:
+        url = f"{context.addresses['http']}/cubes/sales/query?measures=amount&levels=store"
+        (await asyncio.to_thread(urllib.request.urlopen, url)).close()
+        print(sum(name.startswith("app_framework.") for name in sys.modules), len(context.definitions))
+
+asyncio.run(start())
+"""
+FIRST_ANSWER_MODULES_MAX, COMPONENTS_MAX = 567, 140
+"""No step of a start is expensive, so these decide its time. Before raising one, run the benchmark `small`."""
+
+
+def test_a_small_node_gives_its_first_answer_within_its_budget(tmp_path: Path) -> None:
+    (tmp_path / "sales.csv").write_text(SMALL_FILE)
+    (tmp_path / "application.yml").write_text(SMALL_APPLICATION)
+    printed = run(FIRST_ANSWER, str(tmp_path), python=install_starter("server", tmp_path / "environment"))
+    modules_loaded, components = map(int, printed.splitlines()[-1].split())
+    assert modules_loaded <= FIRST_ANSWER_MODULES_MAX
+    assert components <= COMPONENTS_MAX
 
 
 def loaded_by_a_start() -> set[str]:

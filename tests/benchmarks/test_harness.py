@@ -70,6 +70,12 @@ def test_a_target_is_missed_only_when_median_and_best_breach_it(ours: Sequence[f
     assert line(ours, [2.0, 2.0, 2.0], Target(1.5)).verdict == verdict
 
 
+@pytest.mark.parametrize(("ours", "verdict"), [([4.9, 5.0, 9.0], "met"), ([5.1, 5.2, 5.3], "missed")])
+def test_a_target_can_allow_a_fixed_cost_without_changing_the_ratio(ours: Sequence[float], verdict: str) -> None:
+    found = line(ours, [2.0, 2.0, 2.0], Target(1.5, plus_ms=2))
+    assert (found.verdict, found.ratio, str(found.target)) == (verdict, ours[1] / 2, "≤ 1.50 + 2 ms")
+
+
 def test_a_ratio_compares_within_rounds() -> None:
     """A round in which the machine was busy is slow on both sides and says as much as any other."""
     assert line([1.5, 15.0, 150.0], [1.0, 10.0, 100.0], Target(1.6)).ratio == 1.5

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 from pathlib import Path
+from statistics import median
 
 import duckdb
 import pytest
@@ -61,6 +62,20 @@ def test_the_first_row_takes_little_log_and_memory(tmp_path: Path, branch: str, 
         assert 0 < size_of(tmp_path / "a.duckdb.wal") < 10_000
         [(unwritten,)] = database.query("SELECT sum(memory_usage_bytes) FROM duckdb_memory() WHERE tag <> 'BASE_TABLE'")
         assert int(str(unwritten)) < 3_000_000
+
+
+@pytest.mark.parametrize("first_id", [0, 1_000], ids=["replaced", "new"])
+def test_a_commit_of_one_row_takes_at_most_nine_statements(
+    tmp_path: Path, statements: list[str], first_id: int
+) -> None:
+    """Each costs about the same, so their number decides the time of a small commit."""
+    with Database.open(tmp_path / "a.duckdb", tables=[write_sales(tmp_path, 100)]) as database:
+        counts = []
+        for id_ in range(first_id, first_id + 40):
+            statements.clear()
+            database.commit([Insert("sales", [{"id": id_, "shop": -1}])])
+            counts.append(len(statements))
+    assert 4 <= median(counts) <= 9
 
 
 def test_the_rows_of_a_frozen_branch_are_left_alone_until_it_is_deleted(tmp_path: Path, statements: list[str]) -> None:
