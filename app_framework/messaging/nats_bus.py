@@ -50,7 +50,7 @@ class NatsBus(BaseBus["NatsSubscription"]):
         self._connection = connection
         self._client: NatsClient | None = None
         self._tasks: set[asyncio.Task[None]] = set()
-        self._flushes: set[asyncio.Task[None]] = set()
+        self._flushes: dict[asyncio.Task[None], NatsClient] = {}
         self._last_error = ""
 
     @classmethod
@@ -142,18 +142,17 @@ class NatsBus(BaseBus["NatsSubscription"]):
         return subscription
 
     async def flush(self, timeout_s: float = 5.0) -> None:
-        """Wait until the server has received everything that was sent.
-
-        The ping continues when the caller stops waiting, because nats-py's reader fails on an answer that is no longer
-        expected.
-        """
+        """Wait until the server has received everything that was sent."""
         client = self._client
         if client is None or not self.connected:
             raise DisconnectedError(self.name, "it is closed" if self._closed else self._last_error)
         task = asyncio.get_running_loop().create_task(client.flush(3600))
-        self._flushes.add(task)
-        task.add_done_callback(self._flushes.discard)
-        done, _ = await asyncio.wait({task}, timeout=timeout_s)
+        self._flushes[task] = client  # nats-py would go on waiting after the connection is lost
+        task.add_done_callback(self._flushes.pop)
+        try:
+            done, _ = await asyncio.wait({task}, timeout=timeout_s)
+        finally:
+            task.cancel()
         if not done:
             raise DeadlineExceededError("flush", timeout_s)
         if task.cancelled() or task.exception() is not None or not self.connected:
@@ -242,7 +241,7 @@ class NatsBus(BaseBus["NatsSubscription"]):
         """Return the options of a client, untyped because nats-py's annotations allow no fractions of seconds."""
 
         async def on_disconnected() -> None:
-            for task in tuple(self._flushes):
+            for task in [task for task, flushed in self._flushes.items() if flushed is client]:
                 task.cancel()
             if self._client is client and not self._closed:
                 self._emit("disconnected", self._last_error)

@@ -63,6 +63,12 @@ class NatsClient(Client):
             self._hang_up()
             raise asyncio.CancelledError  # nats-py tries again after every other exception
 
+    async def _process_pong(self) -> None:
+        """Accept the answer to a flush that was cancelled. nats-py would stop reading the connection."""
+        if self._pongs and self._pongs[0].done():
+            self._pongs[0] = asyncio.get_running_loop().create_future()
+        await super()._process_pong()
+
     def _hang_up(self) -> None:
         transport = self._transport
         if isinstance(transport, TcpTransport) and transport._io_writer is not None:

@@ -100,6 +100,34 @@ def test_a_bus_moves_to_other_servers_with_other_credentials(server: NatsServer,
         other.kill()
 
 
+def test_the_end_of_the_old_connection_leaves_a_flush_of_the_new_one_alone(
+    server: NatsServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """nats-py stops reading a connection when the answer to a cancelled flush arrives."""
+
+    async def talk() -> None:
+        bus, close, flushes = await NatsBus.connect(server.connection(), name="a"), NatsClient.close, []
+
+        async def close_during_a_flush(old: NatsClient) -> None:
+            monkeypatch.undo()
+            stand_still(server.pid)
+            try:
+                flushes.append(asyncio.ensure_future(bus.flush(30)))
+                await until(lambda: bus.client._pongs)
+                await close(old)
+            finally:
+                os.kill(server.pid, signal.SIGCONT)
+
+        async with Messenger(bus) as a:
+            await a.serve("echo", echo)
+            monkeypatch.setattr(NatsClient, "close", close_during_a_flush)
+            await bus.move(server.connection())
+            await flushes[0]
+            assert (await a.request("echo", b"heard", timeout_s=30)).data == b"heard"
+
+    asyncio.run(talk())
+
+
 def test_a_subscription_lasts_if_the_bus_moves_meanwhile(server: NatsServer, monkeypatch: pytest.MonkeyPatch) -> None:
     """It was made on the old connection and belongs to the new one."""
 
