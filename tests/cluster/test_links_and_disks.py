@@ -161,6 +161,32 @@ def test_a_node_with_another_history_stops_until_it_is_replaced(
 
 
 @pytest.mark.slow
+def test_nodes_that_start_beside_one_with_another_history_name_it_once(
+    distribution: DistributionTestHelper, caplog: pytest.LogCaptureFixture
+) -> None:
+    """They hear it before they can read who the members are."""
+    a, b, c = start(distribution, copies=3)
+    earlier = {node: distribution.snapshot(node) for node in (a, b)}
+    distribution.advance(10)
+    distribution.stop(c)
+    for node, snapshot in earlier.items():
+        distribution.restore(node, snapshot)
+    distribution.start(a, b)
+    distribution.advance(25)
+    distribution.start(c)
+    distribution.advance(10)
+    for node in (a, b):
+        distribution.kill(node)
+    caplog.clear()
+    distribution.start(a)
+    distribution.advance(10)
+    assert f"Start {b} ({b.url}). {c} cannot store" in caplog.text, "a recovery from the third would lose decisions"
+    distribution.start(b)
+    distribution.advance(10)
+    assert sum(each.startswith(f"{c} cannot store decisions") for each in caplog.messages) == 2
+
+
+@pytest.mark.slow
 def test_an_earlier_restart_turns_no_failover_into_an_alarm(distribution: DistributionTestHelper) -> None:
     nodes = start(distribution, copies=3)
     distribution.stop()

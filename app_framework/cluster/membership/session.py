@@ -116,6 +116,7 @@ class ClusterSession:
         self._writing_snapshot = asyncio.Lock()
         self._snapshot_failed = False
         self._caught_up_s = 0.0
+        self._logged_troubles: dict[str, str] = {}
         self._stopping = False
         self._comparison = StoreComparison(
             me.identity.name, me.identity.founder, self._founders_store, self.known_decisions, self._keep_conflicts
@@ -403,12 +404,10 @@ class ClusterSession:
         if member is not None and member.uid != heartbeat.uid:
             return  # a refused or removed node
         is_new = heartbeat.id not in self.heartbeats.last or heartbeat.stopping
-        if (
-            heartbeat.trouble.startswith(STOPPED_VOTER)
-            and heartbeat.trouble != self.status.troubles().get(heartbeat.id)
-            and member
-        ):
-            _logger.warning("%s cannot store decisions, because %s", heartbeat.id, _with_line_breaks(heartbeat.trouble))
+        if member is not None and (trouble := heartbeat.trouble) != self._logged_troubles.get(member.id, ""):
+            self._logged_troubles[member.id] = trouble
+            if trouble.startswith(STOPPED_VOTER):
+                _logger.warning("%s cannot store decisions, because %s", member.id, _with_line_breaks(trouble))
         self.heartbeats.record_clock(heartbeat.id, message.headers)
         self.heartbeats.record(heartbeat)
         if heartbeat.uid == identity.founder_uid:

@@ -302,8 +302,10 @@ def raft_status(view: ClusterView, registry: Registry | None) -> Mapping[str, An
 def _advice(view: ClusterView, registry: Registry) -> str:
     """Return what restores the majority, in sentences."""
     me, quorum, urls = view.node_id, view.quorum, {node.id: f"{node.id} ({node.url})" for node in view.nodes}
-    if DIVERGED in view.trouble:
-        return f"{view.trouble}."
+    _, names_to_start = quorum.to_start()
+    if diverged := {node for node, why in view.troubles.items() if why.startswith(DIVERGED)}:
+        stopped = " and ".join(urls[node] for node in names_to_start if diverged.isdisjoint((node, me)))
+        return f"Start {stopped}. {view.trouble}." if stopped else f"{view.trouble}."
     if quorum.is_lost:
         gone = sorted(quorum.emptied & quorum.votes.keys())
         names = " and ".join(urls[node] for node in gone)
@@ -314,7 +316,6 @@ def _advice(view: ClusterView, registry: Registry) -> str:
             f"{names} {are}, and its decisions are lost. {me} has a copy of them. If the old folder cannot be brought "
             f"back, stop {me}, run 'af cluster recover' on its data folder, and start it again."
         )
-    _, names_to_start = quorum.to_start()
     if blocked := [node for node in names_to_start if node in quorum.running]:
         member = registry.member(blocked[0])
         route = member.route if member is not None else ""
