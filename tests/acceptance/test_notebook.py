@@ -133,6 +133,10 @@ def lab(tmp_path: Path) -> Iterator[str]:
             yield f"http://localhost:{found[1]}/lab/tree/tutorial.ipynb?token={token}"
         finally:
             server.terminate()
+            try:
+                server.wait(START_S_MAX)
+            except subprocess.TimeoutExpired:  # Jupyter sometimes outlives its kernels
+                server.kill()
 
 
 def launch(module: str) -> list[str]:
