@@ -222,6 +222,11 @@ def test_tables_may_be_called_like_temporary_ones() -> None:
     assert [*run_on_one_node(shop)] == record(run_on_one_node)[0]
 
 
+@pytest.mark.slow
+def test_a_table_of_lookups_may_be_called_like_that_of_a_query_cube() -> None:
+    assert [*run_on_two_nodes(Shop({"Rates": "Rows"}))] == record(run_on_two_nodes)[0]
+
+
 @each_history
 @pytest.mark.parametrize("part", sample(1, range(PARTS)))
 def test_renamed_tables_change_no_answer(history: History, part: int) -> None:

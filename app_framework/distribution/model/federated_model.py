@@ -87,7 +87,7 @@ class FederatedModel:
         rules: Iterable[CubeRule] = (),
         inherited: Iterable[MeasureDefinition] = (),
         inherited_dimensions: Iterable[DimensionDefinition] = (),
-        tables: Iterable[Table] = (),
+        tables: Sequence[Table] = (),
     ) -> FederatedModel:
         """Return the federated model of a query cube. The caller closes it.
 
@@ -111,6 +111,8 @@ class FederatedModel:
         """
         path = path or ("distribution", "query-cubes", name)
         cube = RowlessCube(name, MergedModel.of(applications.values()), path, aggregations)
+        while cube.base in (table.name.casefold() for table in tables):
+            cube.base += "_"
         problems: list[ModelProblem] = []
         own = _read(measures or {}, (*path, "measures"), cube.merged, problems)
         cube.own = own_dimensions(dimensions or {}, (*path, "dimensions"), problems)
@@ -258,10 +260,6 @@ def _completed(model: CubeModel, merged: MergedModel, applications: Mapping[str,
     return replace(model, measures=MappingProxyType({name: defined(each) for name, each in model.measures.items()}))
 
 
-ROWS = "rows"
-"""The name of the table."""
-
-
 @dataclass(frozen=True, slots=True)
 class MergedModel:
     """The published models of several applications, merged.
@@ -327,6 +325,7 @@ class RowlessCube:
     merged: MergedModel  # the merged models
     path: ConfigurationPath  # the place of its problems in the configuration
     aggregations: Aggregations  # the aggregations that its measures may use
+    base: str = "rows"  # the name of the table
     own: list[DimensionDefinition] = field(default_factory=list)  # the dimensions that only the query cube has
     columns: dict[str, str] = field(default_factory=dict)
     _taken: set[str] = field(default_factory=set)
@@ -353,7 +352,7 @@ class RowlessCube:
                 dimensions[same] = replace(each, hierarchies=(*dimensions[same].hierarchies, *each.hierarchies))
         return CubeDefinition(
             self.name,
-            ROWS,
+            self.base,
             tuple(dimensions),
             (*(self._measure(each) for each in self.merged.measures.values()), *own),
             self.path,
@@ -378,7 +377,7 @@ class RowlessCube:
     @property
     def table(self) -> Table:
         """The table of the cube. Call `definition` first, which fills its columns."""
-        return Table(ROWS, columns=self.columns or {"nothing": "INTEGER"})
+        return Table(self.base, columns=self.columns or {"nothing": "INTEGER"})
 
     def _dimension(self, dimension: PublishedDimension) -> DimensionDefinition:
         hierarchies = [each for each in self.merged.hierarchies.values() if each.dimension == dimension.name]
