@@ -1,4 +1,4 @@
-"""Backups of what operators decide about distributed cubes at run time."""
+"""Backups of the rows of a node, and of what operators decide about distributed cubes at run time."""
 
 from __future__ import annotations
 
@@ -9,13 +9,15 @@ from pathlib import Path
 
 import pytest
 
-from app_framework.boot import ApplicationContext
+from app_framework import Application
+from app_framework.boot import ApplicationContext, Environment
 from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.database import Database, Insert
 from app_framework.distribution import Distribution
 from app_framework.distribution.backup.content import CubeRegistry
 from app_framework.distribution.protocol.subjects import token
 from app_framework.olap import CubeQuery
+from app_framework.testing import DistributionTestHelper
 from app_framework.testing.virtual_time import until
 from tests.distribution.test_yaml import CUBES, RUNNER
 
@@ -128,3 +130,26 @@ def test_without_an_answer_of_the_store_a_node_with_cubes_still_tries(has_cubes:
         assert await CubeRegistry(store, "", has_cubes=has_cubes).is_empty() is not has_cubes
 
     asyncio.run(scenario())
+
+
+@pytest.mark.slow
+def test_a_node_that_does_not_know_its_cluster_still_backs_up_its_own_rows(
+    distribution: DistributionTestHelper, tmp_path: Path
+) -> None:
+    settings = {
+        "database": {"path": "shop.duckdb", "tables": {"sales": {"columns": {"id": "int"}}}},
+        "backup": {"to": str(tmp_path / "backups"), "full": "* * * * *", "incremental": ""},
+    }
+    a, b = distribution.cluster(Application("shop"), 2, properties=settings)
+    distribution.advance(62)
+    folder = Path(str(b[Environment].get("app.data-dir")))
+    for node in (a, b):
+        distribution.kill(node)
+    for copy in folder.glob("cluster/snapshot.json*"):
+        copy.unlink()
+    distribution.start(b)
+    b.client.post("/database/tables/sales/rows", json=[{"id": 1}]).raise_for_status()
+    assert b.client.get("/databases").status_code == 503
+    before = {*tmp_path.glob("backups/**/nodes/b/*")}
+    distribution.advance(62)
+    assert {*tmp_path.glob("backups/**/nodes/b/*")} > before

@@ -16,7 +16,17 @@ from app_framework.messaging import MemoryNetwork, Messages, message, on_message
 from app_framework.outbox import targets
 from app_framework.testing import Client, MessageTester, fresh_database
 from tests.outbox.order_feed import FEED
-from tests.outbox.shop import JetStream, OrderPlaced, Orders, make_runner, query, read_health, wait_until
+from tests.outbox.shop import (
+    Invoices,
+    JetStream,
+    OrderPlaced,
+    Orders,
+    list_billed,
+    make_runner,
+    query,
+    read_health,
+    wait_until,
+)
 
 pytestmark = pytest.mark.slow
 
@@ -39,6 +49,17 @@ def make_listener(heard: list, *conditions: object, kind: object = OrderPlaced, 
             heard.append(event.number)
 
     return Journal
+
+
+def test_a_worker_runs_only_the_listeners_that_it_names(sqlite: str) -> None:
+    runner = make_runner(sqlite, make_listener(heard := []), Invoices)
+    with runner.properties({"messaging.durable.deliver": ["journal"]}).run() as worker:
+        worker.call(worker[Orders].place(1))
+        wait_until(lambda: heard == [1])
+    assert list_billed(sqlite) == []
+    with runner.run() as worker:
+        MessageTester(worker).wait_until_delivered()
+    assert (heard, list_billed(sqlite)) == ([1], [1])
 
 
 def test_events_wait_for_a_worker_that_starts_later_even_after_its_day(

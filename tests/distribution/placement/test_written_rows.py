@@ -81,6 +81,17 @@ def test_writes_through_cubes_reach_all_nodes_and_local_ones_are_marked(distribu
     assert read_goal(c) == "differs"
 
 
+def test_a_table_of_a_data_cube_takes_no_writes_through_another_cube(shop, start):
+    shop["database"]["tables"]["visits"] = {"key": "id", "columns": {"id": "int", "region": "text"}}
+    counted = {"dimensions": {"Region": ["region"]}, "measures": {"n": {"count": "*"}}}
+    shop["schemas"]["Visits"] = {"base": "visits", "cubes": {"divided": counted, "local": counted}}
+    shop["distribution"]["data-cubes"] = {"divided": {"application": "visits"}}
+    a, *_ = nodes = start("all")
+    refused = a.client.post("/cubes/local/tables/visits/rows", json=[{"id": 1, "region": "north"}])
+    assert (refused.status_code, "Write through its query cube" in refused.text) == (409, True), refused.text
+    assert [read(each, "local", measures=["n"]) for each in nodes] == [[[0]]] * 3
+
+
 def test_readers_see_no_mark_while_writes_are_on_their_way(start):
     a, *_ = start("all")
 
