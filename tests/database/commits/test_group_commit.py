@@ -74,6 +74,18 @@ def test_each_commit_of_a_transaction_has_its_own_version(database: Database, st
     assert [len(rows_at(database, first + n, "events")) for n in (4, 5)] == [1, 3]
 
 
+def test_the_versions_of_one_transaction_outlast_a_restart(tmp_path: Path) -> None:
+    file, limits = tmp_path / "a.duckdb", DatabaseLimits(versions_kept=3)
+    with Database.open(file, tables=[KEYED], limits=limits) as database:
+        for _ in range(8):  # the later transactions drop as many versions as they add
+            with busy_writer(database):
+                waiting = [database.submit_commit([put(1, text)]) for text in "de"]
+            versions = [each.result().version for each in waiting]
+    with Database.open(file, tables=[KEYED], limits=limits) as database:
+        assert [*database.versions[-2:]] == versions
+        assert [rows_at(database, each, "keyed") for each in versions] == [[(1, "d")], [(1, "e")]]
+
+
 @pytest.mark.parametrize("bad", [put("seven", "a"), Insert("events", [{"at": "9999-01-01T00:00:00"}])])
 def test_a_bad_row_refuses_only_its_own_commit(database: Database, bad: Insert) -> None:
     """Only the engine finds the second problem, in the middle of the shared transaction."""
