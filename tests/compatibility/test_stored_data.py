@@ -71,7 +71,8 @@ def test_the_folders_of_three_nodes_open(release: Path, tmp_path: Path) -> None:
 def unpacked(archive: Path, folder: Path) -> Path:
     """Unpack a data folder and return it."""
     with tarfile.open(archive) as files:
-        files.extractall(folder, filter="data")
+        files.extraction_filter = getattr(tarfile, "data_filter", None)  # Python has it from 3.11.4
+        files.extractall(folder)
     return folder / archive.name.partition(".")[0]
 
 
