@@ -149,7 +149,11 @@ The queries have the shapes of ClickHouse's ClickBench and of the group-by part 
 are our own: a third of {rows}, generated. So the times cannot be compared with published results. Both sides read
 copies of one file in the measuring process, with one thread and without aggregates, and all times are processor
 time. A cube always sorts its answer, and the SQL only does where the original does. Queries for the first rows in
-an order are drillthroughs. The run prints the times of each shape.""",
+an order are drillthroughs. The run prints the times of each shape.
+
+Two kinds of shapes are slower, because the cube answers more than the SQL. A drillthrough also counts the rows of
+its cell, which is a second scan (ClickBench 23 to 26). The two largest values of each group (h2oai 8) are cells, so
+the cube first groups by every value; SQL with the same answer takes about as long.""",
         {"shapes": Experiment(compare_shapes)},
     ),
     Section(

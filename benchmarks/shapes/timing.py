@@ -107,7 +107,8 @@ def open_sides(rows: int) -> Iterator[Sides]:
             columns = {
                 table.name: alone.read_parquet(str(folder / f"{table.name}.parquet")).columns for table in tables
             }
-            yield Sides({name: Cube.of(define_cube(name, each), database) for name, each in columns.items()}, alone)
+            models = {name: Cube.of(define_cube(name, each), database).model for name, each in columns.items()}
+            yield Sides({name: Cube(model, database, rows_max=rows) for name, model in models.items()}, alone)
 
 
 def _time_both_ms(ours: Callable[[], Rows], theirs: Callable[[], Rows]) -> tuple[float, float]:
