@@ -166,7 +166,7 @@ def is_same_answer(rows: Sequence[Sequence[object]], others: Sequence[Sequence[o
 
 def _is_same_value(value: object, other: object) -> bool:
     if isinstance(value, float | Decimal) and isinstance(other, int | float):
-        return math.isclose(value, other, abs_tol=1e-12)
+        return math.isclose(value, other, abs_tol=1e-12)  # a correlation of zero is rounded differently
     return value == other
 
 
