@@ -311,12 +311,12 @@ class _TimeLimits:
 
     async def within(self, step: Awaitable[T]) -> T:
         """Return the result of a step. A timeout becomes the error for the limit that was exceeded."""
-        now_s = asyncio.get_running_loop().time
+        until_s = min(asyncio.get_running_loop().time() + self._idle_s, self._deadline_s)
         try:
-            async with asyncio.timeout_at(min(now_s() + self._idle_s, self._deadline_s)):
+            async with asyncio.timeout_at(until_s):
                 return await step
         except TimeoutError as late:
-            if now_s() >= self._deadline_s:
+            if until_s == self._deadline_s:
                 raise DeadlineExceededError(self.address, self._timeout_s) from late
             raise StreamBrokenError(self.address, f"nothing was received for {self._idle_s:g} s") from late
 

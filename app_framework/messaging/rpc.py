@@ -20,6 +20,7 @@ from app_framework.messaging.errors import (
     DisconnectedError,
     MessengerError,
     NoRespondersError,
+    StreamBrokenError,
 )
 from app_framework.messaging.stream import (
     CANCEL_FRAME,
@@ -199,7 +200,7 @@ class Rpc:
         reader = StreamReader(self, subject, timeout_s, window_bytes, idle_s)
         token, reply = self.new_token(reader)
         sent = self.outgoing(headers)
-        sent[TIMEOUT_HEADER] = str(int(timeout_s * 1000))
+        sent[TIMEOUT_HEADER] = _write_timeout(timeout_s)
         sent[WINDOW_HEADER] = str(window_bytes)
         self.streams_open += 1
         try:
@@ -211,6 +212,10 @@ class Rpc:
                 async with aclosing(download(reader.ticket, left_s)) as direct:
                     async for chunk in direct:
                         yield chunk
+        except StreamBrokenError as error:
+            if asyncio.get_running_loop().time() < reader.deadline_s:
+                raise
+            raise DeadlineExceededError(subject, timeout_s) from error  # the producer hangs up at the deadline
         finally:
             del self.open[token]
             self.streams_open -= 1
@@ -305,7 +310,7 @@ class Rpc:
         try:
             if ours:
                 headers = self.outgoing(headers)
-                headers[TIMEOUT_HEADER] = str(int(timeout_s * 1000))
+                headers[TIMEOUT_HEADER] = _write_timeout(timeout_s)
             await self.send(subject, data, reply=reply, headers=headers)
             return await answer.future
         except asyncio.CancelledError:
@@ -384,3 +389,8 @@ def enter_deadline(deadline_s: float) -> Deadline:
     """Set the deadline for all calls that the current task makes from now on, as a time of its event loop."""
     _deadline.set(deadline := Deadline(deadline_s))
     return deadline
+
+
+def _write_timeout(timeout_s: float) -> str:
+    """Return a time limit in milliseconds, rounded up so that a handler never gives up before its caller."""
+    return str(math.ceil(timeout_s * 1000))

@@ -130,11 +130,12 @@ class StreamReader:
                 raise self._error
             idle_s = self._idle_s if self.control else max(self._idle_s, FIRST_FRAME_S)
             self._wake = loop.create_future()
+            until_s = min(loop.time() + idle_s, self.deadline_s)
             try:
-                async with asyncio.timeout_at(min(loop.time() + idle_s, self.deadline_s)):
+                async with asyncio.timeout_at(until_s):
                     await self._wake
             except TimeoutError as error:
-                if (is_over := loop.time() >= self.deadline_s) or not self.control:
+                if (is_over := until_s == self.deadline_s) or not self.control:
                     raise DeadlineExceededError(self._subject, self._timeout_s if is_over else idle_s) from error
                 raise StreamBrokenError(self._subject, f"nothing was received for {idle_s:g} s") from error
         return self._frames.popleft()

@@ -208,6 +208,21 @@ def test_a_stream_has_one_deadline_for_all_of_it(wire: Wire, direct: bool) -> No
     wire.run(talk, direct=direct)
 
 
+def test_a_producer_that_hangs_up_at_the_deadline_has_not_broken_the_stream(wire: Wire) -> None:
+    async def talk(a: Messenger, b: Messenger) -> None:
+        async def slow(call: Call) -> AsyncIterator[bytes]:
+            yield b"first"
+            await asyncio.sleep(3600)
+
+        await b.serve("slow", slow, direct=True)
+        await b.flush()
+        for _ in range(100):  # both ends have a timer, and either may fire first
+            with pytest.raises(DeadlineExceededError):
+                await read(a, "slow", timeout_s=0.00599)
+
+    wire.run(talk, direct=True)
+
+
 def test_a_stream_that_nobody_serves_is_told_at_once(wire: Wire) -> None:
     async def talk(a: Messenger, b: Messenger) -> None:
         with pytest.raises(NoRespondersError):
