@@ -152,8 +152,10 @@ time. A cube always sorts its answer, and the SQL only does where the original d
 an order are drillthroughs. The run prints the times of each shape.
 
 Two kinds of shapes are slower, because the cube answers more than the SQL. A drillthrough also counts the rows of
-its cell, which is a second scan (ClickBench 23 to 26). The two largest values of each group (h2oai 8) are cells, so
-the cube first groups by every value; SQL with the same answer takes about as long.""",
+its cell, which is a second scan (ClickBench 23 to 26). One scan for both is no faster, unless it keeps all rows in
+memory. The two largest values of each group (h2oai 8) are cells, so the cube first groups by every value; SQL with
+the same answer takes about as long. Each query also has a fixed cost of up to a millisecond, which raises the ratios
+of the quickest shapes.""",
         {"shapes": Experiment(compare_shapes)},
     ),
     Section(

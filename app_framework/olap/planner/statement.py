@@ -10,7 +10,7 @@ equals null.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 
 from app_framework.database.model.datatype import DataType
@@ -227,11 +227,17 @@ class _Writer:
         """Write the first detail rows of each combination of members."""
         details = f"\nWHERE {quote(GROUPING)} = 0" if self.grouped else ""
         per = ", ".join(quote(key.name) for key in top.keys)
-        place = f"row_number() OVER (PARTITION BY {per} ORDER BY {self._order()})"
+        # Each term costs time, and with only one, DuckDB keeps the best rows without sorting the others.
+        settled = {key.name for key in top.keys if not key.level.order.key}
+        place = f"row_number() OVER (PARTITION BY {per} ORDER BY {self._order(settled) or per})"
         return f"SELECT * FROM {self._source}{details}\nQUALIFY {place} <= {top.count}"
 
-    def _order(self) -> str:
-        """Write the order: details before totals, then the requested columns, then the levels. Null comes last."""
+    def _order(self, settled: Collection[str] = ()) -> str:
+        """Write the order: details before totals, then the requested columns, then the levels. Null comes last.
+
+        Args:
+            settled: the names of levels that cannot decide, because all the sorted rows have the same member.
+        """
         plan = self._plan
         parts = [quote(GROUPING)] if self.grouped else []
         keys = {key.shown: key for key in plan.keys}
@@ -242,7 +248,10 @@ class _Writer:
                 parts += in_level_order(keys[order.by].name, keys[order.by].level, reverse=order.descending)
             elif order.by not in constants:
                 parts.append(f"{self._sorted_by(order.by)}{' DESC' if order.descending else ''} NULLS LAST")
-        parts += [term for key in plan.keys for term in in_level_order(key.name, key.level)]
+        requested = {order.by for order in plan.order}
+        for key in plan.keys:
+            if key.shown not in requested and key.name not in settled:
+                parts += in_level_order(key.name, key.level)
         return ", ".join(parts)
 
     def _sorted_by(self, name: str) -> str:

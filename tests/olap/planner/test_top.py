@@ -76,6 +76,22 @@ def test_the_first_rows_of_each_group_are_kept(
     assert [(*row, 0) for row, bits in zip(limited.rows, limited.grouping, strict=True) if not bits] == details[1:5]
 
 
+@pytest.mark.parametrize("count", [0, 1, 2, 5, 2_000_000])
+@pytest.mark.parametrize("descending", [False, True])
+@pytest.mark.parametrize("per", [["region"], ["day"], ["city", "region"]])
+def test_the_first_members_of_each_group_are_kept(cube: Cube, per: list[str], descending: bool, count: int) -> None:
+    """With a single sort key, DuckDB takes another way than sorting."""
+    levels = [*dict.fromkeys([*per, "city"])]
+    query = CubeQuery(["n"], levels, order=[{"by": "city", "descending": descending}])
+    seen: Counter[tuple[object, ...]] = Counter()
+    expected = []
+    for row in cube.query_sync(query).rows:
+        seen[group := row[: len(per)]] += 1
+        if seen[group] <= count:
+            expected.append(row)
+    assert cube.query_sync(replace(query, top={"count": count, "per": per})).rows == expected
+
+
 def test_aggregates_and_streams_answer_the_same(cube: Cube) -> None:
     query = CubeQuery(
         measures=["n"], levels=["region", "city"], order=[{"by": "n", "descending": True}],
