@@ -61,7 +61,7 @@ def test_full_and_incremental_backups_are_checked_and_restored(tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", ["..", "a/b", ""])
+@pytest.mark.parametrize("name", ["..", "a/b", "", "notes.unfinished"])
 def test_a_name_that_is_not_one_folder_is_refused(tmp_path, name):
     with WEB.sources(Journals({name: "abc"})).run() as node:
         assert "is not a name for a backup" in call("backup", node, "--to", tmp_path / "to").output

@@ -1,10 +1,13 @@
 """Dead letters, the actuator, `af messages`, and the tables beside the application's migrations."""
 
 import json
+import threading
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Annotated
 
 import pytest
+import sqlalchemy as sa
 from alembic import command
 from alembic.config import Config
 from click.testing import CliRunner
@@ -15,8 +18,10 @@ from app_framework.cli.program import program
 from app_framework.messaging import Messages, message, on_message
 from app_framework.outbox import tables
 from app_framework.sql import Migrations
-from app_framework.testing import Client, MessageTester
-from tests.outbox.shop import Invoices, OrderPlaced, Orders, list_billed, make_runner, metadata, query
+from app_framework.sql.database import read_address
+from app_framework.sql.migrations.locks import lock_tables
+from app_framework.testing import Client, MessageTester, fresh_database
+from tests.outbox.shop import Invoices, OrderPlaced, Orders, create_tables, list_billed, make_runner, metadata, query
 
 
 @component
@@ -138,6 +143,24 @@ def test_the_tables_come_with_the_first_listener_and_are_upgraded_once(
         with Application("shop", sources=[Invoices]).open(properties={"sql.url": sqlite}) as shop:
             shop[Messages].publish(OrderPlaced(number=1))
     assert query(sqlite, "SELECT added FROM af_deliveries") == [None] * 4
+
+
+@pytest.mark.slow
+def test_a_worker_starts_while_another_process_migrates(server: str) -> None:
+    with fresh_database(server) as address:
+        runner = make_runner(create_tables(address), Invoices)
+        with runner.run():
+            pass
+
+        def work() -> None:
+            with runner.run() as shop:
+                shop.call(shop[Orders].place(1))
+                MessageTester(shop).wait_until_delivered()
+
+        engine = sa.create_engine(read_address(address), poolclass=sa.NullPool)
+        with ThreadPoolExecutor(1) as pool, engine.connect() as migrating, lock_tables(migrating, threading.Event()):
+            pool.submit(work).result(60)
+        assert list_billed(address) == [1]
 
 
 @pytest.mark.slow

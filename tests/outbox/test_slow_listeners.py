@@ -29,6 +29,13 @@ from tests.outbox.shop import (
 pytestmark = pytest.mark.slow
 
 ENDLESS = sa.text("WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i FROM n) SELECT count(*) FROM n")
+NOTE_IDLE_LIMITS = """
+CREATE TABLE idle_limits (setting text);
+CREATE FUNCTION note_idle_limit() RETURNS trigger LANGUAGE plpgsql AS $$
+    BEGIN INSERT INTO idle_limits VALUES (current_setting('idle_in_transaction_session_timeout')); RETURN NULL; END
+$$;
+CREATE TRIGGER claims AFTER UPDATE OF claimed_until ON af_deliveries FOR EACH ROW EXECUTE FUNCTION note_idle_limit()
+"""
 
 
 @pytest.mark.parametrize("is_async", [True, False])
@@ -101,6 +108,7 @@ def test_waiting_for_the_budget_costs_neither_time_nor_the_claim(server: str) ->
 
     with fresh_database(server) as address:
         with make_runner(create_tables(address), Both).properties({"messaging.durable.connections": 1}).run() as shop:
+            query(address, NOTE_IDLE_LIMITS)
             shop[Messages].publish(OrderPlaced(number=1))
             wait_until(
                 lambda: query(
@@ -110,6 +118,8 @@ def test_waiting_for_the_budget_costs_neither_time_nor_the_claim(server: str) ->
             resumed.set()
             MessageTester(shop).wait_until_delivered()
         assert calls == list_billed(address) == [1]
+        # Without that limit, a process that is paused while it renews a claim would lock the event for ever.
+        assert set(query(address, "SELECT setting <> '0' FROM idle_limits")) == {True}
 
 
 def test_an_overdue_thread_frees_its_place_keeps_its_key_and_may_still_succeed(sqlite: str) -> None:

@@ -235,3 +235,24 @@ def test_a_query_cube_over_a_protected_cube_is_protected(tmp_path: Path) -> None
             assert told[0].get("status", 200) == status
             (catalog,) = http.get("/cubes", auth=ana).json()["catalogs"]
             assert [cube["name"] for cube in catalog["cubes"]] == names
+
+
+@pytest.mark.slow
+def test_a_query_cube_is_protected_as_soon_as_a_protected_cube_joins_it(tmp_path: Path) -> None:
+    ana, admin = ("ana", "ana-pass-1234"), ("ops", "ops-pass-1234")
+    settings = {
+        "security.users.ana": {"password": ana[1], "roles": ["reader"]},
+        "security.users.ops": {"password": admin[1], "roles": ["admin"]},
+        "security.access-rules": [{"path": "/cubes/sales/**", "role": "admin"}],
+    }
+    with running(tmp_path, settings) as http:
+
+        def ask_as(user: tuple[str, str]) -> Any:
+            return http.post("/cubes/world/query", json=BY_REGION, auth=user)
+
+        http.post("/cubes/sales/distribution/stop", json={}, auth=admin).raise_for_status()
+        asyncio.run(until(lambda: len(ask_as(admin).json()["rows"]) == 2))
+        assert ask_as(ana).json()["rows"] == [ALL[0], [None, 4, 4.0]]
+        http.post("/cubes/sales/distribution/start", json={}, auth=admin).raise_for_status()
+        asyncio.run(until(lambda: ask_as(admin).json()["rows"] == ALL))
+        assert ask_as(ana).status_code == 403

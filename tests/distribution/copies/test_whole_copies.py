@@ -11,9 +11,10 @@ import yaml
 
 from app_framework import Application
 from app_framework.client import AsyncCubes
+from app_framework.database import ResultTooLargeError
 from app_framework.distribution import Distribution
 from app_framework.errors import UserError
-from app_framework.olap import CubeQuery, Manager
+from app_framework.olap import CubeQuery, Drillthrough, Manager
 from app_framework.testing import NodeStartError
 from app_framework.testing.distribution_helper import UnsettledError
 from tests.distribution.placement.test_placed_cubes import (  # noqa: F401
@@ -112,6 +113,15 @@ def test_large_requests_and_answers_are_forwarded_up_to_their_limit(start, shop,
     assert len(c.run(c[Manager].query("sales", query))) == 10_000
     refused = c.client.post("/cubes/sales/drillthrough", json={})
     assert (refused.status_code, "`distribution.limits`" in refused.text) == (413, True)
+
+
+def test_a_node_with_a_copy_sends_no_more_than_its_own_limit(start, distribution, shop, tmp_path):
+    write_orders(tmp_path / "orders.csv", [(n, f"{n:0150}", n, 1, "x" * 150) for n in range(10_000)])
+    start.save()
+    small = {"distribution.limits.part-size": "2MB"}
+    _, _, c = distribution.cluster(Application("shop"), {"a": small, "b": small, "c": {}})
+    with pytest.raises(ResultTooLargeError, match=r"would send more than 2,\d{3},\d{3} bytes"):
+        c.run(c[Manager].cubes["sales"].drillthrough(Drillthrough()))
 
 
 def test_reads_go_on_until_the_last_copy_is_lost(distribution, start, sql):

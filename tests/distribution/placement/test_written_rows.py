@@ -161,6 +161,9 @@ def test_an_old_disk_undoes_nothing_of_a_branch_silently(distribution, start, co
     for _ in range(2):
         distribution.restart(b)
         assert [read(each, branch="plan") for each in (a, b)] == expected
+    post(a, "/cubes/plan/tables/budgets/rows", [{"region": "north", "goal": 1}])  # the node reports its rows again
+    distribution.advance("2s")
+    assert [read(each, branch="plan") for each in (a, b)] == expected
     assert "Branches are missing or outdated on b" in summarize(a)
 
     a.client.delete("/cubes/sales/branches/plan").raise_for_status()
