@@ -220,13 +220,12 @@ class HealthProbe:
             await asyncio.gather(self._running, return_exceptions=True)
 
     async def _run(self) -> Health:
-        started_s = time.monotonic()
+        started_s, limit = time.monotonic(), asyncio.timeout(self._timeout_s)
         try:
-            async with asyncio.timeout(self._timeout_s):
+            async with limit:
                 health = await self._call()
         except TimeoutError as error:
-            late = time.monotonic() - started_s >= self._timeout_s
-            health = Health.down(f"no answer within {self._timeout_s:g} s") if late else Health.down(error)
+            health = Health.down(f"no answer within {self._timeout_s:g} s") if limit.expired() else Health.down(error)
         except Exception as error:
             _log.debug("health indicator %s failed", self.path, exc_info=True)
             health = Health.down(error)
