@@ -63,6 +63,7 @@ def test_tools_read_the_same_catalogue(comparison: Comparison, name: str) -> Non
         ("9007199254740993", "9007199254740992", WRONG_ROWS),
         ("'-1.50'", "'-1.5'", WRONG_ROWS),
         ("min(qty)", "min(1 / qty)", MISSED_ERROR),
+        ("min(1 / nullif(qty, 0))", "min(1 / qty)", MISSED_ERROR),
         ("NULL::text", "''", WRONG_ROWS),
         ("max(qty)::float8", "max(qty)", WRONG_TYPES),
     ],
@@ -77,6 +78,13 @@ def test_a_planted_difference_is_found_and_shrunk(
     )
     assert outcome.kind == kind
     assert str(comparison.shrink(outcome).statement) == f"SELECT {for_cubes} AS x, count(*) FROM sales"
+
+
+@pytest.mark.slow
+def test_a_division_by_zero_in_a_dropped_row_need_not_fail(comparison: Comparison) -> None:
+    text = "SELECT qty FROM (SELECT qty FROM sales GROUP BY 1 HAVING min(qty) > 0) AS t WHERE qty / qty = 1"
+    assert comparison.compare(Statement(sql(text))).kind == INVALID
+    assert sorted(comparison.endpoint.execute(text).fetchall()) == [(qty,) for qty in range(1, 13)]
 
 
 @pytest.mark.slow

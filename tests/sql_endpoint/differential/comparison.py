@@ -16,12 +16,13 @@ from pathlib import Path
 import psycopg
 
 from tests.sql_endpoint.differential.fragments import Statement, shrink
+from tests.sql_endpoint.differential.lenient_division import SUBSTITUTES, substitute_quotients
 from tests.sql_endpoint.differential.servers import Connection, connect_to_both
 
 EQUAL, INVALID, REFUSED = "equal", "refused by PostgreSQL", "refused"
 WRONG_ROWS, WRONG_TYPES, WRONG_NAMES, INTERNAL = "wrong rows", "wrong types", "wrong names", "internal errors"
 MISSED_ERROR = "missed errors"
-"""PostgreSQL fails on a value, as in a division by zero, and the endpoint answers."""
+"""PostgreSQL fails on a value, as in a division by zero, and the endpoint answers with rows that depend on it."""
 FAULTS = (WRONG_ROWS, WRONG_TYPES, WRONG_NAMES, MISSED_ERROR, INTERNAL)
 
 TOLERANCES = {"numeric": 1e-12, "float8": 1e-12, "float4": 1e-6}
@@ -97,9 +98,11 @@ class Comparison(logging.Handler):
             failed = REFUSED if isinstance(expected, Answer) else INVALID
             kind = INTERNAL if error.sqlstate in (None, "XX000") else failed
             return Outcome(statement, kind, *_describe(error.sqlstate, self._logged or str(error)))
-        if not isinstance(expected, Answer):
-            return Outcome(statement, MISSED_ERROR, *_describe(expected.sqlstate, str(expected)))
         tolerances = DEVIATION_TOLERANCES if re.search("stddev|variance", str(statement)) else TOLERANCES
+        if not isinstance(expected, Answer):
+            is_unused = not self._has_cubes and self._is_quotient_unused(statement, actual, tolerances)
+            kind = INVALID if is_unused else MISSED_ERROR
+            return Outcome(statement, kind, *_describe(expected.sqlstate, str(expected)))
         if difference := _compare_rows(expected, actual, tolerances, ordered=statement.is_ordered):
             return Outcome(statement, WRONG_ROWS, detail=difference)
         for kind, right, given in (
@@ -110,6 +113,18 @@ class Comparison(logging.Handler):
                 if one != other:
                     return Outcome(statement, kind, f"{other} instead of {one}", f"expected {right}, got {given}")
         return Outcome(statement, EQUAL)
+
+    def _is_quotient_unused(self, statement: Statement, actual: Answer, tolerances: dict[str, float]) -> bool:
+        """Return whether PostgreSQL has the same rows, whatever the result of a division by zero is."""
+        for substitute in SUBSTITUTES:
+            try:
+                with substitute_quotients(self.reference, substitute):
+                    expected = _ask(self.reference, statement, for_cubes=False)
+            except psycopg.DataError:
+                return False
+            if _compare_rows(expected, actual, tolerances, ordered=statement.is_ordered):
+                return False
+        return True
 
     def shrink(self, outcome: Outcome) -> Outcome:
         """Return the outcome of a smaller statement that differs in the same way."""
