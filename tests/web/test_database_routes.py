@@ -437,6 +437,18 @@ def test_a_body_that_was_damaged_on_the_way_never_fails_the_node(
     assert answer.status_code in (200, 400), answer.text
 
 
+@pytest.mark.parametrize("write", [arrow_bytes, parquet_bytes])
+@pytest.mark.parametrize(
+    "column",
+    [{"Xyz": [1]}, {"item": [{"Xyz": 1}]}, {"item": [[{"Xyz": 1}]]}],
+    ids=["column", "field", "field in a list"],
+)
+def test_a_name_that_is_not_unicode_is_refused(write: Any, column: Any, client: Client) -> None:
+    body = write(pa.table({"id": [1], **column})).replace(b"Xyz", b"\xe9yz")
+    answer = post(client, body, ARROW if write is arrow_bytes else PARQUET)
+    assert (answer.status_code, "utf-8" in answer.text.lower()) == (400, True), answer.text
+
+
 @pytest.mark.parametrize(
     ("mark", "offset", "value"),
     [

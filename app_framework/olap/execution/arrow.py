@@ -151,6 +151,7 @@ def _checked(schema: pa.Schema, batches: Iterable[pa.RecordBatch], limit: Unpack
     """Return batches after checking their offsets, texts and sizes, because clients sent them."""
     import pyarrow as pa
 
+    _check_names(schema)
     size = UnpackedSize(limit)
 
     def valid() -> Iterator[pa.RecordBatch]:
@@ -162,6 +163,21 @@ def _checked(schema: pa.Schema, batches: Iterable[pa.RecordBatch], limit: Unpack
             yield batch
 
     return cast("ArrowStream", pa.RecordBatchReader.from_batches(schema, valid()))
+
+
+def _check_names(schema: pa.Schema) -> None:
+    """Refuse names of columns and fields that are not UTF-8. Arrow passes them on, and DuckDB fails on them."""
+    import pyarrow as pa
+
+    fields = list(schema)
+    while fields:
+        field = fields.pop()
+        try:
+            _ = field.name
+        except UnicodeDecodeError as error:
+            raise ValueError(f"the name {error.object[:100]!r} is not UTF-8") from None
+        kind = field.type.value_type if pa.types.is_dictionary(field.type) else field.type
+        fields += map(kind.field, range(kind.num_fields))
 
 
 def cell_pieces(cells: CellStream) -> Iterator[bytes]:
