@@ -53,13 +53,13 @@ def open_page(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[PageF
 
 
 @pytest.fixture(autouse=True)
-def _forget_modules_of_pages() -> Iterator[None]:
+def _forget_modules_of_pages(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
     """What a page imports from its own folder is not for the next one."""
     before = set(sys.modules)
     yield
     for name in set(sys.modules) - before:
         file = getattr(sys.modules[name], "__file__", None) or ""
-        if "pytest-" in file:
+        if file.startswith(str(tmp_path_factory.getbasetemp())):
             del sys.modules[name]
 
 
