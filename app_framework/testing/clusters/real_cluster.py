@@ -152,6 +152,8 @@ class RealCluster(ApplicationCluster):
         for name, node in self.nodes.items():
             node.client.close()
             self.processes[name].kill()
+        for name in self.nodes:
+            self._await_disk(name)  # the caller may delete the folder next
 
     def _await_disk(self, name: str) -> Path:
         """Return the data folder of a node that is down. A NATS server can outlive it for a moment, and change it."""

@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import httpx
 import pytest
 
+from app_framework._internal.system.processes import is_running
 from app_framework.testing import DistributionTestHelper, NotOnRealNodesError
+from app_framework.testing.real_distribution import RealDistribution
 from tests.testing.clusters import shop
 
 REAL = [pytest.mark.distribution("nats"), pytest.mark.processes, pytest.mark.acceptance]
@@ -37,3 +41,13 @@ def test_real_nodes_refuse_what_needs_a_simulation(distribution: DistributionTes
     for call in (distribution.chaos, lambda: distribution.skip("1h")):
         with pytest.raises(NotOnRealNodesError):
             call()
+
+
+@pytest.mark.processes
+@pytest.mark.acceptance
+def test_no_server_writes_to_the_folder_after_the_end(tmp_path: Path) -> None:
+    with RealDistribution(tmp_path) as distribution:
+        distribution.cluster(shop.app, nodes=3, properties=shop.PROPERTIES)
+        announcements = {file: int(file.stem.rpartition("_")[2]) for file in tmp_path.rglob("*.ports")}
+    assert len(announcements) >= 3
+    assert [file for file, pid in announcements.items() if file.exists() and is_running(pid)] == []
