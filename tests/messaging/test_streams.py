@@ -212,7 +212,7 @@ def test_a_producer_that_hangs_up_at_the_deadline_has_not_broken_the_stream(wire
     async def talk(a: Messenger, b: Messenger) -> None:
         async def slow(call: Call) -> AsyncIterator[bytes]:
             yield b"first"
-            await asyncio.sleep(3600)
+            await asyncio.Event().wait()  # until the deadline cancels it
 
         await b.serve("slow", slow, direct=True)
         await b.flush()
