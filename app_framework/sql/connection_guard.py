@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import socket
-import sqlite3
 from contextlib import suppress
 from contextvars import ContextVar
 from typing import Any, Protocol
 
 from sqlalchemy.pool import PoolProxiedConnection
+
+from app_framework._internal.cuttable_sqlite import CuttableConnection
 
 
 class ConnectionGuard(Protocol):
@@ -25,7 +26,7 @@ GUARD: ContextVar[ConnectionGuard | None] = ContextVar("connection guard", defau
 
 
 def cut_connection(connection: PoolProxiedConnection) -> None:
-    """End the running statement of another thread, and let all further ones fail.
+    """End the running statement and the transaction of another thread, and let all further statements fail.
 
     Closing the connection instead would free memory that the driver is using in that thread.
     """
@@ -33,9 +34,8 @@ def cut_connection(connection: PoolProxiedConnection) -> None:
         return
     driver: Any = connection.driver_connection
     connection.invalidate(soft=True)
-    if isinstance(driver, sqlite3.Connection):
-        driver.interrupt()
-        driver.set_authorizer(_allow_only_rollback)
+    if isinstance(driver, CuttableConnection):
+        driver.cut()
         return
     # The server may be away, and not every driver has these methods.
     with suppress(Exception), socket.socket(fileno=socket.dup(driver.fileno())) as channel:
@@ -43,8 +43,3 @@ def cut_connection(connection: PoolProxiedConnection) -> None:
             getattr(driver, "cancel_safe", driver.cancel)()
         finally:
             channel.shutdown(socket.SHUT_RDWR)
-
-
-def _allow_only_rollback(action: int, operation: str | None, *_: str | None) -> int:
-    is_rollback = action in (sqlite3.SQLITE_TRANSACTION, sqlite3.SQLITE_SAVEPOINT) and operation == "ROLLBACK"
-    return sqlite3.SQLITE_OK if is_rollback else sqlite3.SQLITE_DENY

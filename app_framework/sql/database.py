@@ -21,6 +21,7 @@ from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine, AsyncSession, a
 from sqlalchemy.orm import Session, sessionmaker
 from sqlalchemy.pool import AsyncAdaptedQueuePool, PoolProxiedConnection
 
+from app_framework._internal.cuttable_sqlite import CuttableConnection
 from app_framework.sql import mysql
 from app_framework.sql.connection_guard import GUARD
 from app_framework.sql.errors import NoFreeConnectionError, TransactionError, UnreachableDatabaseError
@@ -273,6 +274,8 @@ class SqlDatabase:
         url, arguments = split_parameters(url, wait_s)
         if self._is_sqlite:
             url, arguments = url.set(drivername=sqlite_driver), {} if "timeout" in url.query else {"timeout": wait_s}
+            if sqlite_driver == "sqlite":  # work with `async` is cancelled instead
+                arguments["factory"] = CuttableConnection
         return {
             "url": url,
             "pool_size": self.settings.pool_size,

@@ -92,6 +92,7 @@ class SqliteFile:
         event.listen(engine, "checkin", self._after_return)
         event.listen(engine, "close", self._after_return)  # a connection that is invalidated loses its `info`
         event.listen(engine, "detach", self._after_return)
+        event.listen(engine, "soft_invalidate", self._before_cut)
 
     def queued(self, engine: Engine) -> Engine:
         """Return a view of an engine whose connections wait for their turn, unless the current work only reads."""
@@ -236,6 +237,11 @@ class SqliteFile:
             with self._mutex:
                 use.driver, use.savepoints = None, []
                 use.is_locked = use.has_written = use.has_yielded = False
+
+    def _before_cut(self, _connection: object, entry: ConnectionPoolEntry, _error: object) -> None:
+        """Pass the turn on, because a thread that hangs may never return its connection."""
+        if (use := entry.info.get(_USE)) is not None:
+            self._leave(use)
 
     def _after_return(self, _connection: object, entry: ConnectionPoolEntry) -> None:
         if (use := entry.info.pop(_USE, None)) is not None:

@@ -6,7 +6,7 @@ import threading
 import pytest
 import sqlalchemy as sa
 from sqlalchemy.ext.asyncio import AsyncSession
-from sqlalchemy.orm import Session
+from sqlalchemy.orm import Session, sessionmaker
 
 from app_framework import component
 from app_framework.messaging import Delivery, Messages, on_message
@@ -28,7 +28,12 @@ from tests.outbox.shop import (
 
 pytestmark = pytest.mark.slow
 
-ENDLESS = sa.text("WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i FROM n) SELECT count(*) FROM n")
+ENDLESS = {
+    "statement": "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i FROM n) SELECT count(*) FROM n",
+    # SQLAlchemy implements REGEXP in Python, so SQLite waits for the GIL while it has locked the connection.
+    "function": "WITH RECURSIVE n(i) AS (SELECT 'a' UNION ALL SELECT i FROM n) SELECT i FROM n WHERE i REGEXP 'b'",
+    "fetch": "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT i FROM n WHERE i < 4",
+}
 NOTE_IDLE_LIMITS = """
 CREATE TABLE idle_limits (setting text);
 CREATE FUNCTION note_idle_limit() RETURNS trigger LANGUAGE plpgsql AS $$
@@ -142,7 +147,7 @@ def test_an_overdue_thread_frees_its_place_keeps_its_key_and_may_still_succeed(s
     assert list_billed(sqlite) == [2, 0, 1]
 
 
-@pytest.mark.parametrize("hangs_in", ["call", "statement"])
+@pytest.mark.parametrize("hangs_in", ["call", "loop over rows", *ENDLESS])
 def test_a_hung_thread_loses_its_connection_and_can_write_nothing_later(
     address: str, hangs_in: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -155,8 +160,11 @@ def test_a_hung_thread_loses_its_connection_and_can_write_nothing_later(
         def bill(self, order: OrderPlaced, session: Session) -> None:
             session.execute(invoices.insert(), dict(order))
             try:
-                if hangs_in == "statement":
-                    session.execute(ENDLESS if "sqlite" in address else sa.text("SELECT pg_sleep(600)"))
+                if hangs_in in ENDLESS:
+                    session.execute(sa.text(ENDLESS[hangs_in] if "sqlite" in address else "SELECT pg_sleep(600)")).all()
+                elif hangs_in == "loop over rows":
+                    for _ in session.execute(sa.text("VALUES (1), (2), (3)")):
+                        assert resumed.wait(60)
             finally:
                 assert resumed.wait(60)
                 with transaction(new=True):
@@ -171,6 +179,42 @@ def test_a_hung_thread_loses_its_connection_and_can_write_nothing_later(
             connection.execute(invoices.insert(), {"number": 2})
         resumed.set()
         wait_until(lambda: not shop.availability.liveness.reasons)
+    assert list_billed(address) == [2]
+
+
+@pytest.mark.parametrize("through", ["session", "connection", "driver"])
+def test_a_hung_thread_loses_a_transaction_that_it_has_begun_itself(address: str, through: str) -> None:
+    resumed, refusals = threading.Event(), []
+    insert = "INSERT INTO invoices (number) VALUES (1)"
+
+    @component
+    class Hung:
+        def __init__(self, engine: sa.Engine, sessions: sessionmaker[Session]) -> None:
+            self.open = sessions if through == "session" else engine.connect
+
+        @on_message(durable="invoices", timeout=0.2, attempts=1)
+        def bill(self, order: OrderPlaced) -> None:
+            with self.open() as own:
+                own.execute(sa.text(insert))
+                steps = [lambda: own.execute(sa.text(insert)), own.commit]
+                if through == "driver":
+                    driver = own.connection.driver_connection
+                    cursor = driver.cursor()
+                    steps = [lambda: driver.execute(insert), lambda: cursor.execute(insert), driver.commit]
+                assert resumed.wait(60)
+                for step in steps:
+                    with pytest.raises(Exception):  # noqa: B017, PT011 (each driver has its own)
+                        step()
+                refusals.append(through)
+
+    with make_runner(address, Hung).run() as shop:
+        shop[Messages].publish(OrderPlaced(number=1))
+        with pytest.raises(AssertionError, match=r"dead letters.*longer than 10 times 0\.2 s"):
+            MessageTester(shop).wait_until_delivered()
+        with shop[sessionmaker[Session]].begin() as session:
+            session.execute(invoices.insert(), {"number": 2})
+        resumed.set()
+        wait_until(lambda: refusals)
     assert list_billed(address) == [2]
 
 

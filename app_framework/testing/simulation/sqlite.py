@@ -19,6 +19,7 @@ from weakref import WeakSet
 
 from typing_extensions import override
 
+from app_framework._internal.cuttable_sqlite import CuttableConnection, CuttableCursor
 from app_framework.testing.virtual_time import OWNER
 
 if TYPE_CHECKING:
@@ -50,13 +51,12 @@ class SimulatedSqlite:
         """Roll back the transactions of a process. The connections stay open, because nodes may share a pool."""
         for connection in [each for each in self._connections if each.owner == owner]:
             with suppress(sqlite3.ProgrammingError):  # it is closed
-                for cursor in tuple(connection.cursors):
-                    cursor.close()
-                connection.rollback()
+                connection.discard_work()
 
     def _connect(self, *args: Any, **options: Any) -> Any:
         is_own = str(sys._getframe(1).f_globals.get("__name__")).startswith("app_framework.")
-        is_custom = "factory" in options or len(args) > 4  # the fifth argument is `check_same_thread`
+        # The fifth argument is `check_same_thread`.
+        is_custom = options.get("factory", CuttableConnection) is not CuttableConnection or len(args) > 4
         if is_own or is_custom or not self._machine.is_simulated():
             return self._really_connect(*args, **options)
         connection = self._really_connect(*args, **{**options, "factory": _Connection, "check_same_thread": False})
@@ -65,7 +65,7 @@ class SimulatedSqlite:
         return connection
 
 
-class _Connection(sqlite3.Connection):
+class _Connection(CuttableConnection):
     """A connection that does the work of SQLite's busy handler itself."""
 
     machine: SimulatedMachine
@@ -73,7 +73,6 @@ class _Connection(sqlite3.Connection):
     def __init__(self, *args: Any, **options: Any) -> None:
         super().__init__(*args, **options)
         self.owner = ""  # the process that has used it last
-        self.cursors: WeakSet[sqlite3.Cursor] = WeakSet()
         self.timeout_s = 0.0
         self.take_over_timeout()
 
@@ -97,20 +96,7 @@ class _Connection(sqlite3.Connection):
 
     @override
     def cursor(self, factory: Any = None) -> Any:
-        self.cursors.add(cursor := super().cursor(factory or _Cursor))
-        return cursor
-
-    @override
-    def execute(self, sql: str, parameters: Any = (), /) -> Any:
-        return self.cursor().execute(sql, parameters)
-
-    @override
-    def executemany(self, sql: str, rows: Iterable[Any], /) -> Any:
-        return self.cursor().executemany(sql, rows)
-
-    @override
-    def executescript(self, script: str, /) -> Any:
-        return self.cursor().executescript(script)
+        return super().cursor(factory or _Cursor)
 
     @override
     def commit(self) -> None:
@@ -126,7 +112,7 @@ class _Connection(sqlite3.Connection):
         return False
 
 
-class _Cursor(sqlite3.Cursor):
+class _Cursor(CuttableCursor):
     """A cursor whose statements wait for locks. No other thread runs during a call, so only its first write waits."""
 
     connection: _Connection

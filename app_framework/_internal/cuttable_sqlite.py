@@ -1,0 +1,111 @@
+"""An SQLite connection that another thread can take away from the thread that is using it.
+
+Of Python's driver, only `interrupt` is safe beside a running statement. Other calls may wait for SQLite's mutex while
+they hold the GIL. If the owner of the mutex then calls a Python function, the whole process stands still for ever.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+import threading
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from functools import wraps
+from typing import Any
+from weakref import WeakSet
+
+from typing_extensions import override
+
+INTERRUPT_S = 0.01
+"""The time after which an interrupt is repeated. SQLite forgets one that comes just before the statement."""
+
+
+class CuttableConnection(sqlite3.Connection):
+    """A connection whose statements run under a lock, so that `cut` can wait for their end without the GIL."""
+
+    def __init__(self, *args: Any, **options: Any) -> None:
+        super().__init__(*args, **options)
+        self._turn = threading.RLock()
+        self._cursors: WeakSet[sqlite3.Cursor] = WeakSet()
+        self._is_cut = False
+
+    def cut(self) -> None:
+        """End the running statement, roll back, and let all further statements fail."""
+        self._is_cut = True
+        with suppress(sqlite3.Error):  # its thread has rolled it back or closed it meanwhile
+            while not self._turn.acquire(timeout=INTERRUPT_S):
+                self.interrupt()
+            try:
+                self.discard_work()
+            finally:
+                self._turn.release()
+
+    def discard_work(self) -> None:
+        """Give up all locks. Rows that are left unread would keep a snapshot, and keep an interrupt in force."""
+        with self._turn:
+            for cursor in tuple(self._cursors):
+                cursor.close()
+            self.rollback()
+
+    @override
+    def cursor(self, factory: Any = None) -> Any:
+        with self._turn:
+            self._cursors.add(cursor := super().cursor(factory or CuttableCursor))
+        return cursor
+
+    @override
+    def execute(self, sql: str, parameters: Any = (), /) -> Any:
+        return self.cursor().execute(sql, parameters)
+
+    @override
+    def executemany(self, sql: str, rows: Iterable[Any], /) -> Any:
+        return self.cursor().executemany(sql, rows)
+
+    @override
+    def executescript(self, script: str, /) -> Any:
+        return self.cursor().executescript(script)
+
+    @override
+    def commit(self) -> None:
+        with self._turn:
+            self._refuse_if_cut()
+            super().commit()
+
+    @override
+    def close(self) -> None:
+        with self._turn:
+            super().close()
+
+    def _refuse_if_cut(self) -> None:
+        if self._is_cut:
+            raise sqlite3.OperationalError("the connection was taken away, because its work took too long")
+
+
+def _in_turn(method: Callable[..., Any]) -> Callable[..., Any]:
+    @wraps(method)
+    def call(cursor: CuttableCursor, *args: Any, **options: Any) -> Any:
+        connection = cursor.connection
+        with connection._turn:
+            connection._refuse_if_cut()
+            return method(cursor, *args, **options)
+
+    return call
+
+
+class CuttableCursor(sqlite3.Cursor):
+    """A cursor of such a connection. Fetching rows runs the statement too."""
+
+    connection: CuttableConnection
+
+    execute = _in_turn(sqlite3.Cursor.execute)
+    executemany = _in_turn(sqlite3.Cursor.executemany)
+    executescript = _in_turn(sqlite3.Cursor.executescript)
+    fetchone = _in_turn(sqlite3.Cursor.fetchone)
+    fetchmany = _in_turn(sqlite3.Cursor.fetchmany)
+    fetchall = _in_turn(sqlite3.Cursor.fetchall)
+    __next__ = _in_turn(sqlite3.Cursor.__next__)
+
+    @override
+    def close(self) -> None:
+        with self.connection._turn:
+            super().close()
