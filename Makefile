@@ -18,6 +18,8 @@ BIN := $(ENV)/bin
 USUAL := not acceptance and not soak and not installed
 PROCESSES := (browser or processes)
 BRIEF := --brief --quiet -rfE -o console_output_style=classic
+# A test that hangs prints the stacks of all threads and ends the run, also if it holds the GIL.
+DEADLINE := -o faulthandler_timeout=600 -o faulthandler_exit_on_timeout=true --max-worker-restart 0
 # Their tables are too small for the rewrites of the planner, so `make acceptance` runs them again with all of these.
 ORACLES := oracle or measure_pairs or calendars or trees or readable_part or test_versions or split_equals_whole
 # Otherwise, every process that a test or the demo starts would compile the source again.
@@ -49,19 +51,19 @@ run: $(DEMO) ## start one node of the sample application
 	@exec $(BIN)/af run sample_app.main:app $(ARGS)
 
 test: $(READY) ## run the default suite; with ARGS, also the selected tests of test-slow and test-processes
-	@$(BIN)/python -m pytest -m "$(USUAL)$(if $(ARGS),, and not slow and not $(PROCESSES))" --dist loadfile $(if $(ARGS),-n 2 $(ARGS),-n 3 $(BRIEF))
+	@$(BIN)/python -m pytest -m "$(USUAL)$(if $(ARGS),, and not slow and not $(PROCESSES))" --dist loadfile $(if $(ARGS),-n 2 $(ARGS),-n 3 $(BRIEF) $(DEADLINE))
 
 test-slow: $(READY) ## run the tests that are too slow for the default suite, such as comparisons on generated data
-	@$(BIN)/python -m pytest -m "$(USUAL) and slow and not $(PROCESSES)" -n 3 --dist loadfile $(ARGS)
+	@$(BIN)/python -m pytest -m "$(USUAL) and slow and not $(PROCESSES)" -n 3 --dist loadfile $(DEADLINE) $(ARGS)
 
 test-processes: $(READY) ## run the tests that need a browser, or nodes in processes of their own
-	@$(BIN)/python -m pytest -m "$(USUAL) and $(PROCESSES)" -n 3 --dist loadfile $(ARGS)
+	@$(BIN)/python -m pytest -m "$(USUAL) and $(PROCESSES)" -n 3 --dist loadfile $(DEADLINE) $(ARGS)
 
 test-durability: $(READY) ## kill real nodes and restore their disks, and look for what they had acknowledged
-	@$(BIN)/python -m pytest -m durability -n 3 --maxschedchunk 1 $(ARGS)
+	@$(BIN)/python -m pytest -m durability -n 3 --maxschedchunk 1 $(DEADLINE) $(ARGS)
 
 test-installed: $(READY) .make/uv/bin/uv ## test each starter alone, installed from wheels; needs a package index
-	@$(BIN)/python -m pytest -m "installed and not acceptance" tests/starters $(ARGS)
+	@$(BIN)/python -m pytest -m "installed and not acceptance" tests/starters $(DEADLINE) $(ARGS)
 
 test-windows: release .make/uv/bin/uv ## run a developer's tour with Windows' CPython under Wine
 	@tests/platforms/install-windows .make/windows dist
