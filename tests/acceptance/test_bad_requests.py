@@ -137,6 +137,7 @@ def test_the_last_node_cannot_be_removed_and_the_words_are_about_that(node: Clus
 # -- bodies ------------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("body", "words"),
     [

@@ -40,6 +40,7 @@ def test_backups_thin_out_with_age() -> None:
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(10))
 def test_no_clock_expires_a_backup_early_or_keeps_it_for_ever(seed: int) -> None:
     rng, offset = random.Random(seed), timedelta()

@@ -373,6 +373,7 @@ COMPONENTS: list[tuple[str, Callable[[], ContextRunner], list[Callable[[], Conte
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("advice", "mistake", "followed"), COMPONENTS, ids=[each[0] for each in COMPONENTS])
 def test_advice_about_components_helps(
     advice: str, mistake: Callable[[], ContextRunner], followed: list[Callable[[], ContextRunner]]

@@ -245,6 +245,7 @@ class Postman:
         self.mailer = mailer
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("opens", [connect, connect_async])
 @pytest.mark.parametrize("kind", [providers.Factory, providers.ContextLocalSingleton])
 def test_each_unit_has_and_closes_its_own_context_local_resource(opens: Any, kind: Any) -> None:

@@ -115,6 +115,7 @@ def running(shop: types.ModuleType) -> Iterator[ApplicationContext]:
         yield context
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("text", REFUSED)
 def test_the_start_refuses_what_the_table_says(text: str, shop: types.ModuleType, running: ApplicationContext) -> None:
     hint = eval(text, vars(shop))

@@ -111,6 +111,7 @@ def test_values_of_entries_are_json_or_text(af: Af, nodes: DocumentCluster) -> N
     assert http.get("/databases/Fork/docs/people/9").json()["Name"] == "Ada Lovelace"
 
 
+@pytest.mark.slow
 def test_a_table_with_columns_takes_objects(af: Af, nodes: DocumentCluster) -> None:
     created = nodes["a"].http.post("/tables", json={"name": "typed", "columns": {"price": "decimal(12,2)"}})
     assert created.is_success, created.text

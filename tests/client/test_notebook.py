@@ -68,6 +68,7 @@ def test_an_answer_without_its_node_says_that_totals_are_missing(sales: Cube) ->
     assert len(answer.plot().data) == 4
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", get_args(ChartKind))
 def test_every_kind_of_chart_is_a_valid_figure_without_totals(sales: Cube, kind: ChartKind) -> None:
     figure = sales.query(["amount", "profit"], ["item", "channel"], totals="all").plot(kind)

@@ -276,6 +276,7 @@ def test_versions_and_branches_from_before_the_move_are_refused(
     assert world.query(["revenue.sum"], version={"a": a.version}).value == 15
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_complete", [False, True])
 def test_a_branch_from_the_middle_of_a_move_is_marked_if_the_copy_lacks_rows(
     distribution: DistributionTestHelper, a: DataNode, b: DataNode, world: QueryNode, is_complete: bool

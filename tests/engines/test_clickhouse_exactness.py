@@ -223,6 +223,7 @@ WINDOWS = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "column"), sample(2, [*WINDOWS, *((kind, "v") for kind in AGGREGATIONS if "product" not in kind)])
 )

@@ -174,6 +174,7 @@ def summed(table: str, column: str, **engine: object) -> ContextRunner:
     return runner.yaml(yaml.safe_dump(settings))
 
 
+@pytest.mark.slow
 def test_a_query_that_reads_too_many_rows_is_refused(file: Path) -> None:
     with (
         summed("my facts", "price", **{"max-rows-read": 10}).run() as context,

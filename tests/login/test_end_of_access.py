@@ -220,6 +220,7 @@ def test_a_login_with_other_groups_ends_the_earlier_sessions(provider: FakeProvi
     assert still_open == [True, False]
 
 
+@pytest.mark.slow
 def test_a_logout_also_ends_the_earlier_logins_of_the_browser(node: ApplicationContext, browser: httpx.Client) -> None:
     """A tab may still have a connection of one."""
     browser.post("/login", data=ANA)

@@ -164,6 +164,7 @@ def test_each_tab_finishes_its_own_login_once(provider: FakeProvider, browser: h
     assert "did not begin it" in browser.get(answer.history[-1].url).text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("header", "claims", "status"),
     [

@@ -208,6 +208,7 @@ def test_a_stream_has_one_deadline_for_all_of_it(wire: Wire, direct: bool) -> No
     wire.run(talk, direct=direct)
 
 
+@pytest.mark.slow
 def test_a_producer_that_hangs_up_at_the_deadline_has_not_broken_the_stream(wire: Wire) -> None:
     async def talk(a: Messenger, b: Messenger) -> None:
         async def slow(call: Call) -> AsyncIterator[bytes]:

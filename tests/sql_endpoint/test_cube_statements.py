@@ -114,6 +114,7 @@ def tables() -> Iterator[Tables]:
         found.close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("statement", STATEMENTS)
 def test_the_answer_is_that_of_the_rows(tables: Tables, statement: str) -> None:
     mine, theirs = tables.ask(statement), tables.raw(statement)

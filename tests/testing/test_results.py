@@ -109,6 +109,7 @@ def test_what_is_not_there_is_told_with_what_is(totals: CubeResult) -> None:
         result(("Graz", 1)).total()
 
 
+@pytest.mark.slow
 def test_pytest_shows_the_difference(pytester: pytest.Pytester) -> None:
     """A failed `assert a == b` reads like a report; nothing is loaded for tests that compare something else."""
     pytester.makepyfile(

@@ -36,6 +36,7 @@ def test_refused_readiness_is_503(web: ContextRunner) -> None:
         assert client.get("/actuator/health/liveness").status_code == 200
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "path", ["beans", "conditions", "env", "env/server.docs", "metrics", "mappings", "loggers", "startup"]
 )

@@ -192,6 +192,7 @@ def test_a_certificate_that_is_refused_is_named(tmp_path: Path, listening: Conte
         assert "this node refuses its certificate: " in refused.json()["members"]["a"]["reason"]
 
 
+@pytest.mark.slow
 def test_a_document_is_not_missing_because_its_node_lost_its_starter(tmp_path: Path) -> None:
     """Or because it runs an earlier release again. Such a node knows no databases, and would answer 404."""
     with document_nodes(tmp_path, "a", "b") as nodes:
@@ -248,6 +249,7 @@ def test_a_silent_node_is_left_out(nodes: DocumentCluster, monkeypatch: pytest.M
         assert nodes["b"].databases["Quiet"].read(id_) is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_kept", [True, False])
 def test_a_read_goes_to_a_second_node_only_with_its_whole_body(nodes: DocumentCluster, is_kept: bool) -> None:
     """The first node ends while it receives a query. The second one would wait for the rest of a large one."""

@@ -280,6 +280,7 @@ def test_a_page_with_something_else_than_documents_is_refused(nodes: DocumentClu
     assert read(a, "users/1") == 404
 
 
+@pytest.mark.slow
 def test_a_task_is_managed_from_python(nodes: DocumentCluster) -> None:
     nodes.create("Shop", "a")
     write(nodes["a"], "orders/1", {"Total": 1})
@@ -296,6 +297,7 @@ def test_a_task_is_managed_from_python(nodes: DocumentCluster) -> None:
         until(lambda: tasks.list() == [], "the end of the task")
 
 
+@pytest.mark.slow
 def test_a_table_that_follows_documents_is_a_task(tmp_path: Path) -> None:
     """It says where the rows are that do not fit."""
     settings = {

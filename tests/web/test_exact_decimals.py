@@ -101,6 +101,7 @@ WAYS: list[Callable[[ApplicationContext, str], int]] = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ask", WAYS)
 @pytest.mark.parametrize(
     ("where", "lines"),

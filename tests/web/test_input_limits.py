@@ -174,6 +174,7 @@ OTHER_BODIES: list[tuple[str, object, str]] = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("path", "body", "told"), OTHER_BODIES)
 def test_every_part_of_other_bodies_has_a_limit(client: Client, path: str, body: object, told: str) -> None:
     assert told in refusal(client.post(path, json=body))["detail"]

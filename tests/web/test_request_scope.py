@@ -226,6 +226,7 @@ def test_a_request_that_succeeds_is_committed(shop: ContextRunner, journal: Jour
     assert journal == ["handled", "commit"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("path", "status", "told"),
     [

@@ -143,6 +143,7 @@ def test_an_unknown_owner_is_another_process() -> None:
     assert str(PortInUseError("127.0.0.1", 80)) == "port 80 on 127.0.0.1 is in use by another process"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("steps", range(8))
 def test_a_start_that_is_interrupted_leaves_nothing_behind(steps: int) -> None:
     """Wherever it was: the port is free again, and the stop that follows has nothing to complain about."""

@@ -88,6 +88,7 @@ def test_a_compare_exchange_value_is_written_and_not_shown(nodes: DocumentCluste
     assert wim.delete(f"{path}?index={index}").is_success
 
 
+@pytest.mark.slow
 def test_a_transaction_needs_the_roles_of_its_values(wim: httpx.Client) -> None:
     """The rule for a value also holds where the value is in a body."""
     exchange = {"key": "limits/ana", "index": 0, "value": 1}

@@ -360,6 +360,7 @@ def test_following_continues_at_another_node(
     assert ("GET", nodes["b"].url, "/databases/Spade/changes") in network.requests
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["a", "c"])
 def test_a_conflict_is_raised_with_its_versions_and_resolved_by_a_write(
     connect: Connect, nodes: DocumentCluster, name: str

@@ -229,6 +229,7 @@ def test_witnesses_vote_only_where_there_are_not_enough_nodes_with_data() -> Non
     assert [each.id for each in wanted_voters(cluster("a", "b", "c", watchers="bc"))] == ["a"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(150))
 def test_whatever_comes_and_goes_it_settles_and_a_majority_is_never_given_away(seed: int) -> None:
     """Joins, leaves, crashes and returns between any two steps; a quorum is lost only with the machines that had it."""

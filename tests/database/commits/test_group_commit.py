@@ -74,6 +74,7 @@ def test_each_commit_of_a_transaction_has_its_own_version(database: Database, st
     assert [len(rows_at(database, first + n, "events")) for n in (4, 5)] == [1, 3]
 
 
+@pytest.mark.slow
 def test_the_versions_of_one_transaction_outlast_a_restart(tmp_path: Path) -> None:
     file, limits = tmp_path / "a.duckdb", DatabaseLimits(versions_kept=3)
     with Database.open(file, tables=[KEYED], limits=limits) as database:

@@ -112,6 +112,7 @@ def test_keys_with_the_same_hash_stay_apart(tmp_path: Path) -> None:
         assert read_keys(database, twin)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "one", "same"),
     [

@@ -72,6 +72,7 @@ def test_the_same_rows_in_other_dialects_are_the_same_rows(
     assert read(reader, tmp_path, content) == [(1, "Graz"), (2, "Wien")]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("values", "expected"),
     [
@@ -302,6 +303,7 @@ def test_a_column_of_such_words_only_stays_as_it_is(tmp_path: Path) -> None:
     assert rows(tmp_path, "a,b\nNA,1\n-,2\n", null_words=True) == [("NA", 1), ("-", 2)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("text", ["-0", "007", "+1", "1.0", "1e3", " 12 ", "0x1F", "9223372036854775808", "1_000", ""])
 def test_one_value_late_in_the_file_decides_like_an_early_one(reader: FileReader, tmp_path: Path, text: str) -> None:
     """All rows are checked by the engine, the first ones by Python."""

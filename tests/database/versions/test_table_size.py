@@ -64,6 +64,7 @@ def test_the_first_row_takes_little_log_and_memory(tmp_path: Path, branch: str, 
         assert int(str(unwritten)) < 3_000_000
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first_id", [0, 1_000], ids=["replaced", "new"])
 def test_a_commit_of_one_row_takes_at_most_nine_statements(
     tmp_path: Path, statements: list[str], first_id: int

@@ -155,6 +155,7 @@ def test_rows_of_trees_and_latest_rows_rebuild_only_if_they_matter(
         assert ("new", 1) in read(cube, "n", levels=levels)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("follow", [True, False])
 def test_a_branch_corrects_the_aggregate_of_master(cube: Cube, follow: bool) -> None:
     cube.database.create_branch("plan", follow=follow).result()

@@ -212,6 +212,7 @@ def test_a_window_over_a_shift_is_the_shift_of_the_window(cubes: Cubes, source: 
     assert_same(*(ask(cubes[source], each, [*MONTHS, "date", "shop"], **more) for each in (words, words[::-1])))
 
 
+@pytest.mark.slow
 def test_a_running_target_has_the_months_without_rows(cubes: Cubes) -> None:
     words = [{"cumulative": "target", "level": "month", "partition": "year"}]
     assert ask(cubes["rows"], words, [], where={"year": 2024, "month": 6, "shop": 2}) == {(): 2024 * 21}

@@ -94,6 +94,7 @@ REFUSED = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", REFUSED)
 def test_a_statement_beyond_a_limit_is_refused_with_the_limit(
     name: str, connection: psycopg.Connection[Any], http: httpx.Client
@@ -108,6 +109,7 @@ def test_a_statement_beyond_a_limit_is_refused_with_the_limit(
 ESCAPED = "replace(replace(replace(replace(replace(replace(city, '&', '&amp;'), '<', '&lt;'), '>', '&gt;'), '\"', '&quot;'), '''', '&apos;'), '#', '&num;')"  # noqa: E501
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("sql", "expected"),
     [

@@ -96,6 +96,7 @@ def test_settings_are_read_as_in_postgresql(connection: Connection, command: str
     assert rows(connection, "DISCARD ALL") == ["DISCARD ALL"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("command", "state", "sentence"),
     [
