@@ -107,6 +107,18 @@ def test_an_exception_counts_as_down_with_its_class_and_message_but_no_secret() 
     assert report.details == {"error": "ConnectionError: refused for ****** at nats://me:******@host"}
 
 
+def test_a_late_indicator_gets_its_reason_although_the_timer_is_ahead_of_the_clock() -> None:
+    class Silent(HealthIndicator):
+        async def health(self) -> Health:
+            loop = asyncio.get_running_loop()
+            loop.time = lambda read=loop.time: read() + 60
+            return await loop.create_future()
+
+    report = check(HealthService({"x": Silent()}, timeout_s=60), "x")
+    assert report is not None
+    assert report.details == {"reason": "no answer within 60 s"}
+
+
 @pytest.mark.slow
 def test_an_indicator_that_hangs_is_down_and_is_not_asked_again_until_it_returns() -> None:
     """A blocked thread cannot be cancelled; a thread for each probe would fill the process."""
