@@ -449,6 +449,13 @@ def test_a_name_that_is_not_unicode_is_refused(write: Any, column: Any, client: 
     assert (answer.status_code, "utf-8" in answer.text.lower()) == (400, True), answer.text
 
 
+def test_such_a_name_is_found_within_an_extension_type(client: Client) -> None:
+    fields = pa.array([{"Xyz": 1}])
+    item = pa.ExtensionArray.from_storage(pa.opaque(fields.type, "point", "maps"), fields)
+    answer = post(client, arrow_bytes(pa.table({"id": [1], "item": item})).replace(b"Xyz", b"\xe9yz"), ARROW)
+    assert (answer.status_code, "utf-8" in answer.text.lower()) == (400, True), answer.text
+
+
 @pytest.mark.parametrize(
     ("mark", "offset", "value"),
     [

@@ -176,7 +176,9 @@ def _check_names(schema: pa.Schema) -> None:
             _ = field.name
         except UnicodeDecodeError as error:
             raise ValueError(f"the name {error.object[:100]!r} is not UTF-8") from None
-        kind = field.type.value_type if pa.types.is_dictionary(field.type) else field.type
+        kind = field.type
+        while isinstance(kind, pa.DictionaryType | pa.BaseExtensionType):
+            kind = kind.value_type if isinstance(kind, pa.DictionaryType) else kind.storage_type
         fields += map(kind.field, range(kind.num_fields))
 
 
