@@ -1,7 +1,7 @@
 """An SQLite connection that another thread can take away from the thread that is using it.
 
 Of Python's driver, only `interrupt` is safe beside a running statement. Other calls may wait for SQLite's mutex while
-they hold the GIL. If the owner of the mutex then calls a Python function, the whole process stands still for ever.
+they hold the GIL. If the owner of the mutex then calls a Python function, the whole process freezes.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ class CuttableConnection(sqlite3.Connection):
 
     def __init__(self, *args: Any, **options: Any) -> None:
         super().__init__(*args, **options)
-        self._turn = threading.RLock()
+        self._lock = threading.RLock()
         self._cursors: WeakSet[sqlite3.Cursor] = WeakSet()
         self._is_cut = False
 
@@ -33,24 +33,28 @@ class CuttableConnection(sqlite3.Connection):
         """End the running statement, roll back, and let all further statements fail."""
         self._is_cut = True
         with suppress(sqlite3.Error):  # its thread has rolled it back or closed it meanwhile
-            while not self._turn.acquire(timeout=INTERRUPT_S):
+            self.interrupt()
+            while not self._lock.acquire(timeout=INTERRUPT_S):
                 self.interrupt()
             try:
                 self.discard_work()
+                sqlite3.Cursor(self).execute("PRAGMA query_only = ON")  # for cursors of the application's own classes
             finally:
-                self._turn.release()
+                self._lock.release()
 
     def discard_work(self) -> None:
-        """Give up all locks. Rows that are left unread would keep a snapshot, and keep an interrupt in force."""
-        with self._turn:
+        """Close the cursors and roll back. While a cursor has unread rows, an interrupt also fails the rollback."""
+        with self._lock:
             for cursor in tuple(self._cursors):
                 cursor.close()
             self.rollback()
 
     @override
     def cursor(self, factory: Any = None) -> Any:
-        with self._turn:
-            self._cursors.add(cursor := super().cursor(factory or CuttableCursor))
+        with self._lock:
+            cursor = super().cursor(factory or CuttableCursor)
+            if isinstance(cursor, CuttableCursor):  # others do not take the lock, so closing them would not be safe
+                self._cursors.add(cursor)
         return cursor
 
     @override
@@ -67,13 +71,13 @@ class CuttableConnection(sqlite3.Connection):
 
     @override
     def commit(self) -> None:
-        with self._turn:
+        with self._lock:
             self._refuse_if_cut()
             super().commit()
 
     @override
     def close(self) -> None:
-        with self._turn:
+        with self._lock:
             super().close()
 
     def _refuse_if_cut(self) -> None:
@@ -81,11 +85,11 @@ class CuttableConnection(sqlite3.Connection):
             raise sqlite3.OperationalError("the connection was taken away, because its work took too long")
 
 
-def _in_turn(method: Callable[..., Any]) -> Callable[..., Any]:
+def _add_lock(method: Callable[..., Any]) -> Callable[..., Any]:
     @wraps(method)
     def call(cursor: CuttableCursor, *args: Any, **options: Any) -> Any:
         connection = cursor.connection
-        with connection._turn:
+        with connection._lock:
             connection._refuse_if_cut()
             return method(cursor, *args, **options)
 
@@ -97,15 +101,15 @@ class CuttableCursor(sqlite3.Cursor):
 
     connection: CuttableConnection
 
-    execute = _in_turn(sqlite3.Cursor.execute)
-    executemany = _in_turn(sqlite3.Cursor.executemany)
-    executescript = _in_turn(sqlite3.Cursor.executescript)
-    fetchone = _in_turn(sqlite3.Cursor.fetchone)
-    fetchmany = _in_turn(sqlite3.Cursor.fetchmany)
-    fetchall = _in_turn(sqlite3.Cursor.fetchall)
-    __next__ = _in_turn(sqlite3.Cursor.__next__)
+    execute = _add_lock(sqlite3.Cursor.execute)
+    executemany = _add_lock(sqlite3.Cursor.executemany)
+    executescript = _add_lock(sqlite3.Cursor.executescript)
+    fetchone = _add_lock(sqlite3.Cursor.fetchone)
+    fetchmany = _add_lock(sqlite3.Cursor.fetchmany)
+    fetchall = _add_lock(sqlite3.Cursor.fetchall)
+    __next__ = _add_lock(sqlite3.Cursor.__next__)
 
     @override
     def close(self) -> None:
-        with self.connection._turn:
+        with self.connection._lock:
             super().close()

@@ -1,7 +1,9 @@
 """Slow work harms only itself."""
 
 import asyncio
+import sqlite3
 import threading
+from contextlib import suppress
 
 import pytest
 import sqlalchemy as sa
@@ -216,6 +218,32 @@ def test_a_hung_thread_loses_a_transaction_that_it_has_begun_itself(address: str
         resumed.set()
         wait_until(lambda: refusals)
     assert list_billed(address) == [2]
+
+
+def test_a_hung_thread_cannot_go_on_with_a_cursor_of_its_own_class(sqlite: str) -> None:
+    resumed, ended = threading.Event(), threading.Event()
+
+    class OwnCursor(sqlite3.Cursor):
+        pass
+
+    @component
+    class Hung:
+        @on_message(durable="invoices", timeout=0.2, attempts=1)
+        def bill(self, order: OrderPlaced, session: Session) -> None:
+            cursor = session.connection().connection.cursor(OwnCursor)
+            for statement in (ENDLESS["statement"], "INSERT INTO invoices (number) VALUES (1)"):
+                with suppress(sqlite3.Error):
+                    cursor.execute(statement)
+                assert resumed.wait(60)
+            ended.set()
+
+    with make_runner(sqlite, Hung).run() as shop:
+        shop[Messages].publish(OrderPlaced(number=1))
+        with pytest.raises(AssertionError, match=r"dead letters.*longer than 10 times 0\.2 s"):
+            MessageTester(shop).wait_until_delivered()
+        resumed.set()
+        assert ended.wait(60)
+    assert list_billed(sqlite) == []
 
 
 @pytest.mark.usefixtures("quick_beats")
