@@ -11,7 +11,7 @@ import pytest
 from tests.new_environment import NewEnvironment
 
 ROOT = Path(__file__).parents[2]
-RELEASES = ("c95dbd22", "7fca3526", "22e24a60", "2bc56839", "9775bd7")
+RELEASES = ("b68f82db", "c95dbd22", "7fca3526", "22e24a60", "2bc56839", "9775bd7")
 
 
 @pytest.fixture(scope="module", params=RELEASES)
