@@ -8,10 +8,10 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 from zoneinfo import ZoneInfo
 
-from app_framework._internal.background import BackgroundTasks
 from app_framework._internal.clock import Clock
+from app_framework._internal.concurrency.background import BackgroundTasks
+from app_framework._internal.files.recovery import ClusterInstallation
 from app_framework._internal.lazy_exports import lazy_exports
-from app_framework._internal.recovery import ClusterInstallation
 from app_framework.backup.properties import BackupProperties
 from app_framework.backup.source import RESTORE_FILE, BackupSource
 from app_framework.boot import (

@@ -8,7 +8,7 @@ from collections.abc import Collection, Sequence
 from datetime import datetime, timedelta
 from pathlib import Path
 
-from app_framework._internal.damage import check_pages, find_damage
+from app_framework._internal.files.damage import check_pages, find_damage
 from app_framework.backup.choice import COUNTS
 from app_framework.backup.errors import DamagedBackupError
 from app_framework.backup.labels import ID, Label, time_of

@@ -9,8 +9,8 @@ from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
-from app_framework._internal.disk import replace_file
-from app_framework._internal.recovery import ClusterInstallation
+from app_framework._internal.files.disk import replace_file
+from app_framework._internal.files.recovery import ClusterInstallation
 from app_framework.backup.source import INSTALLATION_FILE
 from app_framework.errors import ServiceUnavailableError
 

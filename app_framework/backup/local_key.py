@@ -11,7 +11,7 @@ import secrets
 from contextlib import suppress
 from pathlib import Path
 
-from app_framework._internal.disk import replace_file, size_of
+from app_framework._internal.files.disk import replace_file, size_of
 from app_framework.errors import UserError
 
 FILE = "af-backup.key"

@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from app_framework._internal.recovery import ClusterInstallation
+from app_framework._internal.files.recovery import ClusterInstallation
 from app_framework.backup.errors import (
     BackupAddressError,
     NoSpaceError,

@@ -20,8 +20,8 @@ from pathlib import Path
 
 from typing_extensions import override
 
-from app_framework._internal.disk import replace_file
-from app_framework._internal.recovery import ClusterInstallation, PendingRestore
+from app_framework._internal.files.disk import replace_file
+from app_framework._internal.files.recovery import ClusterInstallation, PendingRestore
 from app_framework._internal.system.durability import sync
 from app_framework.backup.choice import choose_installation
 from app_framework.backup.deletions import explain_deletion

@@ -21,8 +21,8 @@ from functools import partial
 from pathlib import Path, PurePosixPath
 from typing import Any
 
-from app_framework._internal.data_files import Evidence, delete_data
-from app_framework._internal.disk import size_of
+from app_framework._internal.files.data_files import Evidence, delete_data
+from app_framework._internal.files.disk import size_of
 from app_framework._internal.system.durability import sync
 from app_framework.backup.errors import BackupAddressError, DamagedBackupError, RecoveryError, UnknownBackupError
 from app_framework.backup.installation import Installation

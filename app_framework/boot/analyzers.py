@@ -6,7 +6,7 @@ import errno
 import os
 from pathlib import Path
 
-from app_framework._internal.disk import LostFileError, advise_on_disk, is_full, with_free_space
+from app_framework._internal.files.disk import LostFileError, advise_on_disk, is_full, with_free_space
 from app_framework.boot.assembly import UnknownExclusionError
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.boot.config.environment import Environment

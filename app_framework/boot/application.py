@@ -22,7 +22,7 @@ from logging import getLogger
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar, overload
 
-from app_framework._internal.disk import is_full, temporary_files
+from app_framework._internal.files.disk import is_full, temporary_files
 from app_framework._internal.system.event_loops import create_runner
 from app_framework.boot.actuator import EndpointRegistry
 from app_framework.boot.config.app_properties import AppProperties

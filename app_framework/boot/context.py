@@ -24,10 +24,10 @@ from logging import getLogger
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar, overload
 
-from app_framework._internal.background import BackgroundTasks
 from app_framework._internal.clock import Clock, SystemClock
+from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework._internal.current_user import CURRENT_USER, NoUser
-from app_framework._internal.disk import DiskReserve
+from app_framework._internal.files.disk import DiskReserve
 from app_framework._internal.system.event_loops import has_imported_psycopg
 from app_framework.boot.assembly import Assembly, Requirement, assemble, method_requirements, property_models
 from app_framework.boot.autowiring.annotations import UnresolvableHintError, read_signature

@@ -14,7 +14,7 @@ import traceback
 from logging import getLogger
 from types import FrameType
 
-from app_framework._internal.daemon_threads import DaemonThread
+from app_framework._internal.concurrency.daemon_threads import DaemonThread
 
 _logger = getLogger("app_framework.application")
 

@@ -15,7 +15,7 @@ from functools import partial
 from types import TracebackType
 from typing import Any, TypeVar
 
-from app_framework._internal.uninterrupted import CancelledAfterSuccessError, in_thread
+from app_framework._internal.concurrency.uninterrupted import CancelledAfterSuccessError, in_thread
 from app_framework.boot.container import CURRENT_REQUEST, LOCAL_RESOURCES, ComponentStore, NodeOnlyError, NoRequestError
 from app_framework.boot.deferred_calls import PendingCall, make_deferred
 from app_framework.boot.definition import Definition, FactoryKind

@@ -13,10 +13,10 @@ from datetime import datetime, timedelta
 from logging import getLogger
 from typing import Protocol
 
-from app_framework._internal.background import is_cancelling
 from app_framework._internal.clock import Clock
+from app_framework._internal.concurrency.background import is_cancelling
+from app_framework._internal.concurrency.job_exits import contain_exit
 from app_framework._internal.error_monitors import report_error
-from app_framework._internal.job_exits import contain_exit
 from app_framework.boot.decorators import ScheduledMark
 from app_framework.boot.events import Events, Ready
 from app_framework.boot.lifecycle import Lifecycle

@@ -11,8 +11,8 @@ from datetime import datetime
 from enum import StrEnum
 from logging import getLogger
 
-from app_framework._internal.background import is_cancelling
 from app_framework._internal.clock import Clock
+from app_framework._internal.concurrency.background import is_cancelling
 from app_framework._internal.error_monitors import report_error
 from app_framework.boot.decorators import BackgroundTaskMark
 from app_framework.boot.events import Events, Ready

@@ -22,7 +22,7 @@ from urllib.parse import unquote, urlsplit
 
 import app_framework
 from app_framework import __version__
-from app_framework._internal.disk import nearest_existing
+from app_framework._internal.files.disk import nearest_existing
 from app_framework._internal.installation import ENTRY_POINT_GROUP, FRAMEWORK, install_command, source_of
 from app_framework._internal.system.machine import file_system
 from app_framework.cli.failures import CommandError

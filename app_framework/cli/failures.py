@@ -70,7 +70,7 @@ def report(error: Exception, *, debug: bool) -> int:
 
 
 def _words(error: Exception) -> tuple[str, str]:
-    from app_framework._internal.disk import (
+    from app_framework._internal.files.disk import (
         LostFileError,
         is_full,  # it loads asyncio, which would be a fifth of the time of `af --help`
     )

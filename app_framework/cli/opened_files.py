@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from app_framework._internal import yaml_text
+from app_framework._internal.text import yaml_text
 from app_framework.boot import FailureAnalysis, configuration, failure_analyzer
 from app_framework.cli.file_settings import options_in, with_options
 from app_framework.cli.output import description_list

@@ -16,7 +16,7 @@ from typing import Literal
 
 from app_framework import __version__
 from app_framework._internal.installation import STARTER
-from app_framework._internal.yaml_text import scalar
+from app_framework._internal.text.yaml_text import scalar
 from app_framework.cli.wheels import write_wheels
 
 Kind = Literal["cubes", "sql-cubes", "sql-web", "web", "starter"]

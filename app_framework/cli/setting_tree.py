@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from app_framework._internal.installation import install_command
-from app_framework._internal.yaml_text import scalar
+from app_framework._internal.text.yaml_text import scalar
 from app_framework.cli.failures import CommandError
 from app_framework.errors import did_you_mean
 

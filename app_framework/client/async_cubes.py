@@ -8,7 +8,7 @@ from functools import wraps
 from inspect import Parameter, iscoroutinefunction, signature
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar, Unpack, cast
 
-from app_framework._internal.row_json import list_rows
+from app_framework._internal.text.row_json import list_rows
 from app_framework.client.access.cubes import ARROW, XLSX, CubeAccess
 from app_framework.client.answer import Answer, CellRows
 from app_framework.client.answer_source import AnswerSource

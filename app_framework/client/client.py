@@ -16,7 +16,7 @@ from weakref import finalize
 
 import httpx
 
-from app_framework._internal.json_values import exact_number
+from app_framework._internal.text.json_values import exact_number
 from app_framework.client.access.http_cubes import HttpCubeAccess
 from app_framework.client.access.http_tables import HttpTableAccess
 from app_framework.client.address import Address, authorization_of, header_of

@@ -8,7 +8,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import Any, Literal
 
-from app_framework._internal.row_json import write_values
+from app_framework._internal.text.row_json import write_values
 from app_framework.client.frames import write_arrow
 
 LONG_ROWS = 100

@@ -17,8 +17,8 @@ from typing import Any, Self, TypeAlias, TypeVar
 
 import httpx
 
-from app_framework._internal.background import BackgroundTasks, loop_time_s
-from app_framework._internal.json_text import parse
+from app_framework._internal.concurrency.background import BackgroundTasks, loop_time_s
+from app_framework._internal.text.json_text import parse
 from app_framework.client.address import Credentials, header_of, is_same_node, may_follow
 from app_framework.client.errors import AnswerLostError, ProblemError, UnreachableError, problem_error
 from app_framework.client.node_choice import NodeChoice, ReadBalance, is_for_another_node, may_be_done

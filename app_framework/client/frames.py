@@ -17,7 +17,7 @@ from heapq import heappop, heappush
 from itertools import pairwise
 from typing import TYPE_CHECKING, Any, TypeAlias
 
-from app_framework._internal.row_json import include_index
+from app_framework._internal.text.row_json import include_index
 from app_framework.client.errors import AnswerWarning, MissingLibraryError
 from app_framework.client.text import ROLLED_UP
 

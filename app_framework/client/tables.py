@@ -21,8 +21,8 @@ from decimal import Decimal
 from enum import Enum
 from typing import Any
 
-from app_framework._internal.json_text import write
-from app_framework._internal.row_json import to_mapping
+from app_framework._internal.text.json_text import write
+from app_framework._internal.text.row_json import to_mapping
 from app_framework.client.access.modes import blocking, complete
 from app_framework.client.access.tables import TableAccess
 from app_framework.client.errors import ProblemError, UnavailableProblemError

@@ -13,7 +13,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
-from app_framework._internal.json_text import parse, write
+from app_framework._internal.text.json_text import parse, write
 
 if TYPE_CHECKING:
     from app_framework.client.client import Client

@@ -9,12 +9,12 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
-from app_framework._internal.background import BackgroundTasks
 from app_framework._internal.clock import Clock
+from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework._internal.features import Feature
+from app_framework._internal.files.recovery import ClusterInstallation, PendingRestore
 from app_framework._internal.lazy_exports import lazy_exports
 from app_framework._internal.loopback import is_loopback
-from app_framework._internal.recovery import ClusterInstallation, PendingRestore
 from app_framework.boot import (
     AddressBound,
     ApplicationContext,

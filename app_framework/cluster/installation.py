@@ -6,7 +6,7 @@ import asyncio
 
 from typing_extensions import override
 
-from app_framework._internal.recovery import ClusterInstallation
+from app_framework._internal.files.recovery import ClusterInstallation
 from app_framework.cluster.errors import NoQuorumError
 from app_framework.cluster.node import ClusterNode
 from app_framework.cluster.node_store import NodeConsensusStore

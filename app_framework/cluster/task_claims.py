@@ -9,8 +9,8 @@ from contextlib import suppress
 from datetime import datetime
 from typing import Any
 
-from app_framework._internal.background import BackgroundTasks, is_cancelling
 from app_framework._internal.clock import Clock, SystemClock
+from app_framework._internal.concurrency.background import BackgroundTasks, is_cancelling
 from app_framework.cluster.errors import ConflictError
 from app_framework.cluster.state.clocks import ClockComparison, ClusterClock, CompareClocks
 from app_framework.cluster.store.interface import ConsensusStore

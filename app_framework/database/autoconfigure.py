@@ -13,8 +13,8 @@ from functools import partial
 from pathlib import Path
 
 from app_framework._internal.clock import Clock
-from app_framework._internal.disk import advise_on_disk
-from app_framework._internal.recovery import PendingRestore
+from app_framework._internal.files.disk import advise_on_disk
+from app_framework._internal.files.recovery import PendingRestore
 from app_framework.backup.autoconfigure import COPIES, UNSCHEDULED
 from app_framework.backup.source import BackupSource
 from app_framework.boot import (

@@ -9,8 +9,8 @@ from typing import Any
 
 from typing_extensions import override
 
-from app_framework._internal.disk import measure_with_logs
-from app_framework._internal.inventory import create_file_id
+from app_framework._internal.files.disk import measure_with_logs
+from app_framework._internal.files.inventory import create_file_id
 from app_framework.backup.source import BackupContent, BackupSource, compare_counts
 from app_framework.database.database import Database
 from app_framework.database.versions.database_copy import read_copy

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 from pathlib import Path
 
-from app_framework._internal.damage import find_loss
+from app_framework._internal.files.damage import find_loss
 from app_framework.boot import Health, HealthIndicator, Metrics
 from app_framework.database.database import Database
 from app_framework.database.feeding.table_feed import TableFeed

@@ -17,7 +17,7 @@ from zlib import crc32
 
 from typing_extensions import override
 
-from app_framework._internal.background import BackgroundTasks
+from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework.database.database import Database
 from app_framework.database.errors import ModelProblem
 from app_framework.database.model.changes import Condition, Delete

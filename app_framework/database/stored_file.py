@@ -7,8 +7,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from app_framework._internal.damage import describe_corruption, find_loss
-from app_framework._internal.inventory import Inventory, create_file_id
+from app_framework._internal.files.damage import describe_corruption, find_loss
+from app_framework._internal.files.inventory import Inventory, create_file_id
 from app_framework.backup.source import UPGRADED
 from app_framework.database.database import Database
 from app_framework.database.errors import DamagedDatabaseError, DiskFullError, EngineLostError

@@ -12,8 +12,8 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from dataclasses import KW_ONLY, dataclass, field
 from typing import TYPE_CHECKING
 
-from app_framework._internal.background import BackgroundTasks
 from app_framework._internal.clock import Clock
+from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework._internal.installation import MESSAGING, install_command
 from app_framework._internal.lazy_exports import lazy_exports
 from app_framework.boot import (

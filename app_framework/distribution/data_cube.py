@@ -9,7 +9,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Literal
 from uuid import uuid4
 
-from app_framework._internal.background import BackgroundTasks
+from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework.database.errors import (
     IncompleteTableError,
     ModelError,

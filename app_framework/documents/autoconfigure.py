@@ -10,10 +10,10 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol
 
-from app_framework._internal.background import BackgroundTasks, begin_again
 from app_framework._internal.clock import Clock
-from app_framework._internal.disk import advise_on_disk
+from app_framework._internal.concurrency.background import BackgroundTasks, begin_again
 from app_framework._internal.features import Feature
+from app_framework._internal.files.disk import advise_on_disk
 from app_framework._internal.lazy_exports import lazy_exports
 from app_framework._internal.private_state import PrivateState
 from app_framework._internal.system.machine import raise_file_limit

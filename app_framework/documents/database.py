@@ -16,10 +16,10 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, replace
 from typing import Literal, TypeVar
 
-from app_framework._internal.background import wait_briefly
 from app_framework._internal.clock import Clock, RetentionClock, SystemClock
+from app_framework._internal.concurrency.background import wait_briefly
 from app_framework._internal.deprecation import deprecated
-from app_framework._internal.json_text import parse
+from app_framework._internal.text.json_text import parse
 from app_framework.client.documents.errors import ConflictingVersion
 from app_framework.documents.errors import (
     AttachmentTooLargeError,

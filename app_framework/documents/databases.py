@@ -16,8 +16,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from app_framework._internal.background import BackgroundTasks
 from app_framework._internal.clock import Clock, SystemClock
+from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework._internal.deprecation import deprecated
 from app_framework.cluster.errors import (
     ConflictError,

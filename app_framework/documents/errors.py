@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from app_framework._internal.deprecation import renamed_argument
-from app_framework._internal.disk import advise_on_disk
+from app_framework._internal.files.disk import advise_on_disk
 from app_framework.client.documents.errors import (
     ConcurrencyError as ConcurrencyError,
     DocumentConflictError as DocumentConflictError,

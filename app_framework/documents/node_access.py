@@ -13,7 +13,7 @@ from contextlib import aclosing, suppress
 from dataclasses import astuple, dataclass
 from typing import Any
 
-from app_framework._internal.json_text import parse, write
+from app_framework._internal.text.json_text import parse, write
 from app_framework.client.documents.access import Document, DocumentChange, DocumentWrite, Replicas
 from app_framework.client.documents.errors import AllNodesDownError, DocumentConflictError, ReplicationTimeoutError
 from app_framework.client.documents.outcome import CONCURRENCY_CODES, already_written, error_of

@@ -16,7 +16,7 @@ import pyarrow as pa
 from clickhouse_connect.driver.exceptions import ClickHouseError, OperationalError
 from sqlglot import exp
 
-from app_framework._internal.time_zones import is_offset
+from app_framework._internal.text.time_zones import is_offset
 from app_framework.database.errors import EngineError, QueryTimeoutError
 from app_framework.engines.clickhouse_sql import TRANSLATOR
 from app_framework.engines.clickhouse_tables import BY_PARTITION, Definition, find_definitions, merges_across_partitions

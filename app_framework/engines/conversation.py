@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 
 from sqlglot import exp
 
-from app_framework._internal.time_zones import read_duckdb_zone
+from app_framework._internal.text.time_zones import read_duckdb_zone
 from app_framework.database.model.quoting import quote
 from app_framework.engines.errors import EngineUnavailableError, UntranslatableError
 from app_framework.engines.lacking_levels import LackingLevel, replace_parts

@@ -16,7 +16,7 @@ from pathlib import Path
 
 from typing_extensions import override
 
-from app_framework._internal.data_files import Evidence, delete_data
+from app_framework._internal.files.data_files import Evidence, delete_data
 from app_framework._internal.system.files import is_own_file
 from app_framework.database.database import Database
 from app_framework.database.retention import Retention

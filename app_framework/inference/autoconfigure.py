@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 
 from app_framework._internal.clock import Clock
-from app_framework._internal.progress import progress
+from app_framework._internal.text.progress import progress
 from app_framework.boot import ApplicationContext, Availability, Environment, bean, configuration
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.database.database import Database

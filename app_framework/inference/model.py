@@ -8,7 +8,7 @@ from datetime import date, timedelta
 from math import floor, log10
 from typing import Any
 
-from app_framework._internal.time_zones import write_duckdb_zone
+from app_framework._internal.text.time_zones import write_duckdb_zone
 from app_framework.database.expressions.parser import column_text
 from app_framework.database.model.quoting import literal, quote
 from app_framework.inference.column_words import AMOUNTS, caption, has_word, is_share, singular

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-from app_framework._internal.yaml_text import Path as KeyPath, comment, configuration
+from app_framework._internal.text.yaml_text import Path as KeyPath, comment, configuration
 from app_framework.database.files.source_file import is_remote
 from app_framework.database.model.schema import Table
 from app_framework.errors import UserError

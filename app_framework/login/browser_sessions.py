@@ -14,7 +14,7 @@ from urllib.parse import urlencode
 
 from typing_extensions import override
 
-from app_framework._internal.background import BackgroundTasks, begin_again
+from app_framework._internal.concurrency.background import BackgroundTasks, begin_again
 from app_framework._internal.recent import RecentValues
 from app_framework.boot import Lifecycle
 from app_framework.errors import ServiceUnavailableError

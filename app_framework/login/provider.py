@@ -19,8 +19,8 @@ from urllib.parse import quote, urlsplit
 
 import httpx
 
-from app_framework._internal.background import BackgroundTasks
-from app_framework._internal.disk import replace_file
+from app_framework._internal.concurrency.background import BackgroundTasks
+from app_framework._internal.files.disk import replace_file
 from app_framework.login.claims import GOOGLE
 from app_framework.login.errors import ProviderAwayError, describe_refusal
 from app_framework.login.tokens import ProviderToken, signing_keys

@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from app_framework._internal.background import loop_time_s
+from app_framework._internal.concurrency.background import loop_time_s
 from app_framework._internal.installation import install_command
 from app_framework._internal.lazy_exports import lazy_exports
 from app_framework._internal.loopback import is_loopback

@@ -9,8 +9,8 @@ import secrets
 from dataclasses import KW_ONLY, dataclass, field
 from pathlib import Path
 
-from app_framework._internal.background import BackgroundTasks
-from app_framework._internal.disk import replace_file
+from app_framework._internal.concurrency.background import BackgroundTasks
+from app_framework._internal.files.disk import replace_file
 from app_framework.messaging.connection import NatsConnection, ServerInfo, server_info
 from app_framework.messaging.credentials import NatsCredentials
 from app_framework.messaging.errors import NatsServerError

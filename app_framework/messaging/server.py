@@ -18,7 +18,7 @@ from collections.abc import AsyncIterator, Collection, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from app_framework._internal.disk import replace_file, size_of
+from app_framework._internal.files.disk import replace_file, size_of
 from app_framework._internal.system.locks import try_lock
 from app_framework._internal.system.processes import CAN_RELOAD, ChildProcess
 from app_framework._internal.system.sockets import is_port_free

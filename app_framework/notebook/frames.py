@@ -16,7 +16,7 @@ import pyarrow
 import pyarrow.compute
 import pyarrow.parquet
 
-from app_framework._internal.row_json import include_index
+from app_framework._internal.text.row_json import include_index
 from app_framework.errors import UserError
 
 INDEX = "index"

@@ -15,7 +15,7 @@ from typing import Any, TypeVar
 
 from starlette.middleware import Middleware
 
-from app_framework._internal.daemon_threads import DaemonThread
+from app_framework._internal.concurrency.daemon_threads import DaemonThread
 from app_framework.boot import Application, ApplicationContext, bean, configuration
 from app_framework.cli.opened_files import collected_warnings, explaining_configuration, summary, write_configuration
 from app_framework.client import connect

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from datetime import date, datetime, time, timedelta
 from typing import TYPE_CHECKING, Any
 
-from app_framework._internal.relative_period import span_of
+from app_framework._internal.text.relative_period import span_of
 from app_framework.olap.model.calendar import PARTS
 from app_framework.olap.query import AtPath, Between
 

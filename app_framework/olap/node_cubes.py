@@ -19,9 +19,9 @@ from io import BytesIO
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any, NoReturn, Self, TypeVar
 
-from app_framework._internal import json_text
 from app_framework._internal.current_user import NoUser
-from app_framework._internal.json_values import to_json_value
+from app_framework._internal.text import json_text
+from app_framework._internal.text.json_values import to_json_value
 from app_framework.client.access.cubes import ARROW, XLSX, CubeAccess
 from app_framework.client.access.modes import Work, in_node
 from app_framework.client.answer import Answer, CellRows

@@ -16,9 +16,9 @@ from types import MappingProxyType
 from typing import Any, Literal, TypeVar, cast, get_args
 from zoneinfo import available_timezones
 
-from app_framework._internal.format import seconds_of
-from app_framework._internal.relative_period import EXAMPLES, RELATIVE, RelativePeriod
-from app_framework._internal.time_zones import is_offset, load_zone
+from app_framework._internal.text.format import seconds_of
+from app_framework._internal.text.relative_period import EXAMPLES, RELATIVE, RelativePeriod
+from app_framework._internal.text.time_zones import is_offset, load_zone
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.nanoseconds import add_nanoseconds, split_nanoseconds
 from app_framework.database.model.values import Value, ValueRefusedError, explain_misfit, parse_value

@@ -13,8 +13,8 @@ from typing import Any
 from sqlalchemy.pool import PoolProxiedConnection
 from sqlalchemy.util import await_only
 
-from app_framework._internal.daemon_threads import DaemonThread
-from app_framework._internal.job_exits import contain_exit
+from app_framework._internal.concurrency.daemon_threads import DaemonThread
+from app_framework._internal.concurrency.job_exits import contain_exit
 from app_framework.boot.units.functions import call_in_thread
 from app_framework.outbox.limits import SharedLimits
 from app_framework.sql.connection_guard import GUARD, cut_connection

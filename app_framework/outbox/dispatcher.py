@@ -13,7 +13,7 @@ from functools import partial
 
 from sqlalchemy.exc import IntegrityError, SQLAlchemyError
 
-from app_framework._internal.background import BackgroundTasks, loop_time_s, wait_briefly
+from app_framework._internal.concurrency.background import BackgroundTasks, loop_time_s, wait_briefly
 from app_framework._internal.error_monitors import report_error
 from app_framework._internal.trace import with_traceparent
 from app_framework.errors import FrameworkError, UserError

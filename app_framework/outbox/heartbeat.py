@@ -22,7 +22,7 @@ from typing import Any
 import sqlalchemy as sa
 from typing_extensions import override
 
-from app_framework._internal.daemon_threads import DaemonThread
+from app_framework._internal.concurrency.daemon_threads import DaemonThread
 from app_framework._internal.private_state import PrivateState
 from app_framework.outbox.clock import DatabaseClock
 from app_framework.outbox.processes import RECENT_S, ProcessLock, ProcessRecord, may_be_busy, name_process

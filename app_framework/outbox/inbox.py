@@ -9,7 +9,7 @@ from functools import partial
 from typing import Any
 from urllib.parse import quote
 
-from app_framework._internal.background import BackgroundTasks
+from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework.errors import FrameworkError
 from app_framework.messaging.bus import Message
 from app_framework.messaging.errors import MessengerError, RemoteError

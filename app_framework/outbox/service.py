@@ -11,8 +11,8 @@ from contextlib import suppress
 from sqlalchemy import Connection
 from typing_extensions import override
 
-from app_framework._internal.background import BackgroundTasks, wait_briefly
 from app_framework._internal.clock import RetentionClock
+from app_framework._internal.concurrency.background import BackgroundTasks, wait_briefly
 from app_framework._internal.private_state import PrivateState
 from app_framework.boot import ApplicationContext, Lifecycle
 from app_framework.boot.config.app_properties import AppProperties

@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import urlsplit
 
-from app_framework._internal.disk import replace_file
+from app_framework._internal.files.disk import replace_file
 from app_framework.security.errors import TlsFileError
 from app_framework.security.secret import ClusterSecret
 from app_framework.security.tls import CERTIFICATE, TlsFiles

@@ -6,8 +6,8 @@ from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, cast
 
+from app_framework._internal.files.recovery import PendingRestore
 from app_framework._internal.lazy_exports import lazy_exports
-from app_framework._internal.recovery import PendingRestore
 from app_framework.backup.autoconfigure import UNSCHEDULED
 from app_framework.backup.source import BackupSource
 from app_framework.boot import (

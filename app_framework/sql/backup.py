@@ -16,15 +16,15 @@ from urllib.parse import urlsplit
 from sqlalchemy import URL
 from typing_extensions import override
 
-from app_framework._internal.damage import (
+from app_framework._internal.files.damage import (
     CHECKED_AT_START_BYTES,
     check_pages,
     check_pages_and_indexes,
     find_damage,
     find_loss,
 )
-from app_framework._internal.disk import measure_with_logs, size_of
-from app_framework._internal.inventory import Inventory, create_file_id
+from app_framework._internal.files.disk import measure_with_logs, size_of
+from app_framework._internal.files.inventory import Inventory, create_file_id
 from app_framework.backup.errors import DamagedSourceError
 from app_framework.backup.source import SQLITE, BackupContent, BackupSource, choose_sql_kind, compare_counts
 from app_framework.errors import UserError

@@ -9,7 +9,7 @@ from typing import Any, Protocol
 
 from sqlalchemy.pool import PoolProxiedConnection
 
-from app_framework._internal.cuttable_sqlite import CuttableConnection
+from app_framework._internal.files.cuttable_sqlite import CuttableConnection
 
 
 class ConnectionGuard(Protocol):

@@ -21,7 +21,7 @@ from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine, AsyncSession, a
 from sqlalchemy.orm import Session, sessionmaker
 from sqlalchemy.pool import AsyncAdaptedQueuePool, PoolProxiedConnection
 
-from app_framework._internal.cuttable_sqlite import CuttableConnection
+from app_framework._internal.files.cuttable_sqlite import CuttableConnection
 from app_framework.sql import mysql
 from app_framework.sql.connection_guard import GUARD
 from app_framework.sql.errors import NoFreeConnectionError, TransactionError, UnreachableDatabaseError

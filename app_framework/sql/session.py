@@ -13,7 +13,7 @@ from sqlalchemy import Engine
 from sqlalchemy.ext.asyncio import AsyncEngine, AsyncSession
 from sqlalchemy.orm import Session
 
-from app_framework._internal.uninterrupted import CancelledAfterSuccessError, uninterrupted
+from app_framework._internal.concurrency.uninterrupted import CancelledAfterSuccessError, uninterrupted
 from app_framework.sql.checkpoints import Checkpoints
 from app_framework.sql.errors import TransactionError
 from app_framework.sql.savepoints import FollowedSession

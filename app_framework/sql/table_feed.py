@@ -16,7 +16,7 @@ from sqlalchemy import Connection
 from sqlalchemy.exc import SQLAlchemyError
 from typing_extensions import override
 
-from app_framework._internal.uninterrupted import in_thread
+from app_framework._internal.concurrency.uninterrupted import in_thread
 from app_framework.database.database import BACKGROUND_TIMEOUT_S, Database
 from app_framework.database.feeding.row_copy import RowCopy
 from app_framework.database.feeding.table_feed import RETRY_S, TableFeed

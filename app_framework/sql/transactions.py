@@ -24,8 +24,8 @@ from sqlalchemy.exc import DBAPIError, IllegalStateChangeError
 from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.orm import Session
 
+from app_framework._internal.concurrency.uninterrupted import CancelledAfterSuccessError, in_thread, uninterrupted
 from app_framework._internal.system.event_loops import has_imported_psycopg, run_in_new_loop
-from app_framework._internal.uninterrupted import CancelledAfterSuccessError, in_thread, uninterrupted
 from app_framework.boot.deferred_calls import CURRENT_WORK, make_deferred
 from app_framework.errors import RepeatRequestError
 from app_framework.sql.checkpoints import Checkpoints, flush

@@ -13,7 +13,7 @@ import zoneinfo
 from collections.abc import Callable, Iterator, Mapping
 from types import MappingProxyType
 
-from app_framework._internal.time_zones import is_offset
+from app_framework._internal.text.time_zones import is_offset
 from app_framework.errors import did_you_mean, near_matches
 from app_framework.sql_endpoint.errors import INVALID_VALUE, READ_ONLY, TOO_LARGE, UNKNOWN_SETTING, SqlError
 

@@ -8,7 +8,7 @@ from types import MappingProxyType
 
 import pyarrow as pa
 
-from app_framework._internal.time_zones import read_duckdb_zone
+from app_framework._internal.text.time_zones import read_duckdb_zone
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,7 +13,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
-from app_framework._internal.disk import replace_file
+from app_framework._internal.files.disk import replace_file
 from app_framework.cluster.errors import ConflictError
 from app_framework.cluster.store.interface import ConsensusStore
 from app_framework.cluster.store.records import write_record

@@ -10,7 +10,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from app_framework._internal.damage import (
+from app_framework._internal.files.damage import (
     CHECKED_AT_START_BYTES,
     Check,
     check_pages,
@@ -19,7 +19,7 @@ from app_framework._internal.damage import (
     find_loss,
     is_corruption,
 )
-from app_framework._internal.disk import size_of
+from app_framework._internal.files.disk import size_of
 from app_framework.errors import ServiceUnavailableError
 
 SCRUB_EVERY_S = 24 * 3600.0

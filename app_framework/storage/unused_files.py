@@ -16,8 +16,8 @@ from collections.abc import Callable, Collection, Sequence
 from contextlib import closing
 from pathlib import Path
 
-from app_framework._internal.damage import describe_set_aside
-from app_framework._internal.data_files import Evidence, delete_data
+from app_framework._internal.files.damage import describe_set_aside
+from app_framework._internal.files.data_files import Evidence, delete_data
 from app_framework.cluster.store.deletions import REVOKED, deletion_key
 from app_framework.cluster.store.interface import ConsensusStore
 from app_framework.errors import FrameworkError

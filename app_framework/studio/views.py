@@ -8,7 +8,7 @@ from collections.abc import Callable, Container
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from app_framework._internal.background import BackgroundTasks
+from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework.boot import Lifecycle
 from app_framework.documents.errors import DatabaseExistsError
 from app_framework.errors import FrameworkError, UserError

@@ -13,7 +13,7 @@ from starlette.exceptions import HTTPException
 from starlette.requests import Request
 from starlette.responses import Response
 
-from app_framework._internal.disk import replace_file
+from app_framework._internal.files.disk import replace_file
 from app_framework.olap.http.section import VIEWS_PAGE
 from app_framework.security.access_rules import VIEWS_DATABASE
 from app_framework.web.access import access_of

@@ -14,7 +14,7 @@ from collections.abc import AsyncGenerator, Collection, Iterator, Mapping, Seque
 from contextlib import suppress
 from typing import Any
 
-from app_framework._internal.background import wait_briefly
+from app_framework._internal.concurrency.background import wait_briefly
 from app_framework.documents.database import DocumentDatabase
 from app_framework.documents.databases import DocumentDatabases
 from app_framework.documents.errors import (

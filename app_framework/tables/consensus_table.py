@@ -14,7 +14,7 @@ from pathlib import Path
 from random import random
 from typing import Any
 
-from app_framework._internal.json_text import write
+from app_framework._internal.text.json_text import write
 from app_framework.cluster.errors import ConflictError, NoQuorumError, UnknownOutcomeError
 from app_framework.cluster.store.interface import VALUE_BYTES_MAX, ConsensusStore, Entry as StoreEntry
 from app_framework.cluster.store.records import KnownEntries, write_record

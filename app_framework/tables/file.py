@@ -15,10 +15,10 @@ from contextlib import ExitStack, closing, contextmanager
 from dataclasses import replace
 from pathlib import Path
 
-from app_framework._internal.damage import check_json_text, find_loss, refuse_zeros, set_aside
-from app_framework._internal.disk import with_free_space
-from app_framework._internal.json_text import parse
+from app_framework._internal.files.damage import check_json_text, find_loss, refuse_zeros, set_aside
+from app_framework._internal.files.disk import with_free_space
 from app_framework._internal.system.durability import SQLITE_FULL_SYNC, set_synchronous
+from app_framework._internal.text.json_text import parse
 from app_framework.cluster.membership.conflicts import conflicts_folder, keep_conflicts
 from app_framework.documents.errors import DatabaseFileError, DatabaseWriteError
 from app_framework.storage.file_mark import FileMark, new_text

@@ -21,9 +21,9 @@ from typing import Any
 
 from typing_extensions import override
 
-from app_framework._internal.background import BackgroundTasks
 from app_framework._internal.clock import Clock, SystemClock
-from app_framework._internal.json_text import parse
+from app_framework._internal.concurrency.background import BackgroundTasks
+from app_framework._internal.text.json_text import parse
 from app_framework.client.errors import AnswerWarning
 from app_framework.client.tables import KEYS_BY_DEFAULT
 from app_framework.cluster.errors import StorageInUseError

@@ -17,7 +17,7 @@ from decimal import Decimal
 from typing import Any
 from zlib import crc32
 
-from app_framework._internal.json_text import NESTING_MAX, is_equal, is_too_deep, parse, write
+from app_framework._internal.text.json_text import NESTING_MAX, is_equal, is_too_deep, parse, write
 from app_framework.tables.errors import InvalidOperationError
 from app_framework.tables.partition import Row, RowStore, Work
 

@@ -18,8 +18,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from app_framework._internal.background import BackgroundTasks
-from app_framework._internal.damage import set_aside
+from app_framework._internal.concurrency.background import BackgroundTasks
+from app_framework._internal.files.damage import set_aside
 from app_framework.documents.subjects import subject_of
 from app_framework.errors import ServiceUnavailableError
 from app_framework.messaging.bus import Message

@@ -15,8 +15,8 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
-from app_framework._internal.background import BackgroundTasks
-from app_framework._internal.disk import replace_file
+from app_framework._internal.concurrency.background import BackgroundTasks
+from app_framework._internal.files.disk import replace_file
 from app_framework.cluster.errors import ConflictError, NoQuorumError
 from app_framework.cluster.store.deletions import (
     clear_revocation,

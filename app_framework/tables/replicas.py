@@ -11,8 +11,8 @@ from concurrent.futures import Executor
 from contextlib import contextmanager, suppress
 from typing import Any, NamedTuple
 
-from app_framework._internal.background import BackgroundTasks
-from app_framework._internal.disk import disk_trouble
+from app_framework._internal.concurrency.background import BackgroundTasks
+from app_framework._internal.files.disk import disk_trouble
 from app_framework.documents.errors import DatabaseWriteError, TooManyWritesError
 from app_framework.storage.soundness import DamagedFileError
 from app_framework.tables.copy_window import CopyWindow

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Literal
 
-from app_framework._internal.json_text import parse, write
+from app_framework._internal.text.json_text import parse, write
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.service import Call, Service
 from app_framework.tables.errors import InvalidTupleError

@@ -14,7 +14,7 @@ from enum import Enum
 from typing import Any, cast
 from uuid import UUID
 
-from app_framework._internal.row_json import include_index, list_rows
+from app_framework._internal.text.row_json import include_index, list_rows
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.rows import ArrowStream
 

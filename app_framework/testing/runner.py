@@ -27,7 +27,7 @@ from typing import Any, TypeVar
 
 from typing_extensions import override
 
-from app_framework._internal.daemon_threads import DaemonThread
+from app_framework._internal.concurrency.daemon_threads import DaemonThread
 from app_framework._internal.engine_reuse import REUSES_ENGINES, reusing_engines
 from app_framework._internal.system.event_loops import run_in_new_loop
 from app_framework.boot import Application, ApplicationContext, FailureReport, RunOptions

@@ -10,7 +10,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, cast
 
-from app_framework._internal.time_zones import write_duckdb_zone
+from app_framework._internal.text.time_zones import write_duckdb_zone
 from app_framework.database.engine.duckdb import MEMORY, Engine
 from app_framework.database.errors import EngineError
 from app_framework.database.expressions.parser import ExpressionParser

@@ -22,7 +22,7 @@ from starlette.routing import BaseRoute, Match, Router
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from app_framework._internal.error_monitors import find_recording_span
-from app_framework._internal.json_values import DocumentAnswer, encode_answer
+from app_framework._internal.text.json_values import DocumentAnswer, encode_answer
 from app_framework.boot import ApplicationContext
 from app_framework.errors import near_matches
 from app_framework.web.app import Direct, Later

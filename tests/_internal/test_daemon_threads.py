@@ -29,8 +29,8 @@ def query(seconds):
 
 IN_THREAD = """
 import asyncio, contextvars
-from app_framework._internal.daemon_threads import DaemonTimer
-from app_framework._internal.uninterrupted import in_thread
+from app_framework._internal.concurrency.daemon_threads import DaemonTimer
+from app_framework._internal.concurrency.uninterrupted import in_thread
 
 DaemonTimer(3600, lambda: print("too early"), "timer").start()
 call = in_thread(lambda: query(0.3), contextvars.copy_context(), "query")

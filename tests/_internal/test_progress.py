@@ -9,7 +9,7 @@ import time
 
 import pytest
 
-from app_framework._internal import progress
+from app_framework._internal.text import progress
 from app_framework.boot.management.logs import _ConsoleHandler
 
 

@@ -18,7 +18,7 @@ from unittest.mock import Mock
 import pytest
 from starlette.types import Scope
 
-from app_framework._internal.disk import replace_file
+from app_framework._internal.files.disk import replace_file
 from app_framework._internal.system import sockets
 from app_framework._internal.system.durability import set_synchronous
 from app_framework._internal.system.processes import ChildProcess, is_running

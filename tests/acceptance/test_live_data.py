@@ -24,7 +24,7 @@ import duckdb
 import httpx
 import pytest
 
-from app_framework._internal.disk import size_of
+from app_framework._internal.files.disk import size_of
 from tests.acceptance.processes import DEADLINE_S, running
 
 LOADED = 260_000

@@ -101,8 +101,9 @@ ALONE = ("client",)
 
 ALONE_MAY_IMPORT = (
     "errors",
-    *(f"_internal.{name}" for name in ("background", "deprecation", "format", "json_text", "lazy_exports", "loopback")),
-    *(f"_internal.{name}" for name in ("json_values", "marks", "problems", "row_json")),  # they are as on nodes
+    *(f"_internal.{name}" for name in ("concurrency.background", "deprecation", "lazy_exports", "loopback")),
+    *(f"_internal.{name}" for name in ("marks", "problems")),  # they are as on nodes
+    *(f"_internal.text.{name}" for name in ("format", "json_text", "json_values", "row_json")),
     "_internal.system",
     "_internal.system.files",
 )

@@ -8,7 +8,7 @@ from pathlib import Path
 PACKAGE = Path(__file__).parents[2] / "app_framework"
 
 PLAIN_DAEMONS = {
-    "_internal/daemon_threads.py": "the mechanism itself",
+    "_internal/concurrency/daemon_threads.py": "the mechanism itself",
     "_internal/system/processes.py": "waits for a child process",
     "boot/management/watchdog.py": "reads stacks and logs",
     "boot/process_end.py": "ends the process",
@@ -18,7 +18,7 @@ PLAIN_DAEMONS = {
     "client/background_loop.py": "sends HTTP requests",
     "cluster/event_loop.py": "talks to NATS and SQLite, and is joined by the stop",
     "database/loading/table_loader.py": "logs",
-    "_internal/progress.py": "prints",
+    "_internal/text/progress.py": "prints",
     "testing/real_distribution.py": "sends an HTTP request",
 }
 """The modules whose daemon threads never call DuckDB, Arrow or the application's code, with what they do."""

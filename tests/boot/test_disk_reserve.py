@@ -12,7 +12,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from app_framework._internal.disk import MEGABYTE, DiskReserve, disk_trouble, temporary_files
+from app_framework._internal.files.disk import MEGABYTE, DiskReserve, disk_trouble, temporary_files
 from app_framework.boot import bean
 from app_framework.testing import ContextRunner
 

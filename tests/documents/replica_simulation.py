@@ -13,7 +13,7 @@ from contextlib import AbstractContextManager
 from pathlib import Path
 from unittest import mock
 
-from app_framework._internal.json_text import write
+from app_framework._internal.text.json_text import write
 from app_framework.documents.database import DocumentDatabase
 from app_framework.documents.placement import nodes
 from app_framework.documents.settings import DocumentDatabaseSettings

@@ -7,7 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, TypeVar
 
-from app_framework._internal.json_text import parse
+from app_framework._internal.text.json_text import parse
 from app_framework.documents.database import DocumentDatabase
 from app_framework.documents.placement.record import DatabaseRecord, DatabaseReplica
 from app_framework.documents.storage.database_file import DatabaseFile, Page, new_log_id

@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Any
 from unittest import mock
 
-from app_framework._internal.json_text import parse, write
+from app_framework._internal.text.json_text import parse, write
 from app_framework.cluster.errors import NoQuorumError
 from app_framework.cluster.state.registry import KEY, Member, Registry
 from app_framework.cluster.store.interface import Change, ConsensusStore

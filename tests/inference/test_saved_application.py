@@ -9,7 +9,7 @@ import duckdb
 import httpx
 import pytest
 
-from app_framework._internal.yaml_text import configuration
+from app_framework._internal.text.yaml_text import configuration
 from app_framework.inference.autoconfigure import InferenceConfiguration
 from app_framework.inference.data_files import tables_of_files
 from app_framework.inference.saved_application import ApplicationExistsError, declaration, save_application

@@ -12,7 +12,7 @@ from zoneinfo import ZoneInfo
 import pytest
 from dateutil.relativedelta import MO, relativedelta
 
-from app_framework._internal.relative_period import RelativePeriod
+from app_framework._internal.text.relative_period import RelativePeriod
 from app_framework.database import Database, Insert, ModelError, Table
 from app_framework.olap import Cube, CubeDefinition, CubeQuery, Drillthrough, QueryError
 from app_framework.testing import DistributionTestHelper

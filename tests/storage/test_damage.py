@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from app_framework import Application
-from app_framework._internal.disk import LostFileError
+from app_framework._internal.files.disk import LostFileError
 from app_framework.boot import Environment
 from app_framework.testing import DistributionTestHelper
 from tests.storage.damage import PATHS, SHOP, WAYS, LoneNode, af, damage, fill, find_command, find_refused, read_alarms

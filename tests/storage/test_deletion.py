@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from app_framework._internal.data_files import Evidence, delete_data
+from app_framework._internal.files.data_files import Evidence, delete_data
 from app_framework.cluster.errors import ConflictError
 from app_framework.cluster.store import deletions
 from app_framework.cluster.store.sqlite import LocalConsensusStore

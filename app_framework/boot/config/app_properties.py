@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Literal
 from app_framework.boot.config.properties import ConfigPath, ConfigProperties, Duration, Field
 
 if TYPE_CHECKING:
-    from app_framework._internal.inventory import Inventory
+    from app_framework._internal.files.inventory import Inventory
 
 
 class ActivateProperties(ConfigProperties):
@@ -116,7 +116,7 @@ class AppProperties(ConfigProperties, prefix="app"):
     lifecycle: LifecycleProperties = Field(default=LifecycleProperties(), description="Start and stop.")
 
     def _open_inventory(self) -> Inventory:
-        from app_framework._internal.inventory import Inventory  # it loads SQLite
+        from app_framework._internal.files.inventory import Inventory  # it loads SQLite
 
         return Inventory(self.data_dir, self.begin_empty.replace(",", " ").split())
 

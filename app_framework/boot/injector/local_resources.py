@@ -16,7 +16,7 @@ from typing import Any
 
 from dependency_injector import providers
 
-from app_framework._internal.uninterrupted import uninterrupted
+from app_framework._internal.concurrency.uninterrupted import uninterrupted
 
 LOCAL_RESOURCE: Any = getattr(providers, "ContextLocalResource", ())  # since version 4.49
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import shutil
 from pathlib import Path
 
-from app_framework._internal.disk import nearest_existing
+from app_framework._internal.files.disk import nearest_existing
 from app_framework.boot.management.availability import Availability, LivenessState, ReadinessState
 from app_framework.boot.management.health import Health, HealthIndicator
 

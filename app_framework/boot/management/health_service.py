@@ -10,7 +10,7 @@ import time
 from collections.abc import Awaitable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from app_framework._internal.daemon_threads import DaemonThread
+from app_framework._internal.concurrency.daemon_threads import DaemonThread
 from app_framework.boot.management.health import (
     HTTP_STATUSES,
     STATUS_ORDER,

@@ -21,8 +21,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, TextIO
 
 from app_framework._internal.clock import RetentionClock, SystemClock
-from app_framework._internal.progress import clear
 from app_framework._internal.system.locks import lock_for_renaming
+from app_framework._internal.text.progress import clear
 from app_framework.boot.management.log_buffer import LogBuffer
 from app_framework.boot.management.log_console import KeptHandler
 from app_framework.boot.management.log_context import LogOwner, current_log_owner, set_log_owner

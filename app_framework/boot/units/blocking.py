@@ -14,9 +14,9 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any, Self, TypeAlias, TypeVar, overload
 
-from app_framework._internal.daemon_threads import DaemonThread
+from app_framework._internal.concurrency.daemon_threads import DaemonThread
+from app_framework._internal.concurrency.uninterrupted import CancelledAfterSuccessError, uninterrupted
 from app_framework._internal.system.event_loops import run_in_new_loop
-from app_framework._internal.uninterrupted import CancelledAfterSuccessError, uninterrupted
 from app_framework.boot.container import NodeOnlyError
 from app_framework.boot.context import ApplicationContext
 from app_framework.boot.failure import ANALYSIS_NOTE, FailureAnalysis

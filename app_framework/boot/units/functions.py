@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, TypeAlias, get_args
 
-from app_framework._internal.uninterrupted import CancelledAfterSuccessError, in_thread
+from app_framework._internal.concurrency.uninterrupted import CancelledAfterSuccessError, in_thread
 from app_framework.boot.assembly import is_model
 from app_framework.boot.autowiring.annotations import UnresolvableHintError, read_hints, read_signature
 from app_framework.boot.autowiring.forms import is_union

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from app_framework._internal.progress import progress
+from app_framework._internal.text.progress import progress
 from app_framework.cli.failures import CommandError
 from app_framework.cli.file_settings import SET, options_in, read_settings, with_options
 from app_framework.cli.output import DEBUG, say, table, toned

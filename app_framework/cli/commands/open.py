@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING
 
 import click
 
-from app_framework._internal.progress import progress
 from app_framework._internal.system.terminal import HAS_OWN_DESKTOP, join_command
+from app_framework._internal.text.progress import progress
 from app_framework.cli.failures import CommandError
 from app_framework.cli.file_settings import SET, read_settings
 from app_framework.cli.foreground import READY_FILE, run_in_foreground
@@ -107,7 +107,7 @@ def _find_views(files: Iterable[str]) -> Path:
     """Return the file with the saved views of some files, which the next `af open` of the same ones finds again."""
     from hashlib import sha256
 
-    from app_framework._internal.disk import find_state_folder
+    from app_framework._internal.files.disk import find_state_folder
 
     names = sorted({name if "://" in name else os.path.realpath(name) for name in files})
     return find_state_folder() / "views" / f"{sha256(repr(names).encode()).hexdigest()[:32]}.json"

@@ -15,7 +15,7 @@ from zipfile import ZipFile
 import click
 from click.core import ParameterSource
 
-from app_framework._internal.progress import progress
+from app_framework._internal.text.progress import progress
 from app_framework.cli.cluster_call import cluster_call
 from app_framework.cli.completion import complete_cube, completes
 from app_framework.cli.connection import Connection, connecting, use_configured_node

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from app_framework._internal.progress import progress
+from app_framework._internal.text.progress import progress
 from app_framework.cli.cluster_call import cluster_call
 from app_framework.cli.commands.backup import INSTALLATION, open_repository, summary, time_of
 from app_framework.cli.connection import Connection, connecting

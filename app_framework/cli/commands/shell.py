@@ -112,7 +112,7 @@ def _words() -> dict[str, dict[str, None] | None]:
 
 def _history_file() -> Path:
     """Return a history file that only this user can read, because it may contain data."""
-    from app_framework._internal.disk import find_state_folder
+    from app_framework._internal.files.disk import find_state_folder
 
     folder = find_state_folder()
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)

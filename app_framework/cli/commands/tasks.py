@@ -8,7 +8,7 @@ from typing import IO, Any
 
 import click
 
-from app_framework._internal.json_text import parse
+from app_framework._internal.text.json_text import parse
 from app_framework.cli.cluster_call import CommandRefusedError, cluster_call, problem_of
 from app_framework.cli.connection import Connection, connecting
 from app_framework.cli.failures import CommandError

@@ -9,7 +9,7 @@ from urllib.parse import quote
 
 import click
 
-from app_framework._internal.progress import progress
+from app_framework._internal.text.progress import progress
 from app_framework.cli.cluster_call import cluster_call, problem_of
 from app_framework.cli.completion import complete_cube
 from app_framework.cli.connection import Connection, connecting

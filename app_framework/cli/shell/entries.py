@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
-from app_framework._internal.json_text import parse, write
+from app_framework._internal.text.json_text import parse, write
 from app_framework.cli.failures import CommandError
 from app_framework.cli.shell.words import QuotedWord
 from app_framework.client.errors import ProblemError

@@ -8,7 +8,7 @@ from decimal import Decimal
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote, urlencode
 
-from app_framework._internal.format import seconds_of
+from app_framework._internal.text.format import seconds_of
 from app_framework.client.access.cubes import ARROW, CubeAccess
 from app_framework.client.access.http_stream import AnswerStream
 from app_framework.client.access.modes import over_http

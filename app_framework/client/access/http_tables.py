@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import quote, urlencode
 from zlib import crc32
 
-from app_framework._internal.json_text import parse
+from app_framework._internal.text.json_text import parse
 from app_framework.client.access.modes import over_http
 from app_framework.client.access.tables import TableAccess
 from app_framework.client.errors import ProblemError

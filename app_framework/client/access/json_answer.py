@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from app_framework._internal.json_values import DocumentAnswer, encode_answer
+from app_framework._internal.text.json_values import DocumentAnswer, encode_answer
 
 
 class JsonAnswer(DocumentAnswer):

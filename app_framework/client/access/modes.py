@@ -13,8 +13,8 @@ from copy import copy
 from functools import wraps
 from typing import Any, Concatenate, ParamSpec, Self, TypeAlias, TypeVar
 
-from app_framework._internal.json_values import to_json_value
 from app_framework._internal.problems import describe_error
+from app_framework._internal.text.json_values import to_json_value
 from app_framework.client.background_loop import BACKGROUND, run_in
 from app_framework.client.errors import ProblemError, problem_error
 from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError

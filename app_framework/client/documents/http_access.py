@@ -12,7 +12,7 @@ from urllib.parse import quote, urlencode
 
 import httpx
 
-from app_framework._internal.json_text import parse, write
+from app_framework._internal.text.json_text import parse, write
 from app_framework.client.continued_stream import continued
 from app_framework.client.documents.access import Document, DocumentChange, DocumentWrite, Replicas, document_path
 from app_framework.client.documents.errors import AllNodesDownError

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from app_framework._internal.json_text import parse
+from app_framework._internal.text.json_text import parse
 from app_framework.client.documents.access import METADATA, DatabaseAccess, DocumentWrite
 from app_framework.client.documents.errors import (
     ConcurrencyError,

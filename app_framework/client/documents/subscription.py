@@ -18,7 +18,7 @@ from collections.abc import AsyncGenerator, Callable, Iterator, Mapping
 from contextlib import suppress
 from typing import Any, Generic, TypeVar
 
-from app_framework._internal.json_text import write
+from app_framework._internal.text.json_text import write
 from app_framework.client.background_loop import Run, iterate
 from app_framework.client.continued_stream import continued
 from app_framework.client.documents.access import METADATA, DatabaseAccess

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, MutableMapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
-from app_framework._internal.json_text import write
+from app_framework._internal.text.json_text import write
 from app_framework.client.documents.access import METADATA, Document, DocumentWrite
 from app_framework.client.documents.errors import DocumentTypeError, SessionError
 from app_framework.client.documents.ids import new_id

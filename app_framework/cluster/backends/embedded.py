@@ -15,7 +15,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from app_framework._internal.disk import MEGABYTE, disk_trouble
+from app_framework._internal.files.disk import MEGABYTE, disk_trouble
 from app_framework.cluster.backends.interface import ClusterBackend, QuorumStore
 from app_framework.cluster.backends.servers import ServerSet
 from app_framework.cluster.backends.voter_files import VoterFiles, read_voter_files

@@ -9,7 +9,7 @@ import logging
 from collections.abc import Collection, Mapping
 from pathlib import Path
 
-from app_framework._internal.data_files import Evidence, delete_data
+from app_framework._internal.files.data_files import Evidence, delete_data
 from app_framework.cluster.errors import brief
 from app_framework.messaging.credentials import NatsCredentials
 from app_framework.messaging.errors import NatsServerError

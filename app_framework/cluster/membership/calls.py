@@ -7,7 +7,7 @@ import json
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
-from app_framework._internal.json_text import write
+from app_framework._internal.text.json_text import write
 from app_framework.cluster.errors import (
     NoQuorumError,
     NotLeaderError,

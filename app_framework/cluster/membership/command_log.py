@@ -13,7 +13,7 @@ import secrets
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from typing import Any
 
-from app_framework._internal.json_text import write
+from app_framework._internal.text.json_text import write
 from app_framework.cluster.errors import (
     ConflictError,
     EntryExistsError,

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
-from app_framework._internal.json_text import write
 from app_framework._internal.system.durability import sync_descriptor
+from app_framework._internal.text.json_text import write
 from app_framework.cluster.store.interface import Entry
 
 FOLDER = "conflicts"

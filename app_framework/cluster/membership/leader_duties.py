@@ -8,8 +8,8 @@ import secrets
 from collections.abc import Mapping
 from typing import Any
 
-from app_framework._internal.background import wait_briefly
 from app_framework._internal.clock import Clock
+from app_framework._internal.concurrency.background import wait_briefly
 from app_framework.cluster.errors import brief
 from app_framework.cluster.membership.session import ClusterSession
 from app_framework.cluster.membership.store_migration import StoreMigration

@@ -20,7 +20,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from app_framework._internal.json_text import parse, write
+from app_framework._internal.text.json_text import parse, write
 from app_framework.cluster.errors import ConflictError, NoQuorumError, StoreMovedError
 from app_framework.cluster.state.registry import KEY, LeaderLease, Registry
 from app_framework.cluster.state.view import UNTAGGED

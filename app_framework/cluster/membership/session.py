@@ -17,8 +17,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from app_framework._internal.background import BackgroundTasks, begin_again, wait_briefly
 from app_framework._internal.clock import Clock
+from app_framework._internal.concurrency.background import BackgroundTasks, begin_again, wait_briefly
 from app_framework.cluster.backends.interface import ClusterBackend, QuorumStore
 from app_framework.cluster.errors import ClusterDataError, NoQuorumError, brief
 from app_framework.cluster.identity import KnownPeer, StoreKind

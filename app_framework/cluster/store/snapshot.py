@@ -22,7 +22,7 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Any
 
-from app_framework._internal.disk import replace_file
+from app_framework._internal.files.disk import replace_file
 from app_framework.cluster.errors import ClusterDataError
 from app_framework.cluster.state.registry import KEY, Registry
 from app_framework.cluster.store.interface import Change, Entry

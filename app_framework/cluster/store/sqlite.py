@@ -24,7 +24,7 @@ from pathlib import Path
 
 from typing_extensions import override
 
-from app_framework._internal.disk import advise_on_disk, with_free_space
+from app_framework._internal.files.disk import advise_on_disk, with_free_space
 from app_framework._internal.system.durability import set_synchronous
 from app_framework.cluster.errors import (
     ClusterDataError,

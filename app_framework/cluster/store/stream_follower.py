@@ -16,7 +16,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
-from app_framework._internal.background import wait_briefly
+from app_framework._internal.concurrency.background import wait_briefly
 from app_framework.cluster.errors import NoAnswerError, NoQuorumError
 from app_framework.cluster.store.interface import Change
 from app_framework.cluster.store.jetstream_api import JetStreamApi, RefusedError, Stored

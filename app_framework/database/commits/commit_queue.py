@@ -11,7 +11,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from app_framework._internal.daemon_threads import DaemonTimer
+from app_framework._internal.concurrency.daemon_threads import DaemonTimer
 from app_framework.database.commits.request import CommitRequest
 from app_framework.database.commits.writer import Writer
 from app_framework.database.engine.inline import InlinePool

@@ -10,7 +10,7 @@ from functools import lru_cache
 from itertools import islice
 from typing import TYPE_CHECKING, cast
 
-from app_framework._internal.row_json import include_index
+from app_framework._internal.text.row_json import include_index
 from app_framework.database.errors import DatabaseError, EngineError, InvalidRowsError, RowProblem, TooManyRejectedError
 from app_framework.database.model.changes import BadRow, IncomingRow, Insert
 from app_framework.database.model.columns import PROBLEMS_MAX, ColumnMatch, is_arrow

@@ -19,10 +19,10 @@ from weakref import WeakSet
 
 import duckdb
 
-from app_framework._internal.disk import size_of, with_free_space
+from app_framework._internal.files.disk import size_of, with_free_space
 from app_framework._internal.recent import RecentValues
 from app_framework._internal.system.machine import data_memory_bytes, processors
-from app_framework._internal.time_zones import write_duckdb_zone
+from app_framework._internal.text.time_zones import write_duckdb_zone
 from app_framework.database.bounds.tokens import EXPRESSION_PARTS, BoundExceededError, check_tokens
 from app_framework.database.errors import (
     DamagedDatabaseError,

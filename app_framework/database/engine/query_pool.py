@@ -9,7 +9,7 @@ from collections.abc import Callable
 from concurrent.futures import CancelledError, Future, ThreadPoolExecutor, TimeoutError as FutureTimeoutError
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
-from app_framework._internal.daemon_threads import DaemonTimer
+from app_framework._internal.concurrency.daemon_threads import DaemonTimer
 from app_framework.database.errors import EngineError, EngineLostError, OverloadedError, QueryTimeoutError
 from app_framework.errors import ServiceUnavailableError
 

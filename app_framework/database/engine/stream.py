@@ -8,8 +8,8 @@ from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, TypeVar
 
-from app_framework._internal.daemon_threads import DaemonTimer
-from app_framework._internal.time_zones import write_duckdb_zone
+from app_framework._internal.concurrency.daemon_threads import DaemonTimer
+from app_framework._internal.text.time_zones import write_duckdb_zone
 from app_framework.database.errors import DatabaseError, EngineError, QueryTimeoutError
 from app_framework.database.model.quoting import literal
 from app_framework.database.model.rows import ArrowBatch, ArrowStream, Row

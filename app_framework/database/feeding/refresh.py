@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING
 
-from app_framework._internal.background import loop_time_s, wait_briefly
+from app_framework._internal.concurrency.background import loop_time_s, wait_briefly
 from app_framework.database.errors import StaleTableError
 
 if TYPE_CHECKING:

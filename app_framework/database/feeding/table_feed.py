@@ -13,7 +13,7 @@ from datetime import UTC, datetime
 from statistics import median_low
 from typing import Any, ClassVar
 
-from app_framework._internal.background import BackgroundTasks, wait_briefly
+from app_framework._internal.concurrency.background import BackgroundTasks, wait_briefly
 from app_framework.database.database import Database
 from app_framework.database.errors import DatabaseError
 from app_framework.database.feeding.refresh import RefreshQueue

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from app_framework._internal.yaml_text import flow
+from app_framework._internal.text.yaml_text import flow
 from app_framework.errors import UserError
 
 

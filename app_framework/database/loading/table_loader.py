@@ -15,7 +15,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from app_framework._internal.clock import Clock
-from app_framework._internal.progress import progress
+from app_framework._internal.text.progress import progress
 from app_framework.database.commits.history_check import HistoryCheck
 from app_framework.database.errors import DatabaseError, ExpressionError, ModelProblem
 from app_framework.database.expressions.parser import ExpressionParser, Name, UnresolvedNameError

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from app_framework._internal.relative_period import RelativePeriod
+from app_framework._internal.text.relative_period import RelativePeriod
 
 
 def parse_kept_period(text: str) -> RelativePeriod:

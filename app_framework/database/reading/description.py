@@ -10,7 +10,7 @@ from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 
-from app_framework._internal.yaml_text import flow, scalar
+from app_framework._internal.text.yaml_text import flow, scalar
 from app_framework.database.engine.duckdb import MEMORY, Engine
 from app_framework.database.files.errors import FileRefusedError
 from app_framework.database.files.formats import FileFormat

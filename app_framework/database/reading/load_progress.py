@@ -8,7 +8,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
 
-from app_framework._internal.progress import ProgressBar, is_shown
+from app_framework._internal.text.progress import ProgressBar, is_shown
 from app_framework.database.files.source_file import SourceFile
 
 if TYPE_CHECKING:

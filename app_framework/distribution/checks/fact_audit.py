@@ -11,7 +11,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from app_framework._internal.background import loop_time_s
+from app_framework._internal.concurrency.background import loop_time_s
 from app_framework.database.errors import QueryTimeoutError
 from app_framework.distribution.checks.missed_writes import MissedWriteCheck
 from app_framework.distribution.checks.replicas import compare_replicas, list_shared
@@ -20,7 +20,7 @@ from app_framework.distribution.protocol.data_cube_client import DataCubeFailedE
 from app_framework.errors import FrameworkError, UserError
 
 if TYPE_CHECKING:
-    from app_framework._internal.background import BackgroundTasks
+    from app_framework._internal.concurrency.background import BackgroundTasks
     from app_framework.distribution.discovery.data_cube_registry import DataCubeRegistry
     from app_framework.distribution.discovery.write_record import MissedWrites
 

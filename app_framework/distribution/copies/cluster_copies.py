@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 from uuid import uuid4
 from weakref import WeakSet
 
-from app_framework._internal.background import BackgroundTasks, loop_time_s
+from app_framework._internal.concurrency.background import BackgroundTasks, loop_time_s
 from app_framework.database.commits.commit_listener import CommitListener, CommitNews
 from app_framework.database.errors import QueryTimeoutError
 from app_framework.database.versions.branches import MASTER

@@ -15,7 +15,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
-from app_framework._internal.background import BackgroundTasks
+from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework._internal.marks import BEHIND, REFUSED
 from app_framework._internal.recent import RecentValues
 from app_framework.database.commits.commit_listener import CommitFeed, CommitNews

@@ -14,7 +14,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
-from app_framework._internal.background import loop_time_s
+from app_framework._internal.concurrency.background import loop_time_s
 from app_framework.cluster.store.records import change_record
 from app_framework.distribution.discovery.write_record import NO_WRITES, MissedWrites, WriteRecord
 from app_framework.distribution.protocol.contribution import DataCubeId, StoredVersions
@@ -22,7 +22,7 @@ from app_framework.distribution.protocol.json_documents import write_json
 from app_framework.errors import FrameworkError, UserError
 
 if TYPE_CHECKING:
-    from app_framework._internal.background import BackgroundTasks
+    from app_framework._internal.concurrency.background import BackgroundTasks
     from app_framework.cluster.store.interface import Entry
     from app_framework.distribution.protocol.data_cube_client import QueryCubeContext
 

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Literal, TypeVar
 
-from app_framework._internal.background import loop_time_s
+from app_framework._internal.concurrency.background import loop_time_s
 from app_framework._internal.marks import LeftOut, has_faults
 from app_framework.database.feeding.refresh import refresh_tables
 from app_framework.distribution.checks.answer_check import AnswerCheck

@@ -9,7 +9,7 @@ import asyncio
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
-from app_framework._internal.background import loop_time_s
+from app_framework._internal.concurrency.background import loop_time_s
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.discovery.view import missing_of
 from app_framework.distribution.errors import DataNodeUnavailableError

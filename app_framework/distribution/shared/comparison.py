@@ -13,7 +13,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
-from app_framework._internal.background import BackgroundTasks
+from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework._internal.marks import DIFFERS, LOST, Mark
 from app_framework.cluster.store.records import change_record, follow_records
 from app_framework.database.errors import NoSuchBranchError

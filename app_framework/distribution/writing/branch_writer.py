@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
-from app_framework._internal.background import loop_time_s
+from app_framework._internal.concurrency.background import loop_time_s
 from app_framework.database.errors import BranchConflictError, NoSuchBranchError
 from app_framework.distribution.discovery.view import check_discovered
 from app_framework.distribution.errors import PartlyWrittenError, WriteRefusedError, WriteUnavailableError

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Literal, TypeVar
 
-from app_framework._internal.row_json import include_index, write_values
+from app_framework._internal.text.row_json import include_index, write_values
 from app_framework.database.errors import RowProblem
 from app_framework.database.files.formats import FileFormat
 from app_framework.database.model.columns import is_arrow

@@ -16,7 +16,7 @@ from typing import Any
 
 from pydantic import BaseModel
 
-from app_framework._internal.damage import check_pages, check_pages_and_indexes, find_damage
+from app_framework._internal.files.damage import check_pages, check_pages_and_indexes, find_damage
 from app_framework._internal.system.durability import set_synchronous
 from app_framework.backup.errors import DamagedSourceError, InvalidPositionError
 from app_framework.backup.positions import Number, Text, check_position

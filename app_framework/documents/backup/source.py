@@ -11,7 +11,7 @@ from typing import Any
 
 from typing_extensions import override
 
-from app_framework._internal.disk import measure_with_logs
+from app_framework._internal.files.disk import measure_with_logs
 from app_framework.backup.source import BackupContent, BackupSource
 from app_framework.cluster.store.majority import DECISIONS_S, check_majority
 from app_framework.cluster.store.sqlite import LocalConsensusStore

@@ -16,7 +16,7 @@ from pydantic import Field, model_validator
 from starlette.requests import Request
 from starlette.responses import Response
 
-from app_framework._internal.json_text import parse, write
+from app_framework._internal.text.json_text import parse, write
 from app_framework.documents.errors import CompareExchangeError
 from app_framework.documents.http.replica_routes import ReplicaRoute
 from app_framework.documents.http.requests import Name, Written, text_response

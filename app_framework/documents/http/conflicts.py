@@ -18,7 +18,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 from typing_extensions import TypedDict
 
-from app_framework._internal.json_text import parse, write
+from app_framework._internal.text.json_text import parse, write
 from app_framework.documents.database import DocumentDatabase
 from app_framework.documents.errors import DatabaseSettingsError, NoConflictError, UnknownDocumentError
 from app_framework.documents.http.replica_routes import ReplicaRoute

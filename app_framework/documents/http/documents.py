@@ -16,7 +16,7 @@ from fastapi import APIRouter
 from starlette.requests import Request
 from starlette.responses import Response
 
-from app_framework._internal.json_text import parse
+from app_framework._internal.text.json_text import parse
 from app_framework.documents.database import DocumentDatabase
 from app_framework.documents.databases import DocumentDatabases
 from app_framework.documents.errors import ConcurrencyError, DocumentConflictError, UnknownDocumentError

@@ -14,7 +14,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 from typing_extensions import TypedDict
 
-from app_framework._internal.json_text import parse
+from app_framework._internal.text.json_text import parse
 from app_framework.documents.database import DocumentDatabase, Replicas
 from app_framework.documents.databases import DocumentDatabases
 from app_framework.documents.errors import DocumentTooLargeError

@@ -16,7 +16,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 from typing_extensions import TypedDict
 
-from app_framework._internal.json_text import write
+from app_framework._internal.text.json_text import write
 from app_framework.documents.http.replica_routes import DatabaseRoute, ReplicaRoute
 from app_framework.documents.http.requests import DeletedName, Document, DocumentSelection, Name, text_response
 from app_framework.documents.tasks.subscriptions import BATCH, QUERY_KEYS, SILENCE_S, Subscriptions

@@ -17,7 +17,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 from typing_extensions import TypedDict
 
-from app_framework._internal.json_text import parse, write
+from app_framework._internal.text.json_text import parse, write
 from app_framework.cluster.http.forwarder import DatabaseForwarder
 from app_framework.documents.errors import DocumentTooLargeError
 from app_framework.documents.http.attachments import BINARY

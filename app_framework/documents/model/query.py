@@ -14,8 +14,8 @@ from datetime import UTC, datetime
 from decimal import Decimal
 from typing import Any, Literal
 
-from app_framework._internal.format import seconds_of
-from app_framework._internal.json_text import parse
+from app_framework._internal.text.format import seconds_of
+from app_framework._internal.text.json_text import parse
 from app_framework.documents.errors import DocumentQueryError
 from app_framework.errors import near_matches
 

@@ -14,7 +14,7 @@ from dataclasses import dataclass, replace
 from decimal import Decimal
 from typing import Any, Protocol, TypeGuard
 
-from app_framework._internal.json_text import parse, write
+from app_framework._internal.text.json_text import parse, write
 from app_framework.documents.errors import DifferentResolversError, DocumentQueryError
 from app_framework.documents.model.change_vector import ChangeVector
 from app_framework.documents.model.query import parse_path

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from app_framework._internal.disk import replace_file
+from app_framework._internal.files.disk import replace_file
 from app_framework.documents.placement.record import DatabaseRecord
 
 _logger = logging.getLogger("app_framework.documents.record_file")

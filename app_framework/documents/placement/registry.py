@@ -13,8 +13,8 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
-from app_framework._internal.background import BackgroundTasks
 from app_framework._internal.clock import Clock
+from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework.cluster.errors import ConflictError, EntryExistsError
 from app_framework.cluster.state.registry import KEY as REGISTRY, Registry
 from app_framework.cluster.state.view import Decision

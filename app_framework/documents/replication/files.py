@@ -13,8 +13,8 @@ from collections.abc import Awaitable, Callable
 from contextlib import aclosing, suppress
 from pathlib import Path
 
-from app_framework._internal.damage import check_pages, find_damage, set_aside
-from app_framework._internal.data_files import Evidence, delete_data
+from app_framework._internal.files.damage import check_pages, find_damage, set_aside
+from app_framework._internal.files.data_files import Evidence, delete_data
 from app_framework.documents.errors import DatabaseUnavailableError, LostDatabaseError
 from app_framework.documents.placement.record import DatabaseRecord, DatabaseReplica
 from app_framework.documents.storage.database_file import DatabaseFile, check_content

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import IO
 
-from app_framework._internal.background import BackgroundTasks, wait_briefly
+from app_framework._internal.concurrency.background import BackgroundTasks, wait_briefly
 from app_framework.documents.database import DocumentDatabase
 from app_framework.documents.errors import OutdatedReplicaError
 from app_framework.documents.replication.wire import CHUNK_BYTES, BrokenPageError, pull_bytes, read_page

@@ -15,9 +15,9 @@ from concurrent.futures import Executor
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from app_framework._internal.background import BackgroundTasks, wait_briefly
 from app_framework._internal.clock import Clock
-from app_framework._internal.data_files import Evidence
+from app_framework._internal.concurrency.background import BackgroundTasks, wait_briefly
+from app_framework._internal.files.data_files import Evidence
 from app_framework.cluster.errors import ConflictError
 from app_framework.documents.database import DocumentDatabase
 from app_framework.documents.errors import DatabaseUnavailableError, DifferentResolversError, LostDatabaseError

@@ -16,7 +16,7 @@ from hashlib import sha256
 from types import CellType, CodeType, ModuleType
 from typing import Any
 
-from app_framework._internal.json_text import write
+from app_framework._internal.text.json_text import write
 from app_framework.documents.errors import DifferentResolversError
 from app_framework.documents.settings import ConflictResolver, DocumentDatabaseSettings
 

@@ -31,8 +31,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
-from app_framework._internal.damage import CHECKED_AT_START_BYTES, check_pages, is_corruption
-from app_framework._internal.disk import size_of
+from app_framework._internal.files.damage import CHECKED_AT_START_BYTES, check_pages, is_corruption
+from app_framework._internal.files.disk import size_of
 from app_framework._internal.system.durability import set_synchronous
 from app_framework.documents.model.query import parse_path
 from app_framework.documents.search.sql import Elements, Parameters, add_functions, sort_terms, value_of

@@ -9,7 +9,7 @@ import sqlite3
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
-from app_framework._internal.background import wait_briefly
+from app_framework._internal.concurrency.background import wait_briefly
 from app_framework.documents.search.index_file import LARGE, DocumentIndexes
 from app_framework.documents.storage.database_file import DatabaseFile
 from app_framework.storage.soundness import DamagedFileError

@@ -21,7 +21,7 @@ from contextlib import ExitStack
 from functools import partial
 from typing import ParamSpec, TypeVar
 
-from app_framework._internal.json_text import quoted
+from app_framework._internal.text.json_text import quoted
 from app_framework.documents.errors import DatabaseFileError, DocumentQueryError, DocumentQueryTimeoutError
 from app_framework.documents.model.query import ID, LAST_MODIFIED, METADATA, DocumentQuery
 from app_framework.documents.search.index_file import TEXT, DocumentIndexes, IndexView

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from decimal import Context, Decimal
 from functools import lru_cache
 
-from app_framework._internal.json_text import write
+from app_framework._internal.text.json_text import write
 from app_framework.documents.model.query import (
     CHANGE_VECTOR,
     COLLECTION,

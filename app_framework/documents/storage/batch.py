@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from app_framework._internal.json_text import parse, without_escapes
+from app_framework._internal.text.json_text import parse, without_escapes
 from app_framework.documents.errors import InvalidDocumentError
 from app_framework.documents.model.change_vector import EMPTY, ChangeVector
 from app_framework.documents.storage.database_file import Change

@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from app_framework._internal.json_text import is_equal, parse, write
+from app_framework._internal.text.json_text import is_equal, parse, write
 from app_framework.documents.model.resolution import own_logs
 from app_framework.documents.model.versions import Version, Versions
 from app_framework.documents.storage.database_file import Revision

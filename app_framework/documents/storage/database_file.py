@@ -33,10 +33,10 @@ from itertools import groupby, islice
 from pathlib import Path
 from typing import TypeVar, cast
 
-from app_framework._internal.damage import check_json_text, describe_corruption, find_loss, refuse_zeros
-from app_framework._internal.disk import with_free_space
-from app_framework._internal.json_text import parse, write
+from app_framework._internal.files.damage import check_json_text, describe_corruption, find_loss, refuse_zeros
+from app_framework._internal.files.disk import with_free_space
 from app_framework._internal.system.durability import set_synchronous
+from app_framework._internal.text.json_text import parse, write
 from app_framework.documents.errors import (
     ConcurrencyError,
     DatabaseFileError,

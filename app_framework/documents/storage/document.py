@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Any
 
-from app_framework._internal.json_text import NESTING_MAX, is_too_deep, parse, quoted, without_escapes, write
+from app_framework._internal.text.json_text import NESTING_MAX, is_too_deep, parse, quoted, without_escapes, write
 from app_framework.documents.errors import DocumentTooLargeError, InvalidDocumentError
 from app_framework.documents.model.change_vector import ChangeVector
 from app_framework.documents.model.versions import Version

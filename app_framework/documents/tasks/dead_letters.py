@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from dataclasses import asdict, dataclass, field, replace
 
-from app_framework._internal.json_text import parse, write
+from app_framework._internal.text.json_text import parse, write
 
 PREFIX = "documents.undelivered"
 """The prefix of the keys of all lists. The id of the database and the name of the task follow."""

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Callable, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from app_framework._internal.json_text import parse
+from app_framework._internal.text.json_text import parse
 from app_framework.documents.tasks.definition import shorten_address
 from app_framework.documents.tasks.errors import DeliveryError
 

@@ -10,7 +10,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any
 
-from app_framework._internal.json_text import is_equal
+from app_framework._internal.text.json_text import is_equal
 from app_framework.documents.tasks.definition import TaskDefinition
 from app_framework.documents.tasks.subscription import ProgressRecord, ReadDocuments
 

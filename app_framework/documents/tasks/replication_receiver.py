@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 from typing import IO
 
-from app_framework._internal.json_text import parse
+from app_framework._internal.text.json_text import parse
 from app_framework.documents.database import DocumentDatabase
 from app_framework.documents.model.change_vector import ChangeVector, InvalidVectorError
 from app_framework.documents.model.versions import Version

@@ -22,8 +22,8 @@ from typing import Any
 
 from typing_extensions import override
 
-from app_framework._internal.background import BackgroundTasks, wait_briefly
 from app_framework._internal.clock import Clock, SystemClock
+from app_framework._internal.concurrency.background import BackgroundTasks, wait_briefly
 from app_framework.cluster.errors import ConflictError, UnknownOutcomeError
 from app_framework.cluster.store.records import follow_records, write_record
 from app_framework.documents.database import DocumentDatabase

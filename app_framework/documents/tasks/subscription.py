@@ -25,7 +25,7 @@ from dataclasses import dataclass, field, fields, replace
 from decimal import Decimal
 from typing import Any, Self
 
-from app_framework._internal.json_text import parse, write
+from app_framework._internal.text.json_text import parse, write
 from app_framework.documents.errors import SubscriptionBatchError
 from app_framework.documents.model.change_vector import EMPTY, ChangeVector, InvalidVectorError
 

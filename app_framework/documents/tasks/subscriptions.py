@@ -21,10 +21,10 @@ from datetime import datetime
 from decimal import Decimal
 from typing import Any, Literal, NoReturn
 
-from app_framework._internal.background import loop_time_s, wait_briefly
 from app_framework._internal.clock import Clock, SystemClock
+from app_framework._internal.concurrency.background import loop_time_s, wait_briefly
 from app_framework._internal.deprecation import deprecated
-from app_framework._internal.json_text import parse, write
+from app_framework._internal.text.json_text import parse, write
 from app_framework.documents.change_stream import position_of
 from app_framework.documents.database import DocumentDatabase
 from app_framework.documents.databases import DocumentDatabases

@@ -14,9 +14,9 @@ from typing import Any
 
 from typing_extensions import override
 
-from app_framework._internal.background import wait_briefly
-from app_framework._internal.json_text import parse, write
+from app_framework._internal.concurrency.background import wait_briefly
 from app_framework._internal.marks import DOCUMENTS
+from app_framework._internal.text.json_text import parse, write
 from app_framework.database.database import Database
 from app_framework.database.feeding.misfits import Misfits, drop_unwanted_misfits, round_to_scale
 from app_framework.database.feeding.table_feed import RETRY_S, TableFeed

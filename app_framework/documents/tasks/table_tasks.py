@@ -14,7 +14,7 @@ from contextlib import suppress
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
-from app_framework._internal.disk import replace_file
+from app_framework._internal.files.disk import replace_file
 from app_framework.cluster.store.interface import Entry
 from app_framework.database.database import Database
 from app_framework.database.feeding.table_feed import FIRST_COPY_S, TableFeed

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from urllib.parse import unquote, urlsplit
 
-from app_framework._internal.json_text import parse, quoted
+from app_framework._internal.text.json_text import parse, quoted
 from app_framework.documents.database import DocumentDatabase
 from app_framework.documents.errors import DocumentConflictError
 from app_framework.documents.model.query import DocumentQuery

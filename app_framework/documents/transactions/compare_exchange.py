@@ -12,7 +12,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any
 
-from app_framework._internal.json_text import parse, write
+from app_framework._internal.text.json_text import parse, write
 from app_framework.cluster.store.interface import VALUE_BYTES_MAX
 from app_framework.documents.errors import CompareExchangeError, InvalidDocumentError
 from app_framework.documents.model.change_vector import ChangeVector

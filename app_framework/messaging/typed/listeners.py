@@ -14,9 +14,9 @@ from functools import partial
 from typing import Any
 from urllib.parse import quote
 
+from app_framework._internal.concurrency.job_exits import contain_exit
 from app_framework._internal.current_user import NoUser, acting_as
 from app_framework._internal.error_monitors import report_error
-from app_framework._internal.job_exits import contain_exit
 from app_framework._internal.trace import TRACEPARENT
 from app_framework.boot import ApplicationContext, Lifecycle
 from app_framework.boot.assembly import method_requirements

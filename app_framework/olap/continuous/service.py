@@ -18,7 +18,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import date
 
-from app_framework._internal.background import BackgroundTasks
+from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework.database.commits.commit_listener import CommitListener, CommitNews
 from app_framework.errors import ServiceUnavailableError, UserError
 from app_framework.olap.cellset import CellSet

@@ -15,8 +15,8 @@ from datetime import UTC, date, datetime, time
 from decimal import Decimal
 from typing import TYPE_CHECKING, Any
 
-from app_framework._internal.format import FormatError, NumberFormat
 from app_framework._internal.marks import describe_mark
+from app_framework._internal.text.format import FormatError, NumberFormat
 from app_framework.olap import CellSet
 from app_framework.olap.cellset import NOT_AVAILABLE, ROLLED_UP, CellColumn, value_text
 from app_framework.web.errors import NotInWorkbookError

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field
 
-from app_framework._internal.format import Format, FormatError, NumberFormat, time_format
+from app_framework._internal.text.format import Format, FormatError, NumberFormat, time_format
 from app_framework.database.database import Database
 from app_framework.database.errors import EngineError, ExpressionError, ModelProblem, QueryTimeoutError
 from app_framework.database.expressions.parser import Expression, Resolve

@@ -14,7 +14,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, TypeVar
 
-from app_framework._internal.background import loop_time_s
+from app_framework._internal.concurrency.background import loop_time_s
 from app_framework.database.errors import QueryTimeoutError
 from app_framework.database.versions.branches import MASTER
 from app_framework.errors import ServiceUnavailableError, UserError

@@ -14,7 +14,7 @@ import sqlalchemy as sa
 from sqlalchemy.exc import SQLAlchemyError
 from typing_extensions import override
 
-from app_framework._internal.background import BackgroundTasks, begin_again, is_cancelling
+from app_framework._internal.concurrency.background import BackgroundTasks, begin_again, is_cancelling
 from app_framework._internal.private_state import PrivateState
 from app_framework.boot.scheduler import Replicas, TaskClaims
 from app_framework.outbox.clock import AHEAD_S, DatabaseClock

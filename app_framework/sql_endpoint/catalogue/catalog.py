@@ -10,8 +10,8 @@ from functools import cached_property
 import duckdb
 import pyarrow as pa
 
-from app_framework._internal.daemon_threads import DaemonThread
-from app_framework._internal.time_zones import write_duckdb_zone
+from app_framework._internal.concurrency.daemon_threads import DaemonThread
+from app_framework._internal.text.time_zones import write_duckdb_zone
 from app_framework.sql_endpoint.catalogue import catalog_tables
 from app_framework.sql_endpoint.catalogue.binding import check_bound
 from app_framework.sql_endpoint.errors import INVALID_VALUE, SqlError

@@ -9,7 +9,7 @@ from datetime import date, timedelta
 from itertools import pairwise
 from typing import NamedTuple
 
-from app_framework._internal.relative_period import span_of
+from app_framework._internal.text.relative_period import span_of
 from app_framework.olap.fiscal_periods import LENGTHS
 
 DAY = timedelta(1)

@@ -9,7 +9,7 @@ from datetime import date
 from itertools import groupby, pairwise
 from statistics import fmean
 
-from app_framework._internal.relative_period import span_of
+from app_framework._internal.text.relative_period import span_of
 from app_framework.olap.date_levels import PART_VALUES
 from app_framework.studio.periods.coverage import DAY, DayRange
 

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Literal, cast
 
 from pydantic import Field
 
-from app_framework._internal.relative_period import RELATIVE, RelativePeriod
+from app_framework._internal.text.relative_period import RELATIVE, RelativePeriod
 from app_framework.database.expressions.parser import TEXT_MAX
 from app_framework.olap.calendars.placeholders import FIRST_DAY, LAST_DAY
 from app_framework.olap.fiscal_periods import LENGTHS

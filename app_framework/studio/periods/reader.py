@@ -23,7 +23,7 @@ from app_framework.studio.periods.coverage import DAY, Coverage, DayRange
 from app_framework.studio.periods.levels import PART_UNITS, GregorianLevel, ListedLevel, TimeLevel
 
 if TYPE_CHECKING:
-    from app_framework._internal.relative_period import RelativePeriod
+    from app_framework._internal.text.relative_period import RelativePeriod
     from app_framework.database.model.rows import Row
     from app_framework.olap import CellSet, Queryable
     from app_framework.studio.field_traits import FieldTraits

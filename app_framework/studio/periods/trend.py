@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from app_framework._internal.relative_period import span_of
+from app_framework._internal.text.relative_period import span_of
 from app_framework.studio.field_traits import UNITS
 from app_framework.studio.periods.coverage import DAY, Coverage, DayRange
 from app_framework.studio.periods.levels import GregorianLevel

@@ -7,8 +7,8 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
-from app_framework._internal.json_text import parse
-from app_framework._internal.json_values import exact_number, to_json_value
+from app_framework._internal.text.json_text import parse
+from app_framework._internal.text.json_values import exact_number, to_json_value
 from app_framework.client.access.modes import in_node
 from app_framework.client.access.tables import TableAccess
 from app_framework.tables.access.answers import describe_conflicts, describe_restored, describe_table, list_keys

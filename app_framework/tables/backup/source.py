@@ -12,7 +12,7 @@ from typing import Any
 
 from typing_extensions import override
 
-from app_framework._internal.damage import check_pages, find_damage
+from app_framework._internal.files.damage import check_pages, find_damage
 from app_framework.backup.errors import (
     DamagedSourceError,
     RestoreTargetError,

@@ -24,7 +24,7 @@ from typing import Any
 
 import httpx
 
-from app_framework._internal.background import wait_briefly
+from app_framework._internal.concurrency.background import wait_briefly
 from app_framework.errors import did_you_mean, near_matches
 from app_framework.testing.clusters.cluster import DiskSnapshot
 from app_framework.testing.clusters.scratch_data import ScratchData

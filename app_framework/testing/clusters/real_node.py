@@ -12,7 +12,7 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
-from app_framework._internal.disk import replace_file
+from app_framework._internal.files.disk import replace_file
 from app_framework._internal.system.event_loops import run_in_new_loop
 from app_framework.boot import Application, ApplicationContext
 from app_framework.testing.clusters.status import read_status

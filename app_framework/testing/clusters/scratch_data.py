@@ -18,7 +18,7 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-from app_framework._internal.background import wait_briefly
+from app_framework._internal.concurrency.background import wait_briefly
 from app_framework.cluster.store.deletions import clear_revocation, find_live_id, record_deletion
 from app_framework.errors import FrameworkError, UserError
 from app_framework.testing.clusters.simulated_cluster import SimulatedCluster

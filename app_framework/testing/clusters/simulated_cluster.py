@@ -17,7 +17,7 @@ from unittest import mock
 import httpx
 from typing_extensions import override
 
-from app_framework._internal.disk import DiskReserve
+from app_framework._internal.files.disk import DiskReserve
 from app_framework.boot import ApplicationContext
 from app_framework.client.background_loop import BackgroundLoop
 from app_framework.cluster.backends.memory import MemoryHub

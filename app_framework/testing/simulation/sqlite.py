@@ -19,7 +19,7 @@ from weakref import WeakSet
 
 from typing_extensions import override
 
-from app_framework._internal.cuttable_sqlite import CuttableConnection, CuttableCursor
+from app_framework._internal.files.cuttable_sqlite import CuttableConnection, CuttableCursor
 from app_framework.testing.virtual_time import OWNER
 
 if TYPE_CHECKING:

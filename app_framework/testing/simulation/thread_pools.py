@@ -10,7 +10,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from functools import partial
 from typing import Any
 
-from app_framework._internal.daemon_threads import DaemonThread
+from app_framework._internal.concurrency.daemon_threads import DaemonThread
 from app_framework.testing.simulation.event_loop import ProcessLoop
 from app_framework.testing.simulation.threads import Signal, SimulatedThreads
 from app_framework.testing.virtual_time import OWNER

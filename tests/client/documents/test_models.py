@@ -13,7 +13,7 @@ from uuid import UUID
 import pytest
 from pydantic import BaseModel, Field
 
-from app_framework._internal.json_text import parse, write
+from app_framework._internal.text.json_text import parse, write
 from app_framework.client.documents.errors import DocumentTypeError
 from app_framework.client.documents.models import collection_of, document_of, has_id, merged, object_of
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from app_framework._internal.disk import size_of
+from app_framework._internal.files.disk import size_of
 from app_framework.database import Database, DatabaseLimits, Insert
 from app_framework.database.commits import checkpoints, commit_queue
 from tests.database.commits.test_quick_commits import KEYED

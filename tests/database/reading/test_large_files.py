@@ -12,7 +12,7 @@ from pathlib import Path
 import duckdb
 import pytest
 
-from app_framework._internal import progress
+from app_framework._internal.text import progress
 from app_framework.database import Database, DatabaseLimits, Source, Table
 from app_framework.database.files.errors import FileRefusedError
 from app_framework.database.files.formats import FileFormat

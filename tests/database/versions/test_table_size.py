@@ -9,7 +9,7 @@ from statistics import median
 import duckdb
 import pytest
 
-from app_framework._internal.disk import size_of
+from app_framework._internal.files.disk import size_of
 from app_framework.database import Database, DatabaseLimits, Delete, Insert, ModelError, Source, Table
 from app_framework.database.engine.duckdb import Engine
 from app_framework.database.model.changes import Condition

@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 from hypothesis import example, given, settings, strategies as st
 
-from app_framework._internal.json_text import write
+from app_framework._internal.text.json_text import write
 from app_framework.documents.model.query import DocumentQuery
 from app_framework.documents.search import plan as query_plan, results as query_answer
 from app_framework.documents.search.index_file import IDS, UNUSED_MS, DocumentIndexes

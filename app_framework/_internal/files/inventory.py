@@ -18,8 +18,8 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import TypeVar
 
-from app_framework._internal.damage import check_pages, describe_corruption, find_damage, find_loss, set_aside
-from app_framework._internal.disk import LostFileError, replace_file
+from app_framework._internal.files.damage import check_pages, describe_corruption, find_damage, find_loss, set_aside
+from app_framework._internal.files.disk import LostFileError, replace_file
 
 T = TypeVar("T")
 _logger = logging.getLogger("app_framework.storage.inventory")

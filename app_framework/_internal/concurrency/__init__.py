@@ -1,0 +1,1 @@
+"""Background tasks and threads, and the ways in which they end."""

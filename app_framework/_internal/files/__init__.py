@@ -1,0 +1,1 @@
+"""Stored files: how they are replaced, checked, listed and deleted without losing data."""
