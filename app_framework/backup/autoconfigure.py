@@ -33,7 +33,7 @@ from app_framework.boot import (
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.boot.lifecycle import uncounted_time
 from app_framework.boot.management.availability import RESTORE
-from app_framework.boot.scheduler import TaskClaims
+from app_framework.boot.tasks.scheduler import TaskClaims
 
 if TYPE_CHECKING:
     from app_framework.backup.errors import DamagedBackupError, RecoveryError, UnclearInstallationError

@@ -8,7 +8,7 @@ from datetime import timedelta
 from pydantic import ValidationInfo, field_validator
 
 from app_framework.boot import ConfigGlob, ConfigProperties, Duration, Field
-from app_framework.boot.schedule import Schedule
+from app_framework.boot.tasks.schedule import Schedule
 
 
 class BackupProperties(ConfigProperties, prefix="backup"):

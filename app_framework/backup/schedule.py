@@ -41,21 +41,21 @@ CONTENTS: BackupItem = ("cluster", "contents")
 
 
 class Times(Protocol):
-    """A schedule, see `app_framework.boot.schedule.Schedule`."""
+    """A schedule, see `app_framework.boot.tasks.schedule.Schedule`."""
 
     def after(self, moment: datetime) -> datetime:
         """Return the first due time after a moment."""
 
 
 class Claim(Protocol):
-    """The right to run a task once, such as `app_framework.boot.scheduler.TaskClaim`."""
+    """The right to run a task once, such as `app_framework.boot.tasks.scheduler.TaskClaim`."""
 
     async def finish(self, *, failed: bool) -> None:
         """Record the end of the run."""
 
 
 class Claims(Protocol):
-    """The claims of a cluster, such as `app_framework.boot.scheduler.TaskClaims`."""
+    """The claims of a cluster, such as `app_framework.boot.tasks.scheduler.TaskClaims`."""
 
     async def claim(self, task: str, due: datetime) -> Claim | None:
         """Claim a task for a due time."""

@@ -13,8 +13,37 @@ from __future__ import annotations
 from app_framework._internal.clock import Clock
 from app_framework.boot.actuator import Endpoint, EndpointRegistry, EndpointRequest, EndpointResponse
 from app_framework.boot.application import Application
-from app_framework.boot.assembly import Requirement
-from app_framework.boot.conditions import (
+from app_framework.boot.config.environment import Environment
+from app_framework.boot.config.errors import ConfigProblem, ConfigurationError
+from app_framework.boot.config.properties import (
+    ConfigGlob,
+    ConfigPath,
+    ConfigProperties,
+    DataSize,
+    Deprecated,
+    Duration,
+    Field,
+    SecretStr,
+)
+from app_framework.boot.context import ApplicationContext
+from app_framework.boot.decorators import (
+    auto_configuration,
+    background_task,
+    bean,
+    component,
+    configuration,
+    configuration_check,
+    failure_analyzer,
+    on_event,
+    requirement_reader,
+    runner,
+    scheduled,
+)
+from app_framework.boot.deferred_calls import after_commit
+from app_framework.boot.events import AddressBound, Events, Ready, Started, Stopping
+from app_framework.boot.failure import FailureAnalysis, FailureReport
+from app_framework.boot.graph.assembly import Requirement
+from app_framework.boot.graph.conditions import (
     Condition,
     ConditionContext,
     Outcome,
@@ -31,50 +60,21 @@ from app_framework.boot.conditions import (
     on_resource,
     on_single_candidate,
 )
-from app_framework.boot.config.environment import Environment
-from app_framework.boot.config.errors import ConfigProblem, ConfigurationError
-from app_framework.boot.config.properties import (
-    ConfigGlob,
-    ConfigPath,
-    ConfigProperties,
-    DataSize,
-    Deprecated,
-    Duration,
-    Field,
-    SecretStr,
-)
-from app_framework.boot.container import NodeOnlyError
-from app_framework.boot.context import ApplicationContext
-from app_framework.boot.decorators import (
-    auto_configuration,
-    background_task,
-    bean,
-    component,
-    configuration,
-    configuration_check,
-    failure_analyzer,
-    on_event,
-    requirement_reader,
-    runner,
-    scheduled,
-)
-from app_framework.boot.deferred_calls import after_commit
-from app_framework.boot.definition import Definition
-from app_framework.boot.events import AddressBound, Events, Ready, Started, Stopping
-from app_framework.boot.failure import FailureAnalysis, FailureReport
+from app_framework.boot.graph.container import NodeOnlyError
+from app_framework.boot.graph.definition import Definition
+from app_framework.boot.graph.report import ConditionReport
+from app_framework.boot.graph.wiring import NoSuchComponentError
+from app_framework.boot.graph.wiring_problems import WiringError
 from app_framework.boot.injection import Lazy, Named
 from app_framework.boot.lifecycle import ComponentCreationError, Lifecycle, StartTimeoutError
 from app_framework.boot.management.availability import Availability
 from app_framework.boot.management.health import Health, HealthIndicator, Status
 from app_framework.boot.management.metrics import Metrics
 from app_framework.boot.origin import Origin
-from app_framework.boot.report import ConditionReport
 from app_framework.boot.request_scope import RequestScope
 from app_framework.boot.run_options import RunOptions
 from app_framework.boot.starters import StarterError
-from app_framework.boot.task_supervisor import BackgroundTask, TaskSupervisor
-from app_framework.boot.wiring import NoSuchComponentError
-from app_framework.boot.wiring_problems import WiringError
+from app_framework.boot.tasks.task_supervisor import BackgroundTask, TaskSupervisor
 
 __all__ = [
     "AddressBound",

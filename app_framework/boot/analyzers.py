@@ -7,19 +7,19 @@ import os
 from pathlib import Path
 
 from app_framework._internal.files.disk import LostFileError, advise_on_disk, is_full, with_free_space
-from app_framework.boot.assembly import UnknownExclusionError
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.boot.config.environment import Environment
 from app_framework.boot.config.errors import ConfigurationError, advise, describe
-from app_framework.boot.container import NodeOnlyError
-from app_framework.boot.definition import locate
 from app_framework.boot.failure import Analyzer, FailureAnalysis, describe_error
+from app_framework.boot.graph.assembly import UnknownExclusionError
+from app_framework.boot.graph.container import NodeOnlyError
+from app_framework.boot.graph.definition import locate
+from app_framework.boot.graph.ordering import AutoConfigurationCycleError
+from app_framework.boot.graph.sources import InvalidSourceError
+from app_framework.boot.graph.wiring import NoSuchComponentError
+from app_framework.boot.graph.wiring_problems import WiringError, advise as advise_problem, describe_problem
 from app_framework.boot.lifecycle import ComponentCreationError, StartTimeoutError
-from app_framework.boot.ordering import AutoConfigurationCycleError
-from app_framework.boot.sources import InvalidSourceError
 from app_framework.boot.starters import StarterError
-from app_framework.boot.wiring import NoSuchComponentError
-from app_framework.boot.wiring_problems import WiringError, advise as advise_problem, describe_problem
 from app_framework.errors import UserError
 
 

@@ -25,12 +25,12 @@ from app_framework.boot.actuator.logs import LogsEndpoint
 from app_framework.boot.actuator.mappings import MappingsEndpoint, RouteMappings
 from app_framework.boot.actuator.registry import EndpointAccess, EndpointRegistry
 from app_framework.boot.actuator.wiring import BeansEndpoint, ConditionsEndpoint
-from app_framework.boot.conditions import on_missing_component, on_module, on_property
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.boot.config.environment import Environment
 from app_framework.boot.context import ApplicationContext
 from app_framework.boot.decorators import BackgroundTaskMark, auto_configuration, bean
 from app_framework.boot.events import Events
+from app_framework.boot.graph.conditions import on_missing_component, on_module, on_property
 from app_framework.boot.management.availability import Availability
 from app_framework.boot.management.builtin_health import (
     DiskSpaceHealth,
@@ -49,8 +49,8 @@ from app_framework.boot.management.properties import InfoProperties, ManagementP
 from app_framework.boot.management.redaction import Redactor
 from app_framework.boot.management.startup import StartupSteps
 from app_framework.boot.management.watchdog import Watchdog
-from app_framework.boot.scheduler import Replicas, Scheduler, TaskClaims
-from app_framework.boot.task_supervisor import TaskSupervisor
+from app_framework.boot.tasks.scheduler import Replicas, Scheduler, TaskClaims
+from app_framework.boot.tasks.task_supervisor import TaskSupervisor
 
 
 @auto_configuration(properties=[ManagementProperties])

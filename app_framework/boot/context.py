@@ -29,7 +29,6 @@ from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework._internal.current_user import CURRENT_USER, NoUser
 from app_framework._internal.files.disk import DiskReserve
 from app_framework._internal.system.event_loops import has_imported_psycopg
-from app_framework.boot.assembly import Assembly, Requirement, assemble, method_requirements, property_models
 from app_framework.boot.autowiring.annotations import UnresolvableHintError, read_signature
 from app_framework.boot.autowiring.diagnosis import find_flaw, near_misses
 from app_framework.boot.autowiring.factories import by_keywords
@@ -40,26 +39,27 @@ from app_framework.boot.config.app_properties import AppProperties
 from app_framework.boot.config.environment import Environment
 from app_framework.boot.config.missing_starters import OIDC
 from app_framework.boot.config.properties import ConfigProperties
-from app_framework.boot.container import AbsentComponentError, ComponentStore
 from app_framework.boot.decorators import ListenerMark, MethodMark, RunnerMark, ScheduledMark, marked_attributes
 from app_framework.boot.deferred_calls import CURRENT_WORK
-from app_framework.boot.definition import Definition, FactoryKind, is_ours, type_name
 from app_framework.boot.events import AddressBound, Events, Ready, Started, Stopping
 from app_framework.boot.failure import FailureReport, analyze_failure
+from app_framework.boot.graph.assembly import Assembly, Requirement, assemble, method_requirements, property_models
+from app_framework.boot.graph.container import AbsentComponentError, ComponentStore
+from app_framework.boot.graph.definition import Definition, FactoryKind, is_ours, type_name
+from app_framework.boot.graph.report import ConditionReport
+from app_framework.boot.graph.wiring import Binding, NoSuchComponentError, Wiring, binding_of, wire
 from app_framework.boot.lifecycle import LateStartError, LifecycleRunner, StopFailure
 from app_framework.boot.management.availability import APPLICATION, Availability
 from app_framework.boot.management.logs import LoggingSystem
 from app_framework.boot.management.properties import LoggingProperties
 from app_framework.boot.management.redaction import Redactor, known_secrets, redacted_failure
 from app_framework.boot.management.startup import StarterLine, StartupSteps
-from app_framework.boot.report import ConditionReport
 from app_framework.boot.request_scope import RequestScope, listening_scope
 from app_framework.boot.run_options import RunOptions
-from app_framework.boot.schedule import configured
-from app_framework.boot.scheduler import ScheduledTask
 from app_framework.boot.starters import Installed, auto_configuration_of, discover_starters, with_included
+from app_framework.boot.tasks.schedule import configured
+from app_framework.boot.tasks.scheduler import ScheduledTask
 from app_framework.boot.units.functions import UnitFunction
-from app_framework.boot.wiring import Binding, NoSuchComponentError, Wiring, binding_of, wire
 from app_framework.errors import FrameworkError, near_matches
 
 if TYPE_CHECKING:

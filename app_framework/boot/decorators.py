@@ -16,10 +16,10 @@ from typing import TYPE_CHECKING, Any, ClassVar, TypeVar, overload
 from app_framework.boot.injection import Scope
 
 if TYPE_CHECKING:
-    from app_framework.boot.conditions import Condition
     from app_framework.boot.config.environment import Environment
     from app_framework.boot.config.properties import ConfigProperties
-    from app_framework.boot.schedule import Schedule
+    from app_framework.boot.graph.conditions import Condition
+    from app_framework.boot.tasks.schedule import Schedule
 
 T = TypeVar("T")
 C = TypeVar("C", bound=type[Any])
@@ -141,7 +141,7 @@ class ScheduledMark(MethodMark):
         Raises:
             ValueError: when the schedule cannot be read.
         """
-        from app_framework.boot.schedule import Schedule, read_duration
+        from app_framework.boot.tasks.schedule import Schedule, read_duration
 
         if any(isinstance(each, str) and "${" in each for each in written.values()):
             return cls(Schedule(), timedelta(), once_per_cluster, retry, written)
@@ -164,7 +164,7 @@ class BackgroundTaskMark(MethodMark):
         Raises:
             ValueError: when the arguments are not a valid policy.
         """
-        from app_framework.boot.schedule import read_duration
+        from app_framework.boot.tasks.schedule import read_duration
 
         if max_restarts is not None and max_restarts < 0:
             raise ValueError(f"`max_restarts` must be 0 or more, or None for no limit, not {max_restarts}")

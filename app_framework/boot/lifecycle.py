@@ -19,10 +19,10 @@ from types import FrameType
 from typing import Any
 
 from app_framework._internal.system.signals import cancel_interruption, interrupt_after
-from app_framework.boot.container import ComponentStore
-from app_framework.boot.definition import ContainerDefinition, Definition, FactoryKind
+from app_framework.boot.graph.container import ComponentStore
+from app_framework.boot.graph.definition import ContainerDefinition, Definition, FactoryKind
+from app_framework.boot.graph.wiring import Wiring
 from app_framework.boot.management.health import error_text
-from app_framework.boot.wiring import Wiring
 from app_framework.errors import FrameworkError, ServiceUnavailableError
 
 _logger = getLogger(__name__)

@@ -16,10 +16,16 @@ from types import TracebackType
 from typing import Any, TypeVar
 
 from app_framework._internal.concurrency.uninterrupted import CancelledAfterSuccessError, in_thread
-from app_framework.boot.container import CURRENT_REQUEST, LOCAL_RESOURCES, ComponentStore, NodeOnlyError, NoRequestError
 from app_framework.boot.deferred_calls import PendingCall, make_deferred
-from app_framework.boot.definition import Definition, FactoryKind
-from app_framework.boot.wiring import Binding, Wiring
+from app_framework.boot.graph.container import (
+    CURRENT_REQUEST,
+    LOCAL_RESOURCES,
+    ComponentStore,
+    NodeOnlyError,
+    NoRequestError,
+)
+from app_framework.boot.graph.definition import Definition, FactoryKind
+from app_framework.boot.graph.wiring import Binding, Wiring
 
 T = TypeVar("T")
 Exit = Callable[[type[BaseException] | None, BaseException | None, TracebackType | None], Awaitable[object]]

@@ -38,7 +38,7 @@ from app_framework.boot import (
 )
 from app_framework.boot.actuator.info import InfoContributor
 from app_framework.boot.config.app_properties import AppProperties
-from app_framework.boot.scheduler import TaskClaims
+from app_framework.boot.tasks.scheduler import TaskClaims
 from app_framework.cluster.properties import ClusterProperties
 from app_framework.messaging.connection import NatsConnection, NatsSource, NodeAddress
 from app_framework.messaging.memory import MemoryNetwork

@@ -20,7 +20,7 @@ from app_framework.errors import FrameworkError
 
 
 class ClusterTaskClaims:
-    """Claims tasks in the consensus store; see `app_framework.boot.scheduler.TaskClaims`.
+    """Claims tasks in the consensus store; see `app_framework.boot.tasks.scheduler.TaskClaims`.
 
     The store has the last due time of each task, and a lease that the running node renews: a run whose lease has ended
     was interrupted.

@@ -31,7 +31,7 @@ from app_framework.boot import (
     on_module,
 )
 from app_framework.boot.config.app_properties import AppProperties
-from app_framework.boot.definition import Definitions
+from app_framework.boot.graph.definition import Definitions
 from app_framework.cluster.decision_store import decision_store
 from app_framework.database.autoconfigure import explain_model
 from app_framework.database.errors import ModelError

@@ -21,7 +21,7 @@ from app_framework.boot import (
     on_module,
     on_property,
 )
-from app_framework.boot.definition import Definitions
+from app_framework.boot.graph.definition import Definitions
 from app_framework.database.autoconfigure import LoadedTables, Retentions
 from app_framework.database.database import Database
 from app_framework.database.errors import ModelError, ModelProblem

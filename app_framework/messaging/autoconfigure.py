@@ -31,7 +31,7 @@ from app_framework.boot import (
     on_module,
 )
 from app_framework.boot.config.app_properties import AppProperties
-from app_framework.boot.definition import Definitions
+from app_framework.boot.graph.definition import Definitions
 from app_framework.errors import FrameworkError, did_you_mean, near_matches
 from app_framework.messaging.bus import Bus, BusEvent
 from app_framework.messaging.connection import NatsSource, NodeAddress

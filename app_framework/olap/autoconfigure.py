@@ -28,7 +28,7 @@ from app_framework.boot import (
     on_missing_component,
     on_module,
 )
-from app_framework.boot.definition import is_ours, type_name
+from app_framework.boot.graph.definition import is_ours, type_name
 from app_framework.database.autoconfigure import explain_model, list_tables, located
 from app_framework.database.database import Database
 from app_framework.database.errors import ModelError, ModelProblem, path_text

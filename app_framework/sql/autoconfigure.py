@@ -27,8 +27,8 @@ from app_framework.boot import (
     on_condition,
 )
 from app_framework.boot.config.app_properties import AppProperties
-from app_framework.boot.container import CURRENT_REQUEST
 from app_framework.boot.failure import raised_at
+from app_framework.boot.graph.container import CURRENT_REQUEST
 from app_framework.boot.lifecycle import uncounted_time
 from app_framework.database.properties import DatabaseProperties, SourceProperties
 from app_framework.errors import RepeatRequestError, ServiceUnavailableError

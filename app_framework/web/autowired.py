@@ -21,7 +21,7 @@ from app_framework.boot import ApplicationContext, RequestScope, Requirement
 from app_framework.boot.autowiring.annotations import read_signature
 from app_framework.boot.autowiring.forms import resolve_quoted
 from app_framework.boot.autowiring.parameters import read_parameter
-from app_framework.boot.definition import describe, locate
+from app_framework.boot.graph.definition import describe, locate
 from app_framework.boot.injection import AutowiredMark
 from app_framework.errors import FrameworkError
 
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from starlette.routing import BaseRoute, Router
     from starlette.types import Scope
 
-    from app_framework.boot.wiring import Binding
+    from app_framework.boot.graph.wiring import Binding
     from app_framework.web.request_middleware import RequestContext
     from app_framework.web.request_scope.direct_wiring import WiringPlan
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NoReturn
 
 from app_framework.boot import bean
-from app_framework.boot.container import NoRequestError
+from app_framework.boot.graph.container import NoRequestError
 from app_framework.security import Principal
 
 if TYPE_CHECKING:

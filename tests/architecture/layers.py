@@ -136,7 +136,7 @@ LIBRARY_HOMES: dict[str, tuple[str, ...]] = {
     "anyio": ("web", "sql.waiting", "testing.simulation.machine"),
     "click": ("cli", "boot.application"),
     "deltalake": ("database.lakes.delta",),
-    "dependency_injector": ("boot.container", "boot.injector"),
+    "dependency_injector": ("boot.graph.container", "boot.injector"),
     "duckdb": ("database.engine.duckdb", "sql_endpoint"),
     "fastapi": ("web", "*.http", "login", "mcp", "notebook", "sql_endpoint", "studio"),
     "httpx": (

@@ -16,7 +16,7 @@ from dependency_injector.wiring import Closing, Provide, inject
 from fastapi import APIRouter
 
 from app_framework import Application, Autowired, Clock, Lazy, Named, bean, runner
-from app_framework.boot.wiring_problems import WiringError
+from app_framework.boot.graph.wiring_problems import WiringError
 from app_framework.testing import Client, ContextRunner
 
 

@@ -9,8 +9,8 @@ from random import Random
 import pytest
 
 from app_framework._internal.clock import RetentionClock
-from app_framework.boot.schedule import CalendarTimes, DueTimes, IntervalTimes, Schedule
-from app_framework.boot.scheduler import SLEEP_MAX_S
+from app_framework.boot.tasks.schedule import CalendarTimes, DueTimes, IntervalTimes, Schedule
+from app_framework.boot.tasks.scheduler import SLEEP_MAX_S
 
 HOUR_S = 3_600
 

@@ -9,7 +9,7 @@ import pytest
 
 import app_framework
 from app_framework.boot import bean, on_component
-from app_framework.boot.assembly import assemble
+from app_framework.boot.graph.assembly import assemble
 from app_framework.testing import ContextRunner
 
 PACKAGES = ["app_framework"] + [

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from app_framework.boot import ConfigProperties, ConfigurationError, auto_configuration, bean, on_property
-from app_framework.boot.sources import read_beans
+from app_framework.boot.graph.sources import read_beans
 from app_framework.testing import ContextRunner
 
 if TYPE_CHECKING:

@@ -14,8 +14,8 @@ from app_framework._internal.clock import Clock, SystemClock
 from app_framework.boot.actuator import EndpointRegistry, EndpointRequest
 from app_framework.boot.decorators import ScheduledMark
 from app_framework.boot.events import Events, Ready
-from app_framework.boot.schedule import Schedule
-from app_framework.boot.scheduler import ScheduledTask, Scheduler, TaskClaims
+from app_framework.boot.tasks.schedule import Schedule
+from app_framework.boot.tasks.scheduler import ScheduledTask, Scheduler, TaskClaims
 from app_framework.testing import ContextRunner
 from app_framework.testing.virtual_time import LoopClock, run_virtually
 

@@ -11,7 +11,7 @@ import pytest
 
 from app_framework.boot import StarterError, auto_configuration
 from app_framework.boot.analyzers import starter_failure
-from app_framework.boot.ordering import AutoConfigurationCycleError, order_auto_configurations
+from app_framework.boot.graph.ordering import AutoConfigurationCycleError, order_auto_configurations
 from app_framework.boot.starters import Installed, auto_configuration_of, discover_starters
 from app_framework.testing import ContextRunner, GoldenFiles
 

@@ -15,7 +15,7 @@ from app_framework.boot.actuator import EndpointRegistry, EndpointRequest
 from app_framework.boot.management.health import Status
 from app_framework.boot.management.health_service import HealthReport, HealthService
 from app_framework.boot.management.metrics import Metrics
-from app_framework.boot.task_supervisor import ENDED_MAX
+from app_framework.boot.tasks.task_supervisor import ENDED_MAX
 from app_framework.testing import ContextRunner
 from tests.boot.application_process import Process
 

@@ -10,8 +10,8 @@ import pytest
 
 from app_framework.boot.decorators import ScheduledMark
 from app_framework.boot.events import Events, Ready
-from app_framework.boot.schedule import Schedule
-from app_framework.boot.scheduler import ScheduledTask, Scheduler
+from app_framework.boot.tasks.schedule import Schedule
+from app_framework.boot.tasks.scheduler import ScheduledTask, Scheduler
 from app_framework.cluster.errors import NoQuorumError, StoreWriteError
 from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.cluster.task_claims import ClusterTaskClaims

@@ -7,7 +7,7 @@ import pytest
 from sqlalchemy import make_url
 
 from app_framework import component, scheduled
-from app_framework.boot import scheduler
+from app_framework.boot.tasks import scheduler
 from app_framework.sql.autoconfigure import SqlAutoConfiguration
 from app_framework.testing import ContextRunner
 from app_framework.testing.sql import PostgresServer

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from app_framework import component, scheduled
-from app_framework.boot import scheduler
+from app_framework.boot.tasks import scheduler
 from app_framework.messaging import Messages, on_message
 from app_framework.outbox import heartbeat
 from app_framework.testing import MessageTester, fresh_database

@@ -27,8 +27,8 @@ from app_framework.boot.management.meters import Meter, Sample
 from app_framework.boot.management.metrics import Metrics
 from app_framework.boot.management.startup import StartupSteps
 from app_framework.boot.management.tasks import describe_tasks, describe_threads
-from app_framework.boot.scheduler import ScheduledTask, Scheduler
-from app_framework.boot.task_supervisor import TaskSupervisor
+from app_framework.boot.tasks.scheduler import ScheduledTask, Scheduler
+from app_framework.boot.tasks.task_supervisor import TaskSupervisor
 
 Path = tuple[str | int, ...]
 

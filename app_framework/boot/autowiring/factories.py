@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from typing import Any, get_args, get_origin
 
 from app_framework.boot.autowiring.forms import unwrap
-from app_framework.boot.definition import FactoryKind
+from app_framework.boot.graph.definition import FactoryKind
 
 _YIELDING = (
     *(abc.Iterator, abc.Iterable, abc.Generator, contextlib.AbstractContextManager),

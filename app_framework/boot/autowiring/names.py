@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from itertools import chain, count
 
 from app_framework.boot.decorators import ComponentMark, mark_of, snake_case
-from app_framework.boot.definition import Definition, Definitions, FactoryKind
+from app_framework.boot.graph.definition import Definition, Definitions, FactoryKind
 
 
 @dataclass(frozen=True, slots=True)

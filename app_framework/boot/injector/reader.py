@@ -17,7 +17,7 @@ from app_framework.boot.autowiring.forms import NONE, STANDARD_MODULES, class_of
 from app_framework.boot.autowiring.parameters import Parameter
 from app_framework.boot.autowiring.selection import is_value_type
 from app_framework.boot.decorators import snake_case
-from app_framework.boot.definition import ContainerDefinition, Definition, FactoryKind, ProviderDefinition, locate
+from app_framework.boot.graph.definition import ContainerDefinition, Definition, FactoryKind, ProviderDefinition, locate
 from app_framework.boot.injector.local_resources import list_local_providers
 from app_framework.boot.injector.running import RESOURCE
 

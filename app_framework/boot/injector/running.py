@@ -9,7 +9,7 @@ from typing import Any
 
 from dependency_injector import providers
 
-from app_framework.boot.definition import ProviderDefinition, describe, type_name
+from app_framework.boot.graph.definition import ProviderDefinition, describe, type_name
 from app_framework.boot.injector.local_resources import LocalResources, list_local_providers
 from app_framework.errors import FrameworkError
 

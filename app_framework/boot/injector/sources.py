@@ -8,7 +8,13 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from app_framework.boot.autowiring.names import add_under_free_name
-from app_framework.boot.definition import ContainerDefinition, Definition, Definitions, FactoryKind, ProviderDefinition
+from app_framework.boot.graph.definition import (
+    ContainerDefinition,
+    Definition,
+    Definitions,
+    FactoryKind,
+    ProviderDefinition,
+)
 
 
 def define_providers(source: Definition, definitions: Definitions) -> Sequence[str]:

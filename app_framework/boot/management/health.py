@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Protocol, runtime_checkable
 
-from app_framework.boot.definition import found_by_methods
+from app_framework.boot.graph.definition import found_by_methods
 
 
 class Status(StrEnum):

@@ -17,14 +17,14 @@ from typing import Any, Self, TypeAlias, TypeVar, overload
 from app_framework._internal.concurrency.daemon_threads import DaemonThread
 from app_framework._internal.concurrency.uninterrupted import CancelledAfterSuccessError, uninterrupted
 from app_framework._internal.system.event_loops import run_in_new_loop
-from app_framework.boot.container import NodeOnlyError
 from app_framework.boot.context import ApplicationContext
 from app_framework.boot.failure import ANALYSIS_NOTE, FailureAnalysis
+from app_framework.boot.graph.container import NodeOnlyError
+from app_framework.boot.graph.wiring import NoSuchComponentError
 from app_framework.boot.lifecycle import ComponentCreationError, StartTimeoutError
 from app_framework.boot.run_options import RunOptions
 from app_framework.boot.units.functions import UnitFunction, call_in_thread
 from app_framework.boot.units.open_context import OpenContext
-from app_framework.boot.wiring import NoSuchComponentError
 from app_framework.errors import FrameworkError
 
 T = TypeVar("T")

@@ -12,14 +12,14 @@ from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, TypeAlias, get_args
 
 from app_framework._internal.concurrency.uninterrupted import CancelledAfterSuccessError, in_thread
-from app_framework.boot.assembly import is_model
 from app_framework.boot.autowiring.annotations import UnresolvableHintError, read_hints, read_signature
 from app_framework.boot.autowiring.forms import is_union
 from app_framework.boot.autowiring.parameters import Parameter, read_parameter
 from app_framework.boot.autowiring.selection import is_value_type
-from app_framework.boot.definition import describe, locate, type_name
+from app_framework.boot.graph.assembly import is_model
+from app_framework.boot.graph.definition import describe, locate, type_name
+from app_framework.boot.graph.wiring import Binding
 from app_framework.boot.injection import is_autowired
-from app_framework.boot.wiring import Binding
 
 if TYPE_CHECKING:
     from app_framework.boot.context import ApplicationContext

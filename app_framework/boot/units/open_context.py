@@ -11,18 +11,18 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from app_framework.boot.assembly import method_requirements
 from app_framework.boot.autowiring.annotations import UnresolvableHintError
 from app_framework.boot.autowiring.methods import InvalidListenerError, read_event_type
 from app_framework.boot.autowiring.parameters import Parameter
-from app_framework.boot.conditions import Condition, ConditionContext
 from app_framework.boot.config.app_properties import AppProperties
-from app_framework.boot.container import ComponentStore, NodeOnlyError
 from app_framework.boot.context import ApplicationContext
 from app_framework.boot.decorators import BeanMark, ListenerMark, mark_of, marked_attributes
-from app_framework.boot.definition import Definition, FactoryKind, is_ours, type_name
+from app_framework.boot.graph.assembly import method_requirements
+from app_framework.boot.graph.conditions import Condition, ConditionContext
+from app_framework.boot.graph.container import ComponentStore, NodeOnlyError
+from app_framework.boot.graph.definition import Definition, FactoryKind, is_ours, type_name
+from app_framework.boot.graph.wiring import Binding, Wiring, wire
 from app_framework.boot.run_options import RunOptions
-from app_framework.boot.wiring import Binding, Wiring, wire
 from app_framework.errors import FrameworkError
 
 _WITHOUT_WAITING = (FactoryKind.PLAIN, FactoryKind.VALUE, FactoryKind.PROPERTIES)

@@ -22,8 +22,8 @@ from app_framework.boot import (
 )
 from app_framework.boot.config.errors import ConfigProblem, ConfigurationError
 from app_framework.boot.decorators import marked_attributes
-from app_framework.boot.definition import Definition, Definitions
 from app_framework.boot.events import Started
+from app_framework.boot.graph.definition import Definition, Definitions
 from app_framework.errors import FrameworkError, near_matches
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.messengers import canonical_name

@@ -14,13 +14,13 @@ from typing import Any, TypeVar, overload
 
 from pydantic import PydanticUserError
 
-from app_framework.boot.assembly import method_requirements
 from app_framework.boot.autowiring.annotations import UnresolvableHintError, read_hints
 from app_framework.boot.autowiring.forms import alternatives, unwrap
 from app_framework.boot.autowiring.methods import method_parameters
-from app_framework.boot.conditions import ConditionContext
 from app_framework.boot.decorators import MethodMark, mark, marked_attributes
-from app_framework.boot.definition import Definition, locate
+from app_framework.boot.graph.assembly import method_requirements
+from app_framework.boot.graph.conditions import ConditionContext
+from app_framework.boot.graph.definition import Definition, locate
 from app_framework.errors import FrameworkError
 from app_framework.messaging.typed.message_type import JsonCodec, MessageType, find_message_type
 from app_framework.messaging.typed.messages import Messages

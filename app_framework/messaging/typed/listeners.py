@@ -19,13 +19,13 @@ from app_framework._internal.current_user import NoUser, acting_as
 from app_framework._internal.error_monitors import report_error
 from app_framework._internal.trace import TRACEPARENT
 from app_framework.boot import ApplicationContext, Lifecycle
-from app_framework.boot.assembly import method_requirements
 from app_framework.boot.autowiring.factories import by_keywords
 from app_framework.boot.autowiring.methods import method_parameters
 from app_framework.boot.autowiring.parameters import Parameter
+from app_framework.boot.graph.assembly import method_requirements
+from app_framework.boot.graph.wiring import Binding
 from app_framework.boot.request_scope import RequestScope
 from app_framework.boot.units.functions import BlockingCaller, call_in_thread
-from app_framework.boot.wiring import Binding
 from app_framework.messaging.bus import Message
 from app_framework.messaging.errors import DeadlineExceededError, DisconnectedError
 from app_framework.messaging.messenger import Messenger

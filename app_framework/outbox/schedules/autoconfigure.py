@@ -8,7 +8,7 @@ from app_framework._internal.lazy_exports import lazy_exports
 from app_framework._internal.private_state import PrivateState
 from app_framework.boot import ApplicationContext, ConditionContext, Outcome, auto_configuration, bean, on_condition
 from app_framework.boot.decorators import ScheduledMark, marked_attributes
-from app_framework.boot.scheduler import Replicas, TaskClaims
+from app_framework.boot.tasks.scheduler import Replicas, TaskClaims
 
 if TYPE_CHECKING:
     from app_framework.sql.database import SqlDatabase

@@ -16,7 +16,7 @@ from typing_extensions import override
 
 from app_framework._internal.concurrency.background import BackgroundTasks, begin_again, is_cancelling
 from app_framework._internal.private_state import PrivateState
-from app_framework.boot.scheduler import Replicas, TaskClaims
+from app_framework.boot.tasks.scheduler import Replicas, TaskClaims
 from app_framework.outbox.clock import AHEAD_S, DatabaseClock
 from app_framework.outbox.heartbeat import BEAT_S, Heartbeat
 from app_framework.outbox.processes import ProcessRecord, name_process

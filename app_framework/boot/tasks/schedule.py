@@ -13,7 +13,7 @@ from app_framework._internal.clock import Clock
 from app_framework.boot.config.errors import ConfigProblem, ConfigurationError
 from app_framework.boot.config.properties import parse_duration
 from app_framework.boot.decorators import ScheduledMark
-from app_framework.boot.definition import locate
+from app_framework.boot.graph.definition import locate
 
 if TYPE_CHECKING:
     from app_framework.boot.config.environment import Environment

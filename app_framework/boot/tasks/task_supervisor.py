@@ -21,7 +21,7 @@ from app_framework.boot.management.health import Health, error_text
 from app_framework.boot.management.metrics import Metrics
 from app_framework.errors import FrameworkError
 
-_logger = getLogger(__name__)
+_logger = getLogger("app_framework.boot.task_supervisor")  # the name that users configure
 
 DELAY_MAX_S = 60.0
 """The longest wait before a restart, in seconds. A task that ran longer without a failure counts as recovered."""

@@ -14,9 +14,15 @@ from logging import getLogger
 from typing import TYPE_CHECKING, Any
 
 from app_framework.boot.autowiring.parameters import Multiplicity, Parameter
-from app_framework.boot.definition import ContainerDefinition, Definition, FactoryKind, ProviderDefinition, type_name
+from app_framework.boot.graph.definition import (
+    ContainerDefinition,
+    Definition,
+    FactoryKind,
+    ProviderDefinition,
+    type_name,
+)
+from app_framework.boot.graph.wiring import Binding, Wiring
 from app_framework.boot.injection import Lazy
-from app_framework.boot.wiring import Binding, Wiring
 from app_framework.errors import FrameworkError
 
 if TYPE_CHECKING:
@@ -25,7 +31,7 @@ if TYPE_CHECKING:
     from app_framework.boot.injector.local_resources import LocalResources
     from app_framework.boot.injector.running import RunningContainer
 
-_logger = getLogger(__name__)
+_logger = getLogger("app_framework.boot.container")  # the name that users configure
 
 
 @dataclass(eq=False)

@@ -25,7 +25,6 @@ from app_framework.boot.autowiring.names import DuplicateName, add_namesake, add
 from app_framework.boot.autowiring.parameters import Parameter, read_parameter
 from app_framework.boot.autowiring.selection import best_fitting
 from app_framework.boot.autowiring.spring_habits import find_spring_habits
-from app_framework.boot.conditions import Condition, ConditionContext, Outcome, in_order
 from app_framework.boot.config.properties import ConfigProperties
 from app_framework.boot.config.property_source import segments
 from app_framework.boot.config.shape import Shape, model_of_key, shape_of_models
@@ -44,11 +43,11 @@ from app_framework.boot.decorators import (
     marks_of,
     snake_case,
 )
-from app_framework.boot.definition import Definition, Definitions, FactoryKind, is_ours, locate, type_name
-from app_framework.boot.injector.sources import define_providers, restore_providers, withdraw_providers
-from app_framework.boot.ordering import order_auto_configurations
-from app_framework.boot.report import ConditionReport, ReportEntry
-from app_framework.boot.sources import (
+from app_framework.boot.graph.conditions import Condition, ConditionContext, Outcome, in_order
+from app_framework.boot.graph.definition import Definition, Definitions, FactoryKind, is_ours, locate, type_name
+from app_framework.boot.graph.ordering import order_auto_configurations
+from app_framework.boot.graph.report import ConditionReport, ReportEntry
+from app_framework.boot.graph.sources import (
     Candidate,
     ConfigurationSource,
     InvalidSourceError,
@@ -56,6 +55,7 @@ from app_framework.boot.sources import (
     read_sources,
     value_definition,
 )
+from app_framework.boot.injector.sources import define_providers, restore_providers, withdraw_providers
 from app_framework.boot.starters import AutoConfiguration, auto_configuration_of, with_included
 from app_framework.errors import UserError, did_you_mean, near_matches
 

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any
 
 from app_framework._internal.installation import install_command
 from app_framework.boot.autowiring.selection import best_fitting
-from app_framework.boot.definition import Definition, Definitions, type_name
+from app_framework.boot.graph.definition import Definition, Definitions, type_name
 from app_framework.boot.origin import Origin
 from app_framework.boot.starters import is_in_range, read_requirement
 

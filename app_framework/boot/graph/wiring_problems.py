@@ -7,14 +7,14 @@ from dataclasses import dataclass
 from typing import Any
 
 from app_framework._internal.installation import install_command
-from app_framework.boot.assembly import InvalidMethod
 from app_framework.boot.autowiring.annotations import UnresolvableHintError
 from app_framework.boot.autowiring.forms import is_plain_value
 from app_framework.boot.autowiring.names import DuplicateName
 from app_framework.boot.config.missing_starters import KNOWN_STARTERS
-from app_framework.boot.definition import Definition, describe, locate, type_name
-from app_framework.boot.report import ReportEntry
-from app_framework.boot.sources import InvalidSourceError
+from app_framework.boot.graph.assembly import InvalidMethod
+from app_framework.boot.graph.definition import Definition, describe, locate, type_name
+from app_framework.boot.graph.report import ReportEntry
+from app_framework.boot.graph.sources import InvalidSourceError
 from app_framework.errors import FrameworkError
 
 

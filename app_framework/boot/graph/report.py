@@ -6,8 +6,8 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from app_framework.boot.conditions import Outcome
-from app_framework.boot.definition import locate
+from app_framework.boot.graph.conditions import Outcome
+from app_framework.boot.graph.definition import locate
 from app_framework.boot.origin import Origin
 
 

@@ -11,7 +11,6 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from app_framework.boot.assembly import Assembly, Requirement
 from app_framework.boot.autowiring.annotations import UnresolvableHintError, read_hints
 from app_framework.boot.autowiring.diagnosis import find_flaw, find_gaps, near_misses
 from app_framework.boot.autowiring.factories import kind_of, provided_type
@@ -19,10 +18,11 @@ from app_framework.boot.autowiring.matching import compare
 from app_framework.boot.autowiring.parameters import Parameter
 from app_framework.boot.autowiring.selection import ComponentChoice, select
 from app_framework.boot.decorators import ListenerMark, marked_attributes
-from app_framework.boot.definition import Definition, Definitions, ProviderDefinition, type_name
 from app_framework.boot.events import Events
-from app_framework.boot.report import ConditionReport, ReportEntry
-from app_framework.boot.wiring_problems import (
+from app_framework.boot.graph.assembly import Assembly, Requirement
+from app_framework.boot.graph.definition import Definition, Definitions, ProviderDefinition, type_name
+from app_framework.boot.graph.report import ConditionReport, ReportEntry
+from app_framework.boot.graph.wiring_problems import (
     Ambiguous,
     Cycle,
     Missing,

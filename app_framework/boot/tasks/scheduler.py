@@ -22,9 +22,9 @@ from app_framework.boot.events import Events, Ready
 from app_framework.boot.lifecycle import Lifecycle
 from app_framework.boot.management.health import error_text
 from app_framework.boot.management.metrics import Metrics
-from app_framework.boot.schedule import CalendarTimes, DueTimes, IntervalTimes
+from app_framework.boot.tasks.schedule import CalendarTimes, DueTimes, IntervalTimes
 
-_logger = getLogger(__name__)
+_logger = getLogger("app_framework.boot.scheduler")  # the name that users configure
 
 SLEEP_MAX_S = 30.0
 """The longest sleep in seconds. The clock is read again afterwards, because it may have been changed."""

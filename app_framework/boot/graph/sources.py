@@ -25,7 +25,6 @@ from app_framework.boot.autowiring.factories import adapt, by_keywords, is_disgu
 from app_framework.boot.autowiring.forms import NONE, unwrap_optional
 from app_framework.boot.autowiring.idle_marks import idle_marks_of_module
 from app_framework.boot.autowiring.parameters import Parameter, read_parameter
-from app_framework.boot.conditions import Condition
 from app_framework.boot.decorators import (
     BeanMark,
     ComponentMark,
@@ -35,7 +34,8 @@ from app_framework.boot.decorators import (
     marked_attributes,
     snake_case,
 )
-from app_framework.boot.definition import Definition, FactoryKind, describe, locate
+from app_framework.boot.graph.conditions import Condition
+from app_framework.boot.graph.definition import Definition, FactoryKind, describe, locate
 from app_framework.boot.injection import Named
 from app_framework.errors import UserError
 

@@ -1,0 +1,1 @@
+"""Work in the background of an application: scheduled methods and supervised tasks."""
