@@ -33,7 +33,7 @@ from app_framework.errors import FrameworkError, UserError
 from app_framework.sql.autoconfigure import SqlAutoConfiguration
 from app_framework.testing import ContextRunner
 from app_framework.web import WebApp
-from app_framework.web.openapi import Problem
+from app_framework.web.api_docs.openapi import Problem
 from app_framework.web.problems import CODES
 from docs.bodies import Schema, Schemas
 from docs.exports import list_exports, list_packages

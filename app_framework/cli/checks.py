@@ -296,7 +296,7 @@ def port_findings(context: ApplicationContext) -> Iterator[Finding]:
     """Check whether the ports of the web server are free."""
     from app_framework.web.errors import AddressUnavailableError, PortInUseError
     from app_framework.web.properties import ManagementServerProperties, ServerProperties
-    from app_framework.web.server import MANAGEMENT_SECTION, bind
+    from app_framework.web.serving.server import MANAGEMENT_SECTION, bind
 
     server = context.environment.bind(ServerProperties)
     management = context.environment.bind(ManagementServerProperties).beside(server)

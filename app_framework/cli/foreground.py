@@ -74,7 +74,7 @@ def run_in_foreground(
         imports.enter_context(_modules_that_stay())
         if selection.target is not None:  # a module, which may import FastAPI
             with contextlib.suppress(ImportError):  # the web server is not installed
-                import app_framework.web.fastapi_models  # noqa: F401
+                import app_framework.web.api_docs.fastapi_models  # noqa: F401
         application = make() if make is not None else selection.application()
         code = application.run(
             selection.settings,

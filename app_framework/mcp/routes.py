@@ -17,9 +17,9 @@ from app_framework.olap import Manager
 from app_framework.olap.http.section import CubePages
 from app_framework.web.access import access_of
 from app_framework.web.autowired import Autowired
-from app_framework.web.disconnect import while_connected
-from app_framework.web.encoding import dump_answer, dumps, json_text, loads
+from app_framework.web.content.encoding import dump_answer, dumps, json_text, loads
 from app_framework.web.problems import problem_of
+from app_framework.web.serving.disconnect import while_connected
 
 _logger = logging.getLogger(__name__)
 

@@ -31,7 +31,7 @@ from app_framework.sql_endpoint.properties import SECTION, SqlEndpointProperties
 from app_framework.web.app import Later, Routes, WebApp
 from app_framework.web.autoconfigure import DRAIN_MARGIN_S
 from app_framework.web.properties import ServerProperties
-from app_framework.web.server import safe_address
+from app_framework.web.serving.server import safe_address
 
 if TYPE_CHECKING:
     from fastapi import APIRouter

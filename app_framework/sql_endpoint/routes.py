@@ -22,12 +22,12 @@ from app_framework.sql_endpoint.catalogue.catalog import SqlCatalog
 from app_framework.sql_endpoint.translation.cube_statements import CubeStatements
 from app_framework.sql_endpoint.types import NUMERIC, arrow_type
 from app_framework.web.access import access_of, principal_of
+from app_framework.web.api_docs.openapi import BINARY, TEXT, answers
 from app_framework.web.autowired import Autowired
-from app_framework.web.disconnect import while_connected
-from app_framework.web.encoding import read_json
+from app_framework.web.content.encoding import read_json
+from app_framework.web.content.http_headers import ARROW, CSV, negotiate
 from app_framework.web.errors import InvalidBodyError
-from app_framework.web.http_headers import ARROW, CSV, negotiate
-from app_framework.web.openapi import BINARY, TEXT, answers
+from app_framework.web.serving.disconnect import while_connected
 
 FIELDS: Mapping[str, tuple[type, str]] = {
     "sql": (str, "a statement"),

@@ -18,8 +18,8 @@ from app_framework.studio.open_columns import list_open_columns
 from app_framework.studio.saving import ApplicationToSave, Corrections
 from app_framework.web.access import access_of
 from app_framework.web.autowired import Autowired
+from app_framework.web.content.request_body import JsonBody
 from app_framework.web.pages import json_page
-from app_framework.web.request_body import JsonBody
 
 if TYPE_CHECKING:
     from app_framework.studio.opened_model import OpenedModel

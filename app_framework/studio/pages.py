@@ -40,10 +40,10 @@ from app_framework.studio.shown_table import ShownTable
 from app_framework.studio.views_file import add_file_routes
 from app_framework.web.access import access_of
 from app_framework.web.autowired import Autowired
-from app_framework.web.disconnect import while_connected
-from app_framework.web.encoding import dumps
+from app_framework.web.content.encoding import dumps
+from app_framework.web.content.request_body import JsonBody
 from app_framework.web.pages import json_page, redirect, render_page
-from app_framework.web.request_body import JsonBody
+from app_framework.web.serving.disconnect import while_connected
 from app_framework.web.studio.assets import list_modules
 from app_framework.web.studio.frame import describe_node
 from app_framework.web.studio.routes import Format

@@ -11,7 +11,7 @@ from pydantic import Field, field_validator, model_validator
 
 from app_framework.olap import Manager, QueryError
 from app_framework.olap.http.query_address import type_in
-from app_framework.web.request_body import FieldError, RequestBody
+from app_framework.web.content.request_body import FieldError, RequestBody
 
 if TYPE_CHECKING:
     from app_framework.inference.application import InferredApplication

@@ -18,9 +18,9 @@ from typing_extensions import override
 
 from app_framework.olap.cellset import CellColumn
 from app_framework.olap.http.workbook import workbook_of_table
-from app_framework.web.encoding import loads
+from app_framework.web.content.encoding import loads
+from app_framework.web.content.request_body import RequestBody
 from app_framework.web.errors import InvalidBodyError, NotInWorkbookError, TooManyValuesError
-from app_framework.web.request_body import RequestBody
 
 VALUES_MAX = 2_000_000
 """The most values in the JSON of a table. That is more than other bodies have, because it cannot come in parts."""

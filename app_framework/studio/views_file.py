@@ -17,8 +17,8 @@ from app_framework._internal.files.disk import replace_file
 from app_framework.olap.http.section import VIEWS_PAGE
 from app_framework.security.access_rules import VIEWS_DATABASE
 from app_framework.web.access import access_of
+from app_framework.web.content.request_body import JsonBody, RequestBody
 from app_framework.web.pages import json_page
-from app_framework.web.request_body import JsonBody, RequestBody
 
 VIEWS_MAX = 500
 LAYOUT_CHARS_MAX = 200_000

@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from app_framework.web.exception_handlers import exception_handler as exception_handler
     from app_framework.web.pages import render_page as render_page
     from app_framework.web.properties import ServerProperties as ServerProperties
-    from app_framework.web.server import WebServer as WebServer
+    from app_framework.web.serving.server import WebServer as WebServer
     from app_framework.web.studio import StudioItem as StudioItem, StudioSection as StudioSection
     from app_framework.web.studio.section import StudioPage as StudioPage
 

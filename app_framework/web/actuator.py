@@ -16,7 +16,7 @@ from app_framework.boot.actuator.endpoints import HealthEndpoint
 from app_framework.errors import NoSuchNameError
 from app_framework.web.access import AccessCheck, access_of, principal_of
 from app_framework.web.application.paths import routed_path
-from app_framework.web.encoding import dumps, loads, read_json
+from app_framework.web.content.encoding import dumps, loads, read_json
 
 if TYPE_CHECKING:
     from fastapi import APIRouter

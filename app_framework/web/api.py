@@ -33,16 +33,16 @@ from app_framework.web.application.route_tree import serves_frontend
 from app_framework.web.autowired import REQUEST_CONTEXT, HandlerComponents
 from app_framework.web.exception_handlers import ExceptionHandlers
 from app_framework.web.problems import Mistake, Problem, ProblemPages, explained, problem_of
-from app_framework.web.request_middleware import (
+from app_framework.web.request_scope import direct_wiring
+from app_framework.web.request_scope.router_layer import wrap_routers
+from app_framework.web.routing import FastPath, HeadRequests, LaterRoutes, NodeRoutes, usable
+from app_framework.web.serving.request_middleware import (
     ANSWERED,
     BehindMiddleware,
     MiddlewareSettings,
     RequestMiddleware,
     route_template,
 )
-from app_framework.web.request_scope import direct_wiring
-from app_framework.web.request_scope.router_layer import wrap_routers
-from app_framework.web.routing import FastPath, HeadRequests, LaterRoutes, NodeRoutes, usable
 from app_framework.web.studio.assets import Assets
 from app_framework.web.studio.frame import describe_node
 

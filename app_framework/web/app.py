@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from starlette.responses import Response
     from starlette.types import ASGIApp, Receive, Scope, Send
 
-    from app_framework.web.request_middleware import MiddlewareSettings
+    from app_framework.web.serving.request_middleware import MiddlewareSettings
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -190,7 +190,7 @@ class WebApp:
     @cached_property
     def api(self) -> FastAPI:
         """The FastAPI application."""
-        import app_framework.web.fastapi_models  # noqa: F401 - before the first import of FastAPI
+        import app_framework.web.api_docs.fastapi_models  # noqa: F401 - before the first import of FastAPI
         from app_framework.web.api import build_api
 
         return build_api(
@@ -212,7 +212,7 @@ class WebApp:
         """
         from app_framework.web.actuator import health_routes
         from app_framework.web.exception_handlers import ExceptionHandlers
-        from app_framework.web.later_api import LaterApi
+        from app_framework.web.serving.later_api import LaterApi
 
         owners = self._owners
         own = owners.is_shared or owners.sources.outer or owners.sources.inner

@@ -63,7 +63,7 @@ from app_framework.web.app import (
 from app_framework.web.errors import AddressUnavailableError, PortInUseError
 from app_framework.web.properties import ManagementServerProperties, ServerProperties
 from app_framework.web.request_components import RequestComponents
-from app_framework.web.server import MANAGEMENT_SECTION, WebServer, safe_address
+from app_framework.web.serving.server import MANAGEMENT_SECTION, WebServer, safe_address
 from app_framework.web.studio import StudioSection
 from app_framework.web.studio.application import section as application_pages
 from app_framework.web.studio.section import ActuatorSection, ApiSection
@@ -71,9 +71,9 @@ from app_framework.web.studio.section import ActuatorSection, ApiSection
 if TYPE_CHECKING:
     from anyio import CapacityLimiter
 
-    from app_framework.web.cors import CorsPolicy
-    from app_framework.web.guard import ForwardedHeaders
-    from app_framework.web.request_middleware import RequestTimer
+    from app_framework.web.serving.cors import CorsPolicy
+    from app_framework.web.serving.guard import ForwardedHeaders
+    from app_framework.web.serving.request_middleware import RequestTimer
 
 if not TYPE_CHECKING:
     __getattr__, __dir__ = lazy_exports(globals())
@@ -125,8 +125,8 @@ class WebAutoConfiguration(RequestComponents):
         # Import these modules now, while a thread of the database loads data. Later imports would delay the start.
         from anyio.to_thread import current_default_thread_limiter
 
-        import app_framework.web.later_api
-        import app_framework.web.uvicorn_server
+        import app_framework.web.serving.later_api
+        import app_framework.web.serving.uvicorn_server
 
         if "fastapi" in sys.modules:  # the application has routes of its own
             import app_framework.web.api  # noqa: F401
@@ -206,9 +206,9 @@ class WebAutoConfiguration(RequestComponents):
         """The ASGI application of this node."""
         from app_framework.web.application.login import ApplicationLogin
         from app_framework.web.application.ownership import Owners
-        from app_framework.web.guard import RequestGuard
-        from app_framework.web.handler_threads import limit_threads
-        from app_framework.web.request_middleware import MiddlewareSettings, is_unanswered
+        from app_framework.web.serving.guard import RequestGuard
+        from app_framework.web.serving.handler_threads import limit_threads
+        from app_framework.web.serving.request_middleware import MiddlewareSettings, is_unanswered
 
         inner = actuator_rules(registry.base_path, registry.endpoints, registry.additional_paths)
         inner += LOGIN if sessions is not None else ()
@@ -394,7 +394,7 @@ def _create_restore_check(context: ApplicationContext, registry: EndpointRegistr
 def _cors_policy(properties: ServerProperties, *, is_secured: bool) -> CorsPolicy | None:
     if not properties.cors.allowed_origins:
         return None
-    from app_framework.web.cors import CorsPolicy
+    from app_framework.web.serving.cors import CorsPolicy
 
     if "*" in properties.cors.allowed_origins and not is_secured:
         _logger.warning(
@@ -407,7 +407,7 @@ def _cors_policy(properties: ServerProperties, *, is_secured: bool) -> CorsPolic
 def _forwarded_headers(properties: ServerProperties) -> ForwardedHeaders | None:
     if not properties.forwarded_headers.trusted:
         return None
-    from app_framework.web.guard import ForwardedHeaders
+    from app_framework.web.serving.guard import ForwardedHeaders
 
     return ForwardedHeaders(properties.forwarded_headers.trusted)
 

@@ -34,8 +34,8 @@ if TYPE_CHECKING:
     from starlette.types import Scope
 
     from app_framework.boot.graph.wiring import Binding
-    from app_framework.web.request_middleware import RequestContext
     from app_framework.web.request_scope.direct_wiring import WiringPlan
+    from app_framework.web.serving.request_middleware import RequestContext
 
 T = TypeVar("T")
 

@@ -12,8 +12,8 @@ from starlette.datastructures import Headers
 from starlette.responses import RedirectResponse, Response
 from typing_extensions import override
 
-from app_framework.web.encoding import dumps
-from app_framework.web.guard import PREFIX_HEADER
+from app_framework.web.content.encoding import dumps
+from app_framework.web.serving.guard import PREFIX_HEADER
 
 if TYPE_CHECKING:
     from jinja2 import Environment

@@ -27,7 +27,7 @@ from app_framework._internal.error_codes import CODES as CODES
 from app_framework._internal.problems import Mistake as Mistake, list_mistakes, merge_mistakes, read_facts, read_mistake
 from app_framework.errors import FrameworkError, UserError, did_you_mean
 from app_framework.security import Role
-from app_framework.web.encoding import dumps, loads
+from app_framework.web.content.encoding import dumps, loads
 from app_framework.web.errors import BodyTooLargeError
 
 if TYPE_CHECKING:

@@ -54,9 +54,9 @@ def _edge() -> Middleware:
     from app_framework.boot import Environment, Metrics
     from app_framework.boot.management.logs import LoggingSystem
     from app_framework.boot.management.properties import LoggingProperties
-    from app_framework.web.guard import RequestGuard
     from app_framework.web.properties import ServerProperties
-    from app_framework.web.request_middleware import MiddlewareSettings, RequestMiddleware
+    from app_framework.web.serving.guard import RequestGuard
+    from app_framework.web.serving.request_middleware import MiddlewareSettings, RequestMiddleware
 
     environment = Environment.load(directory=Path(os.devnull))
     environment.claim((LoggingProperties, ServerProperties))

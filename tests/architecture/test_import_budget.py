@@ -160,7 +160,7 @@ def test_a_start_with_only_the_starter_web_stays_within_its_budget(tmp_path: Pat
     script = START.replace("sample_app.main", "benchmarks.subjects.wired_route")
     loaded = set(run(script, python=install_starter("web", tmp_path)).split())
     ours = {name.removeprefix(f"{PACKAGE}.") for name in loaded if name.startswith(f"{PACKAGE}.")}
-    assert "web.uvicorn_server" in ours
+    assert "web.serving.uvicorn_server" in ours
     assert {name for name in ours if name.partition(".")[0] not in WEB_START_PACKAGES} <= WEB_START_OTHERS
     assert (
         loaded & {*A_START_MAY_NOT_LOAD, *ENGINES, "cryptography", "sqlalchemy", "sqlite3", "websockets", "yaml"}

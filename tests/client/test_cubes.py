@@ -22,7 +22,7 @@ from app_framework.olap.autoconfigure import OlapAutoConfiguration
 from app_framework.olap.cellset import CellColumn, CellSet
 from app_framework.testing import ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
-from app_framework.web.encoding import dump_answer
+from app_framework.web.content.encoding import dump_answer
 from tests.web.test_cubes import MODEL, ROWS
 
 

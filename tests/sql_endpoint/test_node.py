@@ -22,7 +22,7 @@ from app_framework.sql_endpoint.autoconfigure import SqlEndpointAutoConfiguratio
 from app_framework.sql_endpoint.protocol import server
 from app_framework.testing import ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
-from app_framework.web.server import bind
+from app_framework.web.serving.server import bind
 from tests.mcp.test_mcp import MODEL, ROWS, RULES
 
 AUTO = [

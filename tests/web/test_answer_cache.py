@@ -11,7 +11,7 @@ from starlette.responses import Response
 
 from app_framework.olap.http.answer_cache import AnswerCache, EncodedAnswer
 from app_framework.testing.virtual_time import run_virtually
-from app_framework.web.http_headers import tag_headers
+from app_framework.web.content.http_headers import tag_headers
 
 
 def answer(text: str = "1", size: int = 0) -> EncodedAnswer:

@@ -20,8 +20,8 @@ from app_framework.olap.http import routes as cubes
 from app_framework.olap.http.answer_cache import AnswerCache
 from app_framework.olap.manager import ABREAST, answer_all
 from app_framework.testing import Client, ContextRunner
-from app_framework.web import encoding
 from app_framework.web.autoconfigure import WebAutoConfiguration
+from app_framework.web.content import encoding
 from tests.web.test_cubes import ARROW, MODEL, QUERY, ROWS
 
 

@@ -10,7 +10,7 @@ import pyarrow as pa
 from hypothesis import HealthCheck, given, settings, strategies as st
 
 from app_framework.testing import Client
-from app_framework.web import encoding
+from app_framework.web.content import encoding
 from tests.examples import examples
 from tests.web.test_cubes import ARROW, DOCUMENTS, FILTERS, MEMBERS, NAMES, QUERIES, SCALARS, TIMEOUTS, client, context
 

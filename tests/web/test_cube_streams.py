@@ -29,7 +29,7 @@ from app_framework.testing.virtual_time import until
 from app_framework.web import WebApp
 from app_framework.web.autoconfigure import WebAutoConfiguration
 from app_framework.web.autowired import REQUEST_CONTEXT
-from app_framework.web.request_middleware import RequestContext
+from app_framework.web.serving.request_middleware import RequestContext
 
 WATCHED_AFTER_S = 30.0
 AUTO = [WebAutoConfiguration, OlapAutoConfiguration, DatabaseAutoConfiguration, SecurityAutoConfiguration]

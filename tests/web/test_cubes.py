@@ -21,8 +21,8 @@ from app_framework.olap.autoconfigure import OlapAutoConfiguration
 from app_framework.olap.http.answer_cache import AnswerCache
 from app_framework.olap.http.workbook import XLSX
 from app_framework.testing import AsyncClient, Client, ContextRunner
-from app_framework.web import encoding
 from app_framework.web.autoconfigure import WebAutoConfiguration
+from app_framework.web.content import encoding
 from tests.examples import examples
 
 ROWS = """day,at,city,amount,price,weight

@@ -15,9 +15,9 @@ import pytest
 from hypothesis import given, strategies as st
 
 from app_framework.boot.management.availability import LivenessState
-from app_framework.web.encoding import dump_answer, dumps, stream_answer
+from app_framework.web.content.encoding import dump_answer, dumps, stream_answer
+from app_framework.web.content.http_headers import negotiate
 from app_framework.web.errors import NotAcceptableError
-from app_framework.web.http_headers import negotiate
 
 CASES = {
     "decimal keeps its scale": (Decimal("1.50"), "1.50"),

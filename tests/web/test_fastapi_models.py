@@ -10,7 +10,7 @@ import pytest
 PROGRAM = """
 import json, sys
 if sys.argv[1] == "later":
-    import app_framework.web.fastapi_models
+    import app_framework.web.api_docs.fastapi_models
 from fastapi import FastAPI
 from fastapi.openapi.models import OpenAPI
 from pydantic import BaseModel

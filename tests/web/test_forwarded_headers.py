@@ -7,7 +7,7 @@ import pytest
 from fastapi import APIRouter, Request
 
 from app_framework.testing import ContextRunner
-from app_framework.web.guard import ForwardedHeaders
+from app_framework.web.serving.guard import ForwardedHeaders
 
 PROXY = {
     "X-Forwarded-For": "203.0.113.9",

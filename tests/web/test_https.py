@@ -21,8 +21,8 @@ from app_framework.boot import Events
 from app_framework.security import ClusterSecret
 from app_framework.security.node_certificate import NodeCertificate
 from app_framework.testing import ContextRunner
-from app_framework.web.server import WebServer
-from app_framework.web.uvicorn_server import TLS_END_S
+from app_framework.web.serving.server import WebServer
+from app_framework.web.serving.uvicorn_server import TLS_END_S
 from tests.certificates import Certificates
 
 EXPIRED = """-----BEGIN CERTIFICATE-----

@@ -11,11 +11,11 @@ from starlette.responses import Response
 from typing_extensions import TypedDict
 
 from app_framework.testing import Client, ContextRunner
+from app_framework.web.api_docs.openapi import answers
 from app_framework.web.autoconfigure import WebAutoConfiguration
-from app_framework.web.encoding import dumps
+from app_framework.web.content.encoding import dumps
+from app_framework.web.content.request_body import JsonBody, RequestBody, Seconds
 from app_framework.web.errors import InvalidBodyError
-from app_framework.web.openapi import answers
-from app_framework.web.request_body import JsonBody, RequestBody, Seconds
 
 router = APIRouter()
 

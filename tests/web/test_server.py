@@ -25,7 +25,7 @@ from app_framework.security.autoconfigure import SecurityAutoConfiguration
 from app_framework.testing import ContextRunner
 from app_framework.web import PortInUseError, WebServer
 from app_framework.web.autoconfigure import WebAutoConfiguration
-from app_framework.web.server import bind, command_shown, owner_of_port, safe_address
+from app_framework.web.serving.server import bind, command_shown, owner_of_port, safe_address
 
 HOLD_PORT = """
 import socket, sys
@@ -271,7 +271,7 @@ def test_streams_without_an_end_do_not_hold_the_stop(
 def test_a_socket_that_notices_the_stop_has_time_to_clean_up(
     listening: ContextRunner, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("app_framework.web.server.NOTICE_WAIT_S", 0.01)
+    monkeypatch.setattr("app_framework.web.serving.server.NOTICE_WAIT_S", 0.01)
     router, saved = APIRouter(), []
 
     @router.websocket("/talk")

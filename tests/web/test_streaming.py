@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from starlette.requests import ClientDisconnect
 
-from app_framework.web.disconnect import PulledResponse
+from app_framework.web.serving.disconnect import PulledResponse
 
 
 def sent(response: PulledResponse, *, spec: str, leave_after: int) -> list[bytes]:

@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from app_framework.testing.virtual_time import VirtualLoop
-from app_framework.web.request_middleware import BODY_PAUSE_S, RequestContext
 from app_framework.web.request_scope.time_limits import TimeLimits
+from app_framework.web.serving.request_middleware import BODY_PAUSE_S, RequestContext
 
 
 async def ignore(_: object) -> None: ...

@@ -13,7 +13,7 @@ from starlette.responses import Response, StreamingResponse
 from app_framework.boot import ApplicationContext
 from app_framework.testing import ContextRunner
 from app_framework.web import WebServer
-from app_framework.web.uvicorn_server import TOGETHER_BYTES_MAX
+from app_framework.web.serving.uvicorn_server import TOGETHER_BYTES_MAX
 
 router = APIRouter()
 LONG = b"x" * (TOGETHER_BYTES_MAX + 1)

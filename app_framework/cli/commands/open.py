@@ -116,7 +116,7 @@ def _find_views(files: Iterable[str]) -> Path:
 def _free_port() -> int:
     """Return the usual port, or 0 for any free one if another process uses it."""
     from app_framework.web.errors import AddressUnavailableError, PortInUseError
-    from app_framework.web.server import LOOPBACK, bind
+    from app_framework.web.serving.server import LOOPBACK, bind
 
     try:
         bind(LOOPBACK, PORT).close()

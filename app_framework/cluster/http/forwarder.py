@@ -25,9 +25,9 @@ from app_framework.security.access_rules import ONLY_READ_BY_POST
 from app_framework.security.node_certificate import NodeCertificate
 from app_framework.security.tls import TlsFiles
 from app_framework.web.autowired import REQUEST_CONTEXT
-from app_framework.web.disconnect import while_connected
-from app_framework.web.guard import PREFIX_HEADER, SAFE_METHODS
-from app_framework.web.request_middleware import RequestContext, route_template
+from app_framework.web.serving.disconnect import while_connected
+from app_framework.web.serving.guard import PREFIX_HEADER, SAFE_METHODS
+from app_framework.web.serving.request_middleware import RequestContext, route_template
 
 if TYPE_CHECKING:
     import httpx

@@ -26,13 +26,13 @@ from app_framework.cluster.http.verdict import describe_cluster, list_lost_copie
 from app_framework.cluster.service import ClusterService
 from app_framework.cluster.state.view import COLLECTION, ClusterView, NodeDocument
 from app_framework.errors import FrameworkError, ServiceUnavailableError, near_matches
+from app_framework.web.api_docs.openapi import about, answers, header
 from app_framework.web.autowired import REQUEST_CONTEXT
-from app_framework.web.encoding import dumps, loads, read_body, read_json
+from app_framework.web.content.encoding import dumps, loads, read_body, read_json
+from app_framework.web.content.request_body import JsonBody, RequestBody
 from app_framework.web.errors import InvalidBodyError
-from app_framework.web.openapi import about, answers, header
 from app_framework.web.problems import Mistake, Problem, problem_of
-from app_framework.web.request_body import JsonBody, RequestBody
-from app_framework.web.request_middleware import reason_of
+from app_framework.web.serving.request_middleware import reason_of
 
 CHANGE_BYTES_MAX = 16 * 1024
 """The largest body of a change, which names only one node."""

@@ -31,14 +31,14 @@ from app_framework.olap.access.deletion_rights import check_deletion
 from app_framework.olap.execution.row_formats import SMALL_BYTES, RowFormatError, is_row_format, read_rows
 from app_framework.olap.execution.unpacked_size import UnpackedLimit
 from app_framework.web.access import access_of, note_write, principal_of
+from app_framework.web.api_docs.openapi import BINARY, TEXT, about, answers
 from app_framework.web.autowired import Autowired
-from app_framework.web.disconnect import while_connected
-from app_framework.web.encoding import dumps, loads_exact
+from app_framework.web.content.encoding import dumps, loads_exact
+from app_framework.web.content.http_headers import JSON
+from app_framework.web.content.request_body import JsonBody, RequestBody
 from app_framework.web.errors import BodyTooLargeError, InvalidBodyError
-from app_framework.web.http_headers import JSON
-from app_framework.web.openapi import BINARY, TEXT, about, answers
 from app_framework.web.properties import ServerProperties
-from app_framework.web.request_body import JsonBody, RequestBody
+from app_framework.web.serving.disconnect import while_connected
 
 ROWS = {
     "type": "array",

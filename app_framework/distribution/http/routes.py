@@ -20,10 +20,10 @@ from app_framework.distribution.discovery.description import without_members
 from app_framework.distribution.http.write_routes import add_writes
 from app_framework.olap import Manager
 from app_framework.olap.query import NAME_CHARS_MAX
+from app_framework.web.api_docs.openapi import JSON, about, answers
 from app_framework.web.autowired import Autowired
-from app_framework.web.encoding import dumps, loads_exact
-from app_framework.web.openapi import JSON, about, answers
-from app_framework.web.request_body import JsonBody, RequestBody
+from app_framework.web.content.encoding import dumps, loads_exact
+from app_framework.web.content.request_body import JsonBody, RequestBody
 
 CubeName = Annotated[str, Path(description="The name of a data cube or query cube.")]
 DataCubeName = Annotated[str, Path(description="The name of a data cube.")]

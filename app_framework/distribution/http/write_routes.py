@@ -40,12 +40,12 @@ from app_framework.olap import Manager
 from app_framework.olap.access.deletion_rights import check_deletion
 from app_framework.olap.local_writes import check_local_write
 from app_framework.web.access import access_of, note_write, principal_of
+from app_framework.web.api_docs.openapi import JSON, about, answers
 from app_framework.web.autowired import Autowired
-from app_framework.web.encoding import dumps
+from app_framework.web.content.encoding import dumps
+from app_framework.web.content.request_body import JsonBody
 from app_framework.web.errors import InvalidBodyError
-from app_framework.web.openapi import JSON, about, answers
 from app_framework.web.properties import ServerProperties
-from app_framework.web.request_body import JsonBody
 
 CubeName = Annotated[str, Path(description="The name of a query cube, or of a cube that is not distributed.")]
 NewOwner = Annotated[str | None, Query(description="The node for facts without an owner, and for `local-tables`.")]

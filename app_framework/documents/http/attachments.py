@@ -33,10 +33,10 @@ from app_framework.documents.search.results import QUERY_THREADS
 from app_framework.documents.storage.attachments import Attachment, attachments_of, check_name
 from app_framework.documents.storage.database_file import Change
 from app_framework.errors import near_matches
-from app_framework.web.bodies import json_response, parts_of
-from app_framework.web.disconnect import PulledResponse
-from app_framework.web.http_headers import client_has
-from app_framework.web.openapi import BINARY as FILE, answers
+from app_framework.web.api_docs.openapi import BINARY as FILE, answers
+from app_framework.web.content.bodies import json_response, parts_of
+from app_framework.web.content.http_headers import client_has
+from app_framework.web.serving.disconnect import PulledResponse
 
 BINARY = "application/octet-stream"
 

@@ -21,11 +21,11 @@ from app_framework.documents.http.replica_routes import ReplicaRoute
 from app_framework.documents.http.requests import NDJSON, Databases, DocumentEntry, Name
 from app_framework.documents.storage.batch import changes_of
 from app_framework.errors import FrameworkError, UserError
+from app_framework.web.api_docs.openapi import BINARY, Problem, about, answers
 from app_framework.web.autowired import REQUEST_CONTEXT
-from app_framework.web.encoding import dumps
-from app_framework.web.openapi import BINARY, Problem, about, answers
+from app_framework.web.content.encoding import dumps
 from app_framework.web.problems import problem_of
-from app_framework.web.request_middleware import RequestContext
+from app_framework.web.serving.request_middleware import RequestContext
 
 BATCH_BYTES = 4 << 20
 """The size after which a transaction ends early."""

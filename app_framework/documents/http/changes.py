@@ -22,10 +22,10 @@ from app_framework.documents.databases import DocumentDatabases
 from app_framework.documents.http.replica_routes import ReplicaRoute
 from app_framework.documents.http.requests import Databases, Name
 from app_framework.documents.model.change_vector import EMPTY, ChangeVector
+from app_framework.web.api_docs.openapi import answers
 from app_framework.web.autowired import Autowired
-from app_framework.web.encoding import dumps
+from app_framework.web.content.encoding import dumps
 from app_framework.web.errors import TooManyFollowedError
-from app_framework.web.openapi import answers
 from app_framework.web.properties import ServerProperties
 
 IDLE_S = 10.0

@@ -24,10 +24,10 @@ from app_framework.documents.storage.batch import changes_of
 from app_framework.documents.transactions.cluster_transactions import ClusterTransactions
 from app_framework.documents.transactions.compare_exchange import TRANSACTION_SIZE_MAX, CompareExchange
 from app_framework.web.access import access_of
+from app_framework.web.api_docs.openapi import answers
 from app_framework.web.autowired import Autowired
+from app_framework.web.content.request_body import JsonBody, RequestBody, parsed
 from app_framework.web.errors import InvalidBodyError
-from app_framework.web.openapi import answers
-from app_framework.web.request_body import JsonBody, RequestBody, parsed
 
 OPERATION_CHARS_MAX = 100
 

@@ -42,13 +42,13 @@ from app_framework.documents.model.versions import Version, Versions
 from app_framework.documents.storage.conflicts import author, common_ancestor, suggested_merge
 from app_framework.documents.storage.database_file import Revision, StoredDocument
 from app_framework.documents.storage.document import METADATA, change_of, check_id, collection_for, time_text
-from app_framework.web.bodies import json_response
-from app_framework.web.disconnect import refuse_without_client
-from app_framework.web.encoding import json_text
+from app_framework.web.api_docs.openapi import about, answers
+from app_framework.web.content.bodies import json_response
+from app_framework.web.content.encoding import json_text
+from app_framework.web.content.request_body import JsonBody, RequestBody, parsed
 from app_framework.web.errors import InvalidBodyError
-from app_framework.web.openapi import about, answers
 from app_framework.web.problems import problem_of
-from app_framework.web.request_body import JsonBody, RequestBody, parsed
+from app_framework.web.serving.disconnect import refuse_without_client
 
 CONFLICTS_MAX = 1_000
 REVISIONS_MAX = 1_000

@@ -31,10 +31,10 @@ from app_framework.documents.http.replica_routes import DatabaseRoute, find_forw
 from app_framework.documents.http.requests import Databases, DeletedName, Name, Object
 from app_framework.documents.placement.record import DatabaseRecord
 from app_framework.web.access import access_of
-from app_framework.web.bodies import json_response
+from app_framework.web.api_docs.openapi import about, answers
+from app_framework.web.content.bodies import json_response
+from app_framework.web.content.request_body import JsonBody, RequestBody
 from app_framework.web.errors import InvalidBodyError
-from app_framework.web.openapi import about, answers
-from app_framework.web.request_body import JsonBody, RequestBody
 
 router = APIRouter(tags=["databases"])
 records = APIRouter(tags=["databases"], route_class=DatabaseRoute)

@@ -45,14 +45,14 @@ from app_framework.documents.storage.batch import FIELDS, changes_of
 from app_framework.documents.storage.database_file import Change, new_key
 from app_framework.documents.storage.document import METADATA, change_of, check_id, document_text
 from app_framework.web.access import access_of
+from app_framework.web.api_docs.openapi import about, answers
 from app_framework.web.autowired import Autowired, Resolver
-from app_framework.web.bodies import json_response
-from app_framework.web.disconnect import refuse_without_client
+from app_framework.web.content.bodies import json_response
+from app_framework.web.content.http_headers import client_has, not_modified
+from app_framework.web.content.request_body import parsed
 from app_framework.web.errors import InvalidBodyError
-from app_framework.web.http_headers import client_has, not_modified
-from app_framework.web.openapi import about, answers
 from app_framework.web.properties import ServerProperties
-from app_framework.web.request_body import parsed
+from app_framework.web.serving.disconnect import refuse_without_client
 
 ENTRY_BYTES_MAX = 64 * 1024
 """A single object up to this size is checked for being the entry of a batch."""

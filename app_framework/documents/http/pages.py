@@ -49,7 +49,7 @@ from app_framework.documents.tasks.ongoing_task import OngoingTasks
 from app_framework.documents.tasks.runner import DatabaseTasks
 from app_framework.web.access import AccessCheck, access_of
 from app_framework.web.autowired import Autowired
-from app_framework.web.encoding import json_text
+from app_framework.web.content.encoding import json_text
 from app_framework.web.errors import NoReplicaAnswersError
 from app_framework.web.pages import json_page, render_page
 from app_framework.web.studio.frame import describe_node

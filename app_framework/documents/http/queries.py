@@ -24,9 +24,9 @@ from app_framework.documents.http.requests import Databases, Name, Object
 from app_framework.documents.model.query import DocumentQuery
 from app_framework.documents.search.results import QUERY_THREADS
 from app_framework.documents.storage.document import time_text
-from app_framework.web.disconnect import PulledResponse, while_connected
-from app_framework.web.encoding import dumps, read_json
-from app_framework.web.openapi import JSON, about, answers
+from app_framework.web.api_docs.openapi import JSON, about, answers
+from app_framework.web.content.encoding import dumps, read_json
+from app_framework.web.serving.disconnect import PulledResponse, while_connected
 
 SCHEMAS = "app_framework.documents.http.schemas"
 

@@ -23,12 +23,12 @@ from app_framework.cluster.http.forwarder import FORWARDED_BY, DatabaseForwarder
 from app_framework.documents.databases import DocumentDatabases
 from app_framework.documents.errors import LostDatabaseError
 from app_framework.documents.placement.record import DatabaseRecord, DatabaseReplica
+from app_framework.web.api_docs.openapi import answers, header
 from app_framework.web.autowired import REQUEST_CONTEXT, Resolver
 from app_framework.web.errors import InvalidBodyError, NoReplicaAnswersError, WrongNodeError
-from app_framework.web.openapi import answers, header
 
 if TYPE_CHECKING:
-    from app_framework.web.request_middleware import RequestContext
+    from app_framework.web.serving.request_middleware import RequestContext
 
 REVISION = "X-Database-Revision"
 """The header with the revision of the record of a database, from which clients see that their topology is old."""

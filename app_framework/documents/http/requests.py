@@ -19,11 +19,11 @@ from app_framework.documents.database import DocumentDatabase, Replicas
 from app_framework.documents.databases import DocumentDatabases
 from app_framework.documents.errors import DocumentTooLargeError
 from app_framework.documents.model.change_vector import EMPTY, ChangeVector
+from app_framework.web.api_docs.openapi import about, header
 from app_framework.web.autowired import Autowired
+from app_framework.web.content.http_headers import values_of
+from app_framework.web.content.request_body import RequestBody, seconds_of
 from app_framework.web.errors import InvalidBodyError
-from app_framework.web.http_headers import values_of
-from app_framework.web.openapi import about, header
-from app_framework.web.request_body import RequestBody, seconds_of
 
 NDJSON = "application/x-ndjson"
 WAIT_S = 15.0

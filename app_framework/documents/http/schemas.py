@@ -5,7 +5,7 @@ from __future__ import annotations
 from pydantic import BaseModel, ConfigDict, Field
 
 from app_framework.documents.model.query import LIMIT, LIMIT_MAX
-from app_framework.web.query_schemas import JSON_FORM, LIST_FORM, SHORT_FORM, Filters, describe_parameters
+from app_framework.web.api_docs.query_schemas import JSON_FORM, LIST_FORM, SHORT_FORM, Filters, describe_parameters
 
 
 class DocumentQuery(BaseModel):

@@ -20,11 +20,11 @@ from app_framework._internal.text.json_text import write
 from app_framework.documents.http.replica_routes import DatabaseRoute, ReplicaRoute
 from app_framework.documents.http.requests import DeletedName, Document, DocumentSelection, Name, text_response
 from app_framework.documents.tasks.subscriptions import BATCH, QUERY_KEYS, SILENCE_S, Subscriptions
+from app_framework.web.api_docs.openapi import about, answers
 from app_framework.web.autowired import REQUEST_CONTEXT, Autowired
-from app_framework.web.bodies import json_response
-from app_framework.web.disconnect import while_connected
-from app_framework.web.openapi import about, answers
-from app_framework.web.request_body import FieldError, JsonBody, RequestBody, Seconds
+from app_framework.web.content.bodies import json_response
+from app_framework.web.content.request_body import FieldError, JsonBody, RequestBody, Seconds
+from app_framework.web.serving.disconnect import while_connected
 
 WAIT_MAX_S = 20.0
 """The longest time that a request waits for documents. It is shorter than the time limit of requests."""

@@ -31,12 +31,12 @@ from app_framework.documents.tasks.record import TaskRecord
 from app_framework.documents.tasks.replication_receiver import check_replica, take_page
 from app_framework.documents.tasks.runner import DatabaseTasks
 from app_framework.web.access import access_of
+from app_framework.web.api_docs.openapi import BINARY as FILE, about, answers
 from app_framework.web.autowired import Autowired
-from app_framework.web.bodies import json_response, parts_of
-from app_framework.web.encoding import read_json
+from app_framework.web.content.bodies import json_response, parts_of
+from app_framework.web.content.encoding import read_json
+from app_framework.web.content.request_body import JsonBody, RequestBody
 from app_framework.web.errors import InvalidBodyError
-from app_framework.web.openapi import BINARY as FILE, about, answers
-from app_framework.web.request_body import JsonBody, RequestBody
 
 PAGE_BYTES_MAX = 512 << 20
 """The largest page of another database. A sender ends a page after 8 million letters, or after one document."""

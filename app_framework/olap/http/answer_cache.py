@@ -228,7 +228,7 @@ class ParsedQuery:
         """
         model = read_state(self.cube)
         if self._seen is None or (model, versions) != self._seen:
-            from app_framework.web.http_headers import tag_of  # slow to import, and not needed at the start
+            from app_framework.web.content.http_headers import tag_of  # slow to import, and not needed at the start
 
             self._seen = model, dict(versions)
             self._tag = tag_of(self.cube.name, model, self._fields, self._seen[1], self.media_type)

@@ -15,10 +15,10 @@ from app_framework.olap import Manager
 from app_framework.olap.query import NAME_CHARS_MAX
 from app_framework.olap.scenarios.local_branches import change_local_branch
 from app_framework.web.access import access_of, note_write, principal_of
+from app_framework.web.api_docs.openapi import JSON, about, answers
 from app_framework.web.autowired import Autowired
-from app_framework.web.encoding import dumps
-from app_framework.web.openapi import JSON, about, answers
-from app_framework.web.request_body import JsonBody, RequestBody
+from app_framework.web.content.encoding import dumps
+from app_framework.web.content.request_body import JsonBody, RequestBody
 
 CubeName = Annotated[str, Path(description="The name of a query cube, or of a cube that is not distributed.")]
 BranchName = Annotated[str, Path(description="The name of a branch.")]

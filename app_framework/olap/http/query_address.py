@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
 from app_framework.olap.scenarios.level import BRANCH_LEVEL
-from app_framework.web.encoding import loads_exact
+from app_framework.web.content.encoding import loads_exact
 from app_framework.web.errors import InvalidBodyError
 
 LISTS = ("measures", "levels", "all-members")

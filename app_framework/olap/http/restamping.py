@@ -10,9 +10,9 @@ from starlette.responses import Response
 
 from app_framework.olap.execution.arrow import replace_metadata
 from app_framework.olap.http.answer_cache import EncodedAnswer
-from app_framework.web.encoding import dumps
-from app_framework.web.http_headers import ARROW, tag_headers
-from app_framework.web.openapi import JSON
+from app_framework.web.api_docs.openapi import JSON
+from app_framework.web.content.encoding import dumps
+from app_framework.web.content.http_headers import ARROW, tag_headers
 
 
 def restamp_answer(answer: EncodedAnswer, versions: Mapping[str, int], tag: str) -> EncodedAnswer:

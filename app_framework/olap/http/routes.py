@@ -35,9 +35,9 @@ from app_framework.olap.scenarios.level import uses_branch_level
 from app_framework.security import Principal, Role
 from app_framework.security.audit import AuditedRead
 from app_framework.web.access import AccessCheck, access_of
+from app_framework.web.api_docs.openapi import BINARY, ETAG, JSON, TEXT, about, answers
 from app_framework.web.autowired import Autowired, Resolver
-from app_framework.web.disconnect import PulledResponse, while_client_stays, while_connected
-from app_framework.web.encoding import (
+from app_framework.web.content.encoding import (
     CELLS_AT_ONCE,
     dump_answer,
     dumps,
@@ -46,8 +46,7 @@ from app_framework.web.encoding import (
     rows_at_once,
     stream_answer,
 )
-from app_framework.web.errors import InvalidBodyError
-from app_framework.web.http_headers import (
+from app_framework.web.content.http_headers import (
     ARROW,
     CSV,
     client_has,
@@ -57,9 +56,10 @@ from app_framework.web.http_headers import (
     tag_of,
     values_of,
 )
-from app_framework.web.openapi import BINARY, ETAG, JSON, TEXT, about, answers
+from app_framework.web.content.request_body import JsonBody, RequestBody
+from app_framework.web.errors import InvalidBodyError
 from app_framework.web.problems import Problem, problem_of
-from app_framework.web.request_body import JsonBody, RequestBody
+from app_framework.web.serving.disconnect import PulledResponse, while_client_stays, while_connected
 
 _logger = logging.getLogger("app_framework.web.routes.cubes")  # the name that `logging.level` knows
 

@@ -17,8 +17,15 @@ from typing_extensions import TypedDict
 
 from app_framework import olap
 from app_framework.olap.http import query_address
-from app_framework.web.openapi import TEXT, Problem, about
-from app_framework.web.query_schemas import JSON_FORM, LIST_FORM, SHORT_FORM, Filters, Scalar, describe_parameters
+from app_framework.web.api_docs.openapi import TEXT, Problem, about
+from app_framework.web.api_docs.query_schemas import (
+    JSON_FORM,
+    LIST_FORM,
+    SHORT_FORM,
+    Filters,
+    Scalar,
+    describe_parameters,
+)
 
 # -- queries -----------------------------------------------------------------------------------------------------------
 

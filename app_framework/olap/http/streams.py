@@ -14,7 +14,7 @@ from app_framework.boot import Lifecycle, Metrics
 from app_framework.errors import UserError
 from app_framework.web.access import principal_of
 from app_framework.web.errors import StoppingError, TooManyFollowedError
-from app_framework.web.server import PHASE as SERVER_PHASE
+from app_framework.web.serving.server import PHASE as SERVER_PHASE
 
 if TYPE_CHECKING:
     from starlette.websockets import WebSocket

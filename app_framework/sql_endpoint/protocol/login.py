@@ -30,7 +30,7 @@ from app_framework.sql_endpoint.protocol.startup import Startup
 from app_framework.sql_endpoint.statement import CheckedStatement, StatementReader
 from app_framework.sql_endpoint.translation.cube_statements import CubeStatements
 from app_framework.web.access import AccessCheck
-from app_framework.web.request_middleware import MiddlewareSettings
+from app_framework.web.serving.request_middleware import MiddlewareSettings
 
 METHOD = "SQL"
 """The value that stands for the method of a request in the audit log."""

@@ -14,7 +14,7 @@ from app_framework.boot import AddressBound, Events, Lifecycle
 from app_framework.security.tls import RenewedCertificate, TlsFiles
 from app_framework.sql_endpoint.errors import INTERRUPTED, TOO_MANY_CONNECTIONS, SqlError
 from app_framework.web.errors import PortInUseError
-from app_framework.web.server import PHASE, bind, in_url
+from app_framework.web.serving.server import PHASE, bind, in_url
 
 if TYPE_CHECKING:  # every node imports this module, and only those that listen need the libraries of the others
     from app_framework.sql_endpoint.protocol.connection import ConnectionList, SqlConnection

@@ -30,7 +30,7 @@ from app_framework.studio.periods.shifts import (
     write_moved,
 )
 from app_framework.studio.periods.trend import choose_grain, describe_trend
-from app_framework.web.request_body import RequestBody
+from app_framework.web.content.request_body import RequestBody
 
 if TYPE_CHECKING:
     from app_framework.olap import Manager

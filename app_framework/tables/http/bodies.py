@@ -12,9 +12,9 @@ from app_framework.tables.access.checks import BODY_BYTES_MAX, OPERATIONS_MAX, T
 from app_framework.tables.errors import TableSettingsError
 from app_framework.tables.operations import mistake_in_key
 from app_framework.tables.record import TableSettings
-from app_framework.web.encoding import loads_exact
+from app_framework.web.content.encoding import loads_exact
+from app_framework.web.content.request_body import FieldError, RequestBody, Seconds
 from app_framework.web.errors import InvalidBodyError
-from app_framework.web.request_body import FieldError, RequestBody, Seconds
 
 PARTITIONS_MAX = 1_024
 COPIES_MAX = 100

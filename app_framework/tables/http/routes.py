@@ -48,13 +48,13 @@ from app_framework.tables.operations import KEY_BYTES_MAX, EntryRow
 from app_framework.tables.streams import Stream
 from app_framework.tables.summary import summary_of
 from app_framework.web.access import access_of
+from app_framework.web.api_docs.openapi import BINARY, answers
 from app_framework.web.autowired import Autowired
-from app_framework.web.bodies import json_response
-from app_framework.web.encoding import dumps, json_text, read_body, read_json
+from app_framework.web.content.bodies import json_response
+from app_framework.web.content.encoding import dumps, json_text, read_body, read_json
+from app_framework.web.content.request_body import JsonBody, parsed
 from app_framework.web.errors import InvalidBodyError
-from app_framework.web.openapi import BINARY, answers
 from app_framework.web.problems import Mistake, Problem
-from app_framework.web.request_body import JsonBody, parsed
 
 BYTES = "application/octet-stream"
 CONTENT_PARAMETERS = ("expiresIn", "expiresAt", "tags")

@@ -26,7 +26,7 @@ from app_framework.testing.simulation.event_loop import variables_of
 from app_framework.web.app import WebApp
 from app_framework.web.application.paths import on_management_port
 from app_framework.web.properties import ManagementServerProperties, ServerProperties
-from app_framework.web.server import WebServer
+from app_framework.web.serving.server import WebServer
 
 if TYPE_CHECKING:
     from app_framework.testing.clusters.simulated_cluster import SimulatedCluster

@@ -15,14 +15,14 @@ from fastapi.openapi.utils import get_openapi
 from starlette.routing import BaseRoute
 
 from app_framework.security import ANYONE
+from app_framework.web.api_docs.openapi import SECURITY_SCHEMES, Access, complete
 from app_framework.web.application.paths import strip_types
 from app_framework.web.application.route_tree import OwnRoute
-from app_framework.web.openapi import SECURITY_SCHEMES, Access, complete
 from app_framework.web.routing import open_all
 
 if TYPE_CHECKING:
     from app_framework.web.application.ownership import Owners
-    from app_framework.web.request_middleware import MiddlewareSettings
+    from app_framework.web.serving.request_middleware import MiddlewareSettings
 
 Schema = dict[str, Any]
 

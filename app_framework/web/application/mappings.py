@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from fastapi import FastAPI
 
     from app_framework.web.application.ownership import Owners
-    from app_framework.web.request_middleware import MiddlewareSettings
+    from app_framework.web.serving.request_middleware import MiddlewareSettings
 
 
 def describe_routes(api: FastAPI, owners: Owners, settings: MiddlewareSettings) -> Iterator[RouteMapping]:

@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from app_framework.boot import ApplicationContext
     from app_framework.web.application.guards import GroupGuard
     from app_framework.web.application.route_tree import OwnRoute, RouteTree
-    from app_framework.web.cors import CorsPolicy
+    from app_framework.web.serving.cors import CorsPolicy
 
 _logger = logging.getLogger(__name__)
 

@@ -17,7 +17,7 @@ from starlette.types import Scope
 from app_framework.security.access_rules import WEBSOCKET
 from app_framework.web.application.guards import GroupGuard, guards_of
 from app_framework.web.application.sources import WebSources, layers_of
-from app_framework.web.cors import CorsPolicy, MiddlewareCors
+from app_framework.web.serving.cors import CorsPolicy, MiddlewareCors
 
 
 @dataclass(frozen=True, slots=True, eq=False)

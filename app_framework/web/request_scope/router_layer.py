@@ -18,7 +18,7 @@ from app_framework.web.application.sources import layers_of
 from app_framework.web.autowired import REQUEST_CONTEXT
 
 if TYPE_CHECKING:
-    from app_framework.web.request_middleware import RequestContext
+    from app_framework.web.serving.request_middleware import RequestContext
 
 
 def wrap_routers(router: Router) -> None:

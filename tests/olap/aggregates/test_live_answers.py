@@ -19,7 +19,7 @@ from app_framework.olap.autoconfigure import OlapAutoConfiguration
 from app_framework.olap.http.answer_cache import AnswerCache
 from app_framework.testing import Client, ContextRunner, DistributionTestHelper
 from app_framework.web.autoconfigure import WebAutoConfiguration
-from app_framework.web.http_headers import ARROW
+from app_framework.web.content.http_headers import ARROW
 from tests.olap.aggregates.live_shop import COLUMNS, DIMENSIONS, LEVELS, MEASURES, REFERENCES, TABLES, LiveShop
 
 SEEDS = [0, 1, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(2, 100))]

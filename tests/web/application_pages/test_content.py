@@ -18,7 +18,7 @@ from app_framework import Lazy, component, scheduled
 from app_framework.boot import Endpoint, EndpointRequest, EndpointResponse
 from app_framework.testing import Client, ContextRunner
 from app_framework.web import Autowired, requires
-from app_framework.web.guard import PREFIX_HEADER
+from app_framework.web.serving.guard import PREFIX_HEADER
 from app_framework.web.studio.application.section import BASE, PAGES
 
 OPEN = {"management.endpoints.web.exposure.include": "*", "management.endpoint.env.show-values": "always"}

@@ -15,7 +15,7 @@ from starlette.routing import Match, Route
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from app_framework.web.problems import ProblemPages
-from app_framework.web.request_middleware import MiddlewareSettings, RequestMiddleware
+from app_framework.web.serving.request_middleware import MiddlewareSettings, RequestMiddleware
 
 
 class LaterApi:

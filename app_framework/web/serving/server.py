@@ -30,9 +30,9 @@ from app_framework.web.errors import AddressUnavailableError, PortInUseError
 if TYPE_CHECKING:
     from starlette.types import ASGIApp, Receive, Scope, Send
 
-    from app_framework.web.uvicorn_server import OwnedUvicorn
+    from app_framework.web.serving.uvicorn_server import OwnedUvicorn
 
-_logger = logging.getLogger(__name__)
+_logger = logging.getLogger("app_framework.web.server")  # the name that users configure
 
 LOOPBACK = "127.0.0.1"
 MANAGEMENT_SECTION = "management.server"
@@ -115,7 +115,7 @@ class WebServer(Lifecycle):
             PortInUseError: if another process uses the port.
             TlsFileError: if the certificate cannot be used.
         """
-        from app_framework.web.uvicorn_server import HeadLimits, owned
+        from app_framework.web.serving.uvicorn_server import HeadLimits, owned
 
         tls = RenewedCertificate(self._tls).context if self._tls is not None else None
         nodes = RenewedCertificate(self._nodes).context if self._nodes is not None else None

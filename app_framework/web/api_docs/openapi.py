@@ -28,9 +28,9 @@ from typing_extensions import TypedDict
 from app_framework.boot.decorators import mark, mark_of
 from app_framework.security import ANYONE
 from app_framework.security.access_rules import Needs
-from app_framework.web.guard import SAFE_METHODS
+from app_framework.web.content.request_body import BodyReader, RequestBody
 from app_framework.web.problems import CODES, PROBLEM_JSON, Facts
-from app_framework.web.request_body import BodyReader, RequestBody
+from app_framework.web.serving.guard import SAFE_METHODS
 
 F = TypeVar("F", bound=Callable[..., Any])
 

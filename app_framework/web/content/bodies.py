@@ -8,8 +8,8 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from app_framework.web.autowired import REQUEST_CONTEXT
-from app_framework.web.encoding import dumps
-from app_framework.web.request_middleware import RequestContext
+from app_framework.web.content.encoding import dumps
+from app_framework.web.serving.request_middleware import RequestContext
 
 
 async def parts_of(request: Request) -> AsyncIterator[bytes]:

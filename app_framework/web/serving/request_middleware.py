@@ -63,24 +63,24 @@ from app_framework.web.errors import (
     StoppingError,
     UnsupportedMediaTypeError,
 )
-from app_framework.web.guard import SAFE_METHODS, RequestGuard
 from app_framework.web.logins.guarded_socket import GuardedSocket
 from app_framework.web.problems import Problem, explained, problem_of, refuse_websocket
 from app_framework.web.request_scope.scoped_answer import ScopedAnswer
 from app_framework.web.request_scope.time_limits import TimeLimits
-from app_framework.web.server import OpenRequests
+from app_framework.web.serving.guard import SAFE_METHODS, RequestGuard
+from app_framework.web.serving.server import OpenRequests
 
 if TYPE_CHECKING:
     from starlette.middleware import Middleware
     from starlette.responses import Response
 
     from app_framework.web.application.login import ApplicationLogin
-    from app_framework.web.cors import CorsPolicy
     from app_framework.web.exception_handlers import ExceptionHandlers
-    from app_framework.web.guard import ForwardedHeaders
+    from app_framework.web.serving.cors import CorsPolicy
+    from app_framework.web.serving.guard import ForwardedHeaders
 
 _access = logging.getLogger("app_framework.web.access")
-_logger = logging.getLogger(__name__)
+_logger = logging.getLogger("app_framework.web.request_middleware")  # the name that users configure
 
 UNANSWERED = 499
 """The status in log and metrics if the client disconnected before the answer."""

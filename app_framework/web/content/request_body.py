@@ -29,7 +29,7 @@ from starlette.requests import Request
 
 from app_framework.boot.config.properties import parse_duration
 from app_framework.errors import near_matches
-from app_framework.web.encoding import dumps, loads, read_body, read_json
+from app_framework.web.content.encoding import dumps, loads, read_body, read_json
 from app_framework.web.errors import InvalidBodyError
 
 T = TypeVar("T")

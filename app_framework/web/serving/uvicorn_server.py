@@ -24,7 +24,7 @@ from uvicorn.server import ServerState
 
 from app_framework.web.problems import Problem
 
-_logger = logging.getLogger(__name__)
+_logger = logging.getLogger("app_framework.web.uvicorn_server")  # the name that users configure
 
 TLS_RECORD = b"\x16"
 """The first byte of an encrypted connection. No HTTP request begins with it."""

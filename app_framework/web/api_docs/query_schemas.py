@@ -8,7 +8,7 @@ from typing import Annotated, Any
 from pydantic import BaseModel
 from typing_extensions import TypeAliasType, TypedDict
 
-from app_framework.web.openapi import TEXT, about
+from app_framework.web.api_docs.openapi import TEXT, about
 
 Scalar = str | float | bool | None
 Not = TypedDict("Not", {"not": Any})

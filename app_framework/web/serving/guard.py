@@ -22,7 +22,7 @@ from app_framework.web.errors import ForeignRequestError
 if TYPE_CHECKING:
     from starlette.types import Scope
 
-    from app_framework.web.cors import CorsPolicy
+    from app_framework.web.serving.cors import CorsPolicy
 
 SAFE_METHODS = frozenset({"GET", "HEAD", "OPTIONS", "TRACE"})
 _DEFAULT_PORTS = {"http": 80, "https": 443}

@@ -1,0 +1,4 @@
+"""The OpenAPI documentation of a node.
+
+Start reading at `openapi.py`.
+"""
