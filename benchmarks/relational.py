@@ -15,9 +15,9 @@ from sqlalchemy import make_url
 
 from app_framework.database import Database, Table
 from app_framework.sql import DatabaseSettings, SqlDatabase
+from app_framework.sql.copying.table_feed import SqlTableFeed
+from app_framework.sql.copying.tables import create_query
 from app_framework.sql.database import read_address
-from app_framework.sql.table_feed import SqlTableFeed
-from app_framework.sql.tables import create_query
 from app_framework.testing import postgres
 from benchmarks.comparison import Case, Target
 

@@ -42,12 +42,12 @@ if TYPE_CHECKING:
 
     from app_framework.database.database import Database
     from app_framework.sql.backup import ListedFile
+    from app_framework.sql.copying.tables import SqlTableQueries, SqlTables
     from app_framework.sql.database import SqlDatabase
     from app_framework.sql.errors import MigrationError, MissingMigrationsError
     from app_framework.sql.health import SqlHealth, SqlTablesEndpoint, SqlTablesHealth
     from app_framework.sql.migrations import Migrations
     from app_framework.sql.session_classes import AsyncModelSession, ModelSession
-    from app_framework.sql.tables import SqlTableQueries, SqlTables
     from app_framework.sql.transactions import RequestTransaction
 
 if not TYPE_CHECKING:
@@ -270,7 +270,7 @@ class SqlAutoConfiguration:
         self, databases: dict[str, SqlDatabase], environment: Environment, models: list[MetaData]
     ) -> SqlTableQueries:
         """The queries that tables of the analytic database copy."""
-        from app_framework.sql.tables import SqlTableQueries
+        from app_framework.sql.copying.tables import SqlTableQueries
 
         settings = environment.bind(SqlProperties).by_name
         migrated = [name for name, each in settings.items() if each.migrate == "on-start"]
@@ -281,18 +281,18 @@ class SqlAutoConfiguration:
     @bean(on_condition(copies_queries), on_component("app_framework.database.database:Database"))
     def sql_tables(self, queries: SqlTableQueries, database: Database, properties: SqlProperties) -> SqlTables:
         """The tables of the analytic database that copy queries."""
-        from app_framework.sql.tables import SqlTables
+        from app_framework.sql.copying.tables import SqlTables
 
         return SqlTables(queries.feeds(database, properties.keep_changes.total_seconds()))
 
-    @bean(on_component("app_framework.sql.tables:SqlTables"))
+    @bean(on_component("app_framework.sql.copying.tables:SqlTables"))
     def sql_tables_health(self, tables: SqlTables) -> SqlTablesHealth:
         """Report whether the tables get changes."""
         from app_framework.sql.health import SqlTablesHealth
 
         return SqlTablesHealth(tables.feeds)
 
-    @bean(on_component("app_framework.sql.tables:SqlTables"))
+    @bean(on_component("app_framework.sql.copying.tables:SqlTables"))
     def sql_tables_endpoint(self, tables: SqlTables) -> SqlTablesEndpoint:
         """The actuator endpoint ``sql``."""
         from app_framework.sql.health import SqlTablesEndpoint

@@ -12,8 +12,8 @@ from sqlalchemy import Connection
 from sqlalchemy.orm import Session
 
 from app_framework.boot.deferred_calls import PendingCall
+from app_framework.sql.dialects.postgresql import refuse_aborted
 from app_framework.sql.errors import AbortedTransactionError, EndedTransactionError, TransactionError
-from app_framework.sql.postgresql import refuse_aborted
 from app_framework.sql.savepoints import DATABASE, FollowedSession, Savepoint
 
 ROLLED_BACK_BY = "app_framework.rolled_back_by"

@@ -22,18 +22,18 @@ from sqlalchemy.orm import Session, sessionmaker
 from sqlalchemy.pool import AsyncAdaptedQueuePool, PoolProxiedConnection
 
 from app_framework._internal.files.cuttable_sqlite import CuttableConnection
-from app_framework.sql import mysql
 from app_framework.sql.connection_guard import GUARD
+from app_framework.sql.copying.sqlite_source import require_file
+from app_framework.sql.dialects import mysql
+from app_framework.sql.dialects.postgresql import refuse_aborted_commits
+from app_framework.sql.dialects.postgresql_address import convert_for_libpq, split_parameters
+from app_framework.sql.dialects.sqlite import READ_ONLY, WRITES_FIRST as WRITES_FIRST, SqliteFile
+from app_framework.sql.dialects.switchover import CONNECTION_AGE_S_MAX, ServerRole
 from app_framework.sql.errors import NoFreeConnectionError, TransactionError, UnreachableDatabaseError
-from app_framework.sql.postgresql import refuse_aborted_commits
-from app_framework.sql.postgresql_address import convert_for_libpq, split_parameters
 from app_framework.sql.savepoints import DATABASE, FollowedSession, count_write
 from app_framework.sql.session import SharedSession
 from app_framework.sql.session_classes import AsyncModelSession
 from app_framework.sql.session_makers import AsyncSessionMaker, SessionMaker
-from app_framework.sql.sqlite import READ_ONLY, WRITES_FIRST as WRITES_FIRST, SqliteFile
-from app_framework.sql.sqlite_source import require_file
-from app_framework.sql.switchover import CONNECTION_AGE_S_MAX, ServerRole
 from app_framework.sql.transactions import Transaction, note_commit
 from app_framework.sql.waiting import spare_thread
 

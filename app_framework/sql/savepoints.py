@@ -13,7 +13,7 @@ from sqlalchemy import Connection, Executable, event
 from sqlalchemy.orm import Session, SessionTransaction
 from typing_extensions import override
 
-from app_framework.sql.postgresql import refuse_aborted
+from app_framework.sql.dialects.postgresql import refuse_aborted
 
 if TYPE_CHECKING:
     ModelSession = Session

@@ -109,7 +109,7 @@ def fresh_database(address: str) -> Iterator[str]:
     from sqlalchemy import create_engine, text
 
     from app_framework.sql.database import read_address
-    from app_framework.sql.postgresql_address import split_parameters
+    from app_framework.sql.dialects.postgresql_address import split_parameters
 
     url = read_address(address)
     name = f"test_{secrets.token_hex(8)}"
@@ -182,7 +182,7 @@ class _RolledBack(ContextDecorator):
             )
         self._databases = context.all(SqlDatabase)
         self._watches = ExitStack()
-        feeds = [feed for each in self._find_all("app_framework.sql.tables:SqlTables") for feed in each.feeds]
+        feeds = [feed for each in self._find_all("app_framework.sql.copying.tables:SqlTables") for feed in each.feeds]
         try:
             for each in self._databases:
                 own = [feed for feed in feeds if feed.source_name["database"] == each.settings.section]

@@ -14,7 +14,7 @@ from app_framework.boot.deferred_calls import CURRENT_WORK
 
 if TYPE_CHECKING:
     from app_framework.sql import SqlDatabase
-    from app_framework.sql.table_feed import SqlTableFeed
+    from app_framework.sql.copying.table_feed import SqlTableFeed
 
 _logger = logging.getLogger(__name__)
 _WRITE = re.compile(

@@ -13,7 +13,7 @@ import pytest
 from app_framework import Application
 from app_framework.client import AnswerWarning, AsyncCubes
 from app_framework.documents.tasks import table_feed as document_feed
-from app_framework.sql import table_feed as sql_feed
+from app_framework.sql.copying import table_feed as sql_feed
 from tests.docs.conftest import announce
 
 pytestmark = pytest.mark.slow

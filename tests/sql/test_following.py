@@ -21,15 +21,16 @@ from sqlalchemy.pool import NullPool
 
 from app_framework.boot import ApplicationContext, Health, Status
 from app_framework.database import Database, Insert
-from app_framework.sql import Migrations, follow, table_feed, unfollow
+from app_framework.sql import Migrations, follow, unfollow
 from app_framework.sql.autoconfigure import SqlAutoConfiguration
+from app_framework.sql.copying import table_feed
+from app_framework.sql.copying.table_query import PostgresQuery
+from app_framework.sql.copying.tables import SqlTables
 from app_framework.sql.database import read_address
 from app_framework.sql.following import feed as following_feed
 from app_framework.sql.following.checksum import ChecksumQueries
 from app_framework.sql.following.feed import FollowingFeed
 from app_framework.sql.health import SqlTablesHealth
-from app_framework.sql.table_query import PostgresQuery
-from app_framework.sql.tables import SqlTables
 from app_framework.testing import ContextRunner, fresh_database
 from tests.examples import sample
 from tests.sql.replication import run_server

@@ -12,8 +12,8 @@ from app_framework.database import autoconfigure
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.olap.autoconfigure import OlapAutoConfiguration
 from app_framework.sql.autoconfigure import SqlAutoConfiguration
+from app_framework.sql.copying.tables import SqlTables
 from app_framework.sql.database import read_address
-from app_framework.sql.tables import SqlTables
 from app_framework.testing import Client, ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
 from tests.sql.conftest import MARIADB

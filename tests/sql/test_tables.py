@@ -25,12 +25,13 @@ from app_framework.database import Database, autoconfigure
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.database.errors import IncompleteTableError
 from app_framework.database.feeding import row_copy
-from app_framework.sql import Migrations, follow, table_feed, unfollow
+from app_framework.sql import Migrations, follow, unfollow
 from app_framework.sql.autoconfigure import SqlAutoConfiguration
+from app_framework.sql.copying import table_feed
+from app_framework.sql.copying.tables import SqlTables
 from app_framework.sql.database import read_address
 from app_framework.sql.following.records import remove_old_records
 from app_framework.sql.health import SqlHealth, SqlTablesHealth
-from app_framework.sql.tables import SqlTables
 from app_framework.testing import ContextRunner, fresh_database
 from app_framework.testing.sql import PostgresServer
 from tests.examples import sample
@@ -494,8 +495,8 @@ def test_a_node_works_without_the_server_and_continues_when_it_returns(
 KILLED = """
 import os, signal, sys, time
 from app_framework.database.feeding import row_copy
-from app_framework.sql.table_feed import SqlTableFeed
-from app_framework.sql.tables import SqlTables
+from app_framework.sql.copying.table_feed import SqlTableFeed
+from app_framework.sql.copying.tables import SqlTables
 from tests.sql.test_tables import copying
 
 row_copy.PIECE = 100

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.quoting import quote
 from app_framework.database.model.schema import TableSchema
-from app_framework.sql.table_query import QueryColumn
+from app_framework.sql.copying.table_query import QueryColumn
 
 
 @dataclass(frozen=True, slots=True)

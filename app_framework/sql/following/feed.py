@@ -19,6 +19,8 @@ from app_framework.database.errors import EngineError
 from app_framework.database.feeding.row_copy import KEYS_MAX
 from app_framework.database.model.changes import Delete
 from app_framework.database.model.keys import with_keys
+from app_framework.sql.copying.table_feed import SqlTableFeed
+from app_framework.sql.copying.table_query import OutdatedSnapshotError, PostgresQuery, SourceUnavailableError
 from app_framework.sql.following.catalogue import Recording, quote_table, read_fingerprint, read_recording
 from app_framework.sql.following.checksum import write_checksums
 from app_framework.sql.following.records import (
@@ -29,8 +31,6 @@ from app_framework.sql.following.records import (
     read_position,
     remove_old_records,
 )
-from app_framework.sql.table_feed import SqlTableFeed
-from app_framework.sql.table_query import OutdatedSnapshotError, PostgresQuery, SourceUnavailableError
 
 _logger = logging.getLogger(__name__)
 

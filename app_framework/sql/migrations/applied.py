@@ -16,8 +16,8 @@ import sqlalchemy as sa
 from alembic.script import Script
 from sqlalchemy.exc import DBAPIError
 
-from app_framework.sql.mysql import read_error_number
-from app_framework.sql.postgresql import is_in_transaction
+from app_framework.sql.dialects.mysql import read_error_number
+from app_framework.sql.dialects.postgresql import is_in_transaction
 
 VERSION_TABLE = "alembic_version"
 APPLIED_TABLE = "af_migrations"

@@ -20,9 +20,9 @@ from typing import Any
 from sqlalchemy import Connection, event
 from sqlalchemy.util import await_only
 
-from app_framework.sql import mysql
+from app_framework.sql.dialects import mysql
+from app_framework.sql.dialects.postgresql import is_in_transaction
 from app_framework.sql.errors import MigrationError
-from app_framework.sql.postgresql import is_in_transaction
 from app_framework.sql.savepoints import COMMENTS
 
 _logger = getLogger(__name__)

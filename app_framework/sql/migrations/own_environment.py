@@ -20,13 +20,13 @@ import alembic.context
 from alembic.runtime.migration import MigrationContext
 from sqlalchemy import URL, Connection, Engine, event
 
+from app_framework.sql.dialects.mysql import convert_for_pymysql
+from app_framework.sql.dialects.postgresql_address import SERVER_CHOICE, convert_for_libpq, has_open_choice
+from app_framework.sql.dialects.sqlite import READS
 from app_framework.sql.errors import MigrationError
 from app_framework.sql.migrations.applied import APPLIED_TABLE
 from app_framework.sql.migrations.lock_waits import LockWaits
 from app_framework.sql.migrations.reflection import OUTBOX_TABLES
-from app_framework.sql.mysql import convert_for_pymysql
-from app_framework.sql.postgresql_address import SERVER_CHOICE, convert_for_libpq, has_open_choice
-from app_framework.sql.sqlite import READS
 
 ADVICE = 'Let env.py connect to context.config.get_main_option("sqlalchemy.url")'
 

@@ -25,8 +25,8 @@ from sqlalchemy import Column, Connection, MetaData, create_engine, event, inspe
 from sqlalchemy.exc import DBAPIError, SQLAlchemyError
 
 from app_framework.errors import ServiceUnavailableError
-from app_framework.sql import mysql
 from app_framework.sql.database import WRITES_FIRST, SqlDatabase, convert_to_blocking, has_blocking_driver
+from app_framework.sql.dialects import mysql
 from app_framework.sql.errors import MigrationError, MissingMigrationsError
 from app_framework.sql.following.triggers import upgrade_triggers
 from app_framework.sql.migrations.applied import APPLIED_TABLE, AppliedMigrations, lacks_privilege

@@ -8,7 +8,7 @@ import pytest
 from app_framework import Application
 from app_framework.errors import ServiceUnavailableError
 from app_framework.olap import CubeQuery, Manager
-from app_framework.sql.table_feed import SqlTableFeed
+from app_framework.sql.copying.table_feed import SqlTableFeed
 from tests.distribution.placement.test_placed_cubes import ORDERS, TOTAL, ask, rows, shop, sql  # noqa: F401
 
 pytestmark = pytest.mark.slow

@@ -14,12 +14,12 @@ from sqlalchemy.exc import DBAPIError
 from sqlalchemy.pool import ConnectionPoolEntry
 
 from app_framework.sql.checkpoints import ROLLED_BACK_BY, refuse_rolled_back
+from app_framework.sql.dialects.mysql_statements import Effect, read_effect, read_keyword
+from app_framework.sql.dialects.sqlite import READ_ONLY
 from app_framework.sql.errors import TransactionError
-from app_framework.sql.mysql_statements import Effect, read_effect, read_keyword
 from app_framework.sql.savepoints import _USERS
-from app_framework.sql.sqlite import READ_ONLY
 
-_logger = getLogger(__name__)
+_logger = getLogger("app_framework.sql.mysql")  # the name that users configure
 
 SYSTEMS = ("mysql", "mariadb")
 """The names of the dialects."""

@@ -12,8 +12,8 @@ from typing_extensions import override
 
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.quoting import literal, quote
+from app_framework.sql.copying.table_query import DescribedQuery, QueryColumn
 from app_framework.sql.database import SqlDatabase
-from app_framework.sql.table_query import DescribedQuery, QueryColumn
 
 _UUID = QueryColumn(DataType.parse("uuid"))
 

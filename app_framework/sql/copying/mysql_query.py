@@ -18,7 +18,7 @@ from app_framework.database.errors import InvalidRowsError, RowProblem
 from app_framework.database.model.datatype import VARCHAR, DataType
 from app_framework.database.model.schema import TableSchema
 from app_framework.errors import ServiceUnavailableError
-from app_framework.sql.table_query import (
+from app_framework.sql.copying.table_query import (
     BYTES,
     DescribedQuery,
     MissingColumnError,

@@ -23,10 +23,10 @@ from app_framework.database.feeding.table_feed import RETRY_S, TableFeed
 from app_framework.database.model.changes import Change, Condition, Delete
 from app_framework.database.model.quoting import quote
 from app_framework.errors import ServiceUnavailableError
-from app_framework.sql.copy_failures import describe_obstacle
-from app_framework.sql.table_query import OutdatedSnapshotError, TableQuery
+from app_framework.sql.copying.copy_failures import describe_obstacle
+from app_framework.sql.copying.table_query import OutdatedSnapshotError, TableQuery
 
-_logger = logging.getLogger(__name__)
+_logger = logging.getLogger("app_framework.sql.table_feed")  # the name that users configure
 
 RETRY_MAX_S = 60.0
 """The longest pause after a failure. It doubles with each one."""

@@ -11,8 +11,8 @@ import sqlite3
 
 from app_framework.database.errors import InvalidRowsError
 from app_framework.database.model.schema import TableSchema
-from app_framework.sql.mysql import read_error_number
-from app_framework.sql.table_query import MissingColumnError, SourceUnavailableError
+from app_framework.sql.copying.table_query import MissingColumnError, SourceUnavailableError
+from app_framework.sql.dialects.mysql import read_error_number
 
 _NO_TABLE = "a table of the query does not exist"
 _NO_COLUMN = "a column of the query does not exist"

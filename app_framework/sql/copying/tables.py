@@ -20,16 +20,10 @@ from app_framework.database.model.schema import Table
 from app_framework.database.model.table_queries import TableQueries
 from app_framework.database.properties import SourceProperties
 from app_framework.errors import near_matches
-from app_framework.sql import mysql
-from app_framework.sql.database import SqlDatabase, convert_to_blocking, has_blocking_driver
-from app_framework.sql.following.catalogue import Recording, quote_table, read_recording
-from app_framework.sql.following.feed import FollowingFeed, FollowSettings
-from app_framework.sql.following.triggers import upgrade_triggers
-from app_framework.sql.mysql_query import MysqlQuery
-from app_framework.sql.properties import MAIN
-from app_framework.sql.sqlite_query import SqliteQuery
-from app_framework.sql.table_feed import SqlTableFeed
-from app_framework.sql.table_query import (
+from app_framework.sql.copying.mysql_query import MysqlQuery
+from app_framework.sql.copying.sqlite_query import SqliteQuery
+from app_framework.sql.copying.table_feed import SqlTableFeed
+from app_framework.sql.copying.table_query import (
     NO_TYPE,
     PlainQuery,
     PostgresQuery,
@@ -37,8 +31,14 @@ from app_framework.sql.table_query import (
     SourceUnavailableError,
     TableQuery,
 )
+from app_framework.sql.database import SqlDatabase, convert_to_blocking, has_blocking_driver
+from app_framework.sql.dialects import mysql
+from app_framework.sql.following.catalogue import Recording, quote_table, read_recording
+from app_framework.sql.following.feed import FollowingFeed, FollowSettings
+from app_framework.sql.following.triggers import upgrade_triggers
+from app_framework.sql.properties import MAIN
 
-_logger = logging.getLogger(__name__)
+_logger = logging.getLogger("app_framework.sql.tables")  # the name that users configure
 
 _QUERIES: dict[str, type[TableQuery]] = {
     "postgresql": PostgresQuery,

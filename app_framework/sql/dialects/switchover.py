@@ -20,12 +20,12 @@ from sqlalchemy.engine import ExceptionContext
 from sqlalchemy.exc import DisconnectionError
 from sqlalchemy.pool import ConnectionPoolEntry
 
-from app_framework.sql import mysql
+from app_framework.sql.dialects import mysql
+from app_framework.sql.dialects.postgresql_address import LOST_SERVER, SERVER_CHOICE, has_open_choice
+from app_framework.sql.dialects.sqlite import READ_ONLY
 from app_framework.sql.errors import ReadOnlyDatabaseError
-from app_framework.sql.postgresql_address import LOST_SERVER, SERVER_CHOICE, has_open_choice
-from app_framework.sql.sqlite import READ_ONLY
 
-_logger = getLogger(__name__)
+_logger = getLogger("app_framework.sql.switchover")  # the name that users configure
 
 CHECK_EVERY_S = 1.0
 READ_ONLY_AGE_S_MAX = 30.0

@@ -1,0 +1,1 @@
+"""The differences between PostgreSQL, MySQL and SQLite in addresses, transactions and switchovers."""
