@@ -131,7 +131,7 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
 def pytest_assertrepr_compare(op: str, left: object, right: object) -> list[str] | None:
     """Show the differences between two answers."""
     # If the test compares answers, this module is already imported.
-    results = sys.modules.get("app_framework.testing.results")
+    results = sys.modules.get("app_framework.testing.cubes.results")
     return None if results is None else cast("list[str] | None", results.explain_comparison(op, left, right))
 
 
@@ -163,7 +163,7 @@ def distribution(
 
     marker = request.node.get_closest_marker("distribution")
     if marker is not None and "nats" in marker.args:
-        from app_framework.testing.real_distribution import RealDistribution
+        from app_framework.testing.cubes.real_distribution import RealDistribution
 
         folder = request.getfixturevalue("tmp_path_factory").mktemp("nodes")
         with RealDistribution(folder) as helper:

@@ -2,7 +2,7 @@
 
 from app_framework.olap import CubeQuery
 from app_framework.security.cube_rules import ReadablePart
-from app_framework.testing.results import CubeResult
+from app_framework.testing.cubes.results import CubeResult
 
 REGIONS = {"app": ["region"]}
 RATES = [{"currency": "USD", "since": 0, "rate": 2}, {"currency": "CHF", "since": 0, "rate": 5}]

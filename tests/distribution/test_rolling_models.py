@@ -17,7 +17,7 @@ from app_framework.olap import CubeDefinition, CubeQuery, Manager
 from app_framework.olap.continuous.service import AnswerMessage, ContinuousQueries, FailureMessage
 from app_framework.olap.errors import UnknownLevelError, UnknownMeasureError
 from app_framework.testing import DataNode, DistributionTestHelper, QueryNode
-from app_framework.testing.cube_tester import definition_of
+from app_framework.testing.cubes.cube_tester import definition_of
 from app_framework.testing.virtual_time import until
 from tests.distribution.test_yaml import RUNNER
 

@@ -15,7 +15,7 @@ from app_framework.database import Database, Insert, InvalidRowsError, ModelErro
 from app_framework.olap import CubeDefinition, QueryError
 from app_framework.olap.errors import UnknownCubeError
 from app_framework.testing import CubeTester, ResultMismatchError
-from app_framework.testing.rows import MixedColumnError, column_types
+from app_framework.testing.cubes.rows import MixedColumnError, column_types
 
 ROWS: list[dict[str, object]] = [
     {"city": "Graz", "day": date(2024, 1, 1), "sold": 3, "price": Decimal("2.50")},

@@ -13,7 +13,7 @@ import yaml
 from app_framework.database import Database
 from app_framework.olap import build_cubes
 from app_framework.testing import verify
-from app_framework.testing.yaml_models import read_yaml
+from app_framework.testing.cubes.yaml_models import read_yaml
 from tests.docs.page import ROOT, Block, blocks
 from tests.verify.random_rows import fill
 

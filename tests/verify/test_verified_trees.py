@@ -19,7 +19,7 @@ from app_framework.olap.model.tree import FlatTree
 from app_framework.olap.planner import signs
 from app_framework.security.cube_rules import ReadablePart
 from app_framework.testing import CubeTester, DistributionTestHelper, verify
-from app_framework.testing.verification import WrongAnswerError, waiting
+from app_framework.testing.cubes.verification import WrongAnswerError, waiting
 from app_framework.verify import prove
 from app_framework.verify.proof import DifferentNumberError
 from tests.olap.books import LEVELS, MODEL, SHAPES, Chart, fill

@@ -25,9 +25,9 @@ from app_framework.messaging.memory import MemoryNetwork, TranscriptEntry
 from app_framework.olap.cube import Cube
 from app_framework.olap.model.definition import CubeDefinition
 from app_framework.olap.query import CubeQuery
-from app_framework.testing.results import Asking, CubeResult, build_query
-from app_framework.testing.rows import Rows, row_list
-from app_framework.testing.simulated_node import NodeIsDownError, SimulatedNode
+from app_framework.testing.cubes.results import Asking, CubeResult, build_query
+from app_framework.testing.cubes.rows import Rows, row_list
+from app_framework.testing.cubes.simulated_node import NodeIsDownError, SimulatedNode
 
 if TYPE_CHECKING:
     from app_framework.testing.distribution_helper import DistributionTestHelper

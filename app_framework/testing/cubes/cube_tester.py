@@ -28,8 +28,8 @@ from app_framework.olap.cube import Cube
 from app_framework.olap.errors import UnknownCubeError
 from app_framework.olap.model.definition import CubeDefinition
 from app_framework.olap.modeler import build_cubes
-from app_framework.testing.results import Asking
-from app_framework.testing.rows import Rows, column_types, row_list
+from app_framework.testing.cubes.results import Asking
+from app_framework.testing.cubes.rows import Rows, column_types, row_list
 from app_framework.testing.virtual_time import run_virtually
 
 if TYPE_CHECKING:
@@ -120,7 +120,7 @@ class CubeTester(Asking):
             ConfigurationError, ModelError: if the file has mistakes; the error lists all of them.
             UnknownCubeError: if there is no cube with this name.
         """
-        from app_framework.testing.yaml_models import read_yaml
+        from app_framework.testing.cubes.yaml_models import read_yaml
 
         model = read_yaml(source)
         database = open_inline(model.tables, model.references, None)

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, cast
 
 from app_framework.olap.cube import Cube
 from app_framework.olap.manager import Queryable
-from app_framework.testing.results import Asking
+from app_framework.testing.cubes.results import Asking
 from app_framework.verify import Report, verify as verified
 
 if TYPE_CHECKING:

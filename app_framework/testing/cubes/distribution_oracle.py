@@ -10,13 +10,13 @@ from app_framework.database.model.quoting import quote
 from app_framework.database.model.schema import Table, TableSchema
 from app_framework.database.versions.branches import MASTER
 from app_framework.olap.model.definition import CubeDefinition
-from app_framework.testing.cube_tester import CubeTester, fill, open_inline
+from app_framework.testing.cubes.cube_tester import CubeTester, fill, open_inline
 
 if TYPE_CHECKING:
     from app_framework.database.database import Database
     from app_framework.database.engine.duckdb import Cursor
     from app_framework.database.versions.history import DataView
-    from app_framework.testing.distribution_nodes import DataNode
+    from app_framework.testing.cubes.distribution_nodes import DataNode
 
 Row = dict[str, object]
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
