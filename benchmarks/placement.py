@@ -21,7 +21,7 @@ from app_framework.database import Database, Source, Table
 from app_framework.database.model.parts import Layout, TableParts
 from app_framework.olap import CubeQuery, Manager
 from app_framework.testing import DistributionTestHelper
-from app_framework.testing.cubes.real_distribution import RealDistribution
+from app_framework.testing.real_distribution import RealDistribution
 from benchmarks.comparison import Case
 from benchmarks.facts import Ground
 from benchmarks.query_cubes import CHARTS, DASHBOARD, SALES, _case

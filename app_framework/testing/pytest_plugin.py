@@ -163,7 +163,7 @@ def distribution(
 
     marker = request.node.get_closest_marker("distribution")
     if marker is not None and "nats" in marker.args:
-        from app_framework.testing.cubes.real_distribution import RealDistribution
+        from app_framework.testing.real_distribution import RealDistribution
 
         folder = request.getfixturevalue("tmp_path_factory").mktemp("nodes")
         with RealDistribution(folder) as helper:

@@ -121,7 +121,7 @@ SUB_PACKAGES: dict[str, tuple[str, ...]] = {
         *("builder", "access", "aggregates", "scenarios", "continuous", "partial", "http"),
     ),
     "sql_endpoint": ("syntax", "typing", "limits", "catalogue", "translation", "protocol"),
-    "testing": ("simulation", "clusters"),
+    "testing": ("simulation", "cubes", "clusters"),
 }
 """The stages of the large packages. A sub-package imports only those before it."""
 

@@ -56,7 +56,7 @@ A_START_MAY_NOT_LOAD = {
         for name in ("backup.node", "documents.database", "documents.databases", "tables.keyed_tables")
     ),
     *(f"{PACKAGE}.database.{name}" for name in ("reading.file_table", "parsing.prepared_file", "parsing.spreadsheet")),
-    *(f"{PACKAGE}.web.{name}" for name in ("openapi", "pages", "http_headers")),
+    *(f"{PACKAGE}.web.{name}" for name in ("api_docs.openapi", "pages", "content.http_headers")),
     *(f"{PACKAGE}.{name}.http.routes" for name in ("cluster", "database", "olap")),
     f"{PACKAGE}.studio.pages",
 }
@@ -96,7 +96,7 @@ def test_a_start_loads_nothing_that_only_queries_need() -> None:
     """The sample with every starter, until its server listens."""
     loaded = loaded_by_a_start()
     assert sorted(loaded & A_START_MAY_NOT_LOAD) == []
-    assert {f"{PACKAGE}.olap.cube", f"{PACKAGE}.web.server"} <= loaded
+    assert {f"{PACKAGE}.olap.cube", f"{PACKAGE}.web.serving.server"} <= loaded
 
 
 def test_every_module_of_the_budget_of_a_start_is_there() -> None:
@@ -146,7 +146,7 @@ def test_health_checks_of_a_node_without_own_routes_load_no_fastapi() -> None:
     assert {f"{PACKAGE}.{name}" for name in UNUSED_BY_A_SMALL_NODE} & loaded == set()
 
 
-WEB_START_MODULES_MAX = 199  # the small modules of `_internal.system` are among them
+WEB_START_MODULES_MAX = 207  # empty packages and the small modules of `_internal.system` are among them
 """Each of our modules adds about a millisecond to a start. Before raising this, run the benchmark `web-start`."""
 WEB_START_PACKAGES = {"_internal", "boot", "errors", "security", "web"}
 WEB_START_OTHERS = {
@@ -182,7 +182,7 @@ async def start():
 
 asyncio.run(start())
 """
-FIRST_ANSWER_MODULES_MAX, COMPONENTS_MAX = 567, 140
+FIRST_ANSWER_MODULES_MAX, COMPONENTS_MAX = 575, 140
 """No step of a start is expensive, so these decide its time. Before raising one, run the benchmark `small`."""
 
 

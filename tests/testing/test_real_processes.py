@@ -8,7 +8,7 @@ from decimal import Decimal
 from typing import Any, cast
 from urllib.parse import parse_qs, urlsplit
 
-from app_framework.testing.cubes.real_distribution import RealDistribution, RealNode, RealProcess, cell_set
+from app_framework.testing.real_distribution import RealDistribution, RealNode, RealProcess, cell_set
 
 
 def test_values_have_the_types_of_their_columns() -> None:

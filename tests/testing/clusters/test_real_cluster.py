@@ -9,7 +9,7 @@ import pytest
 
 from app_framework._internal.system.processes import is_running
 from app_framework.testing import DistributionTestHelper, NotOnRealNodesError
-from app_framework.testing.cubes.real_distribution import RealDistribution
+from app_framework.testing.real_distribution import RealDistribution
 from tests.testing.clusters import shop
 
 REAL = [pytest.mark.distribution("nats"), pytest.mark.processes, pytest.mark.acceptance]
