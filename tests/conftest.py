@@ -27,6 +27,8 @@ from hypothesis.internal.conjecture import providers
 from app_framework._internal.engine_reuse import reusing_engines
 from app_framework.security import properties as security
 from app_framework.security.password import Cost
+from app_framework.testing import ContextRunner
+from app_framework.web.autoconfigure import WebAutoConfiguration
 from tests import tools
 from tests.brief_report import BriefReport
 from tests.open_connections import OpenConnections
@@ -69,7 +71,7 @@ ENGINE_REUSE = {
     **dict.fromkeys(("olap", "distribution", "sql_endpoint", "verify"), True),
     **dict.fromkeys(("database", "backup"), False),
 }
-"""By folder. In all others, only the test tools reuse engines, as they do for users."""
+"""By folder. In all others and in the tests of routes, only the test tools reuse engines, as they do for users."""
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -143,8 +145,21 @@ def _collected_garbage() -> Iterator[None]:
 def _reused_engines(request: pytest.FixtureRequest) -> Iterator[None]:
     """Reuse engines where a database only holds the rows. Tests of the database itself open it as production does."""
     folder = next((each.name for each in request.path.parents if each.parent == Path(__file__).parent), "")
-    with reusing_engines(enabled=ENGINE_REUSE[folder]) if folder in ENGINE_REUSE else nullcontext():
+    is_decided = folder in ENGINE_REUSE and request.path.parent.name != "http"
+    with reusing_engines(enabled=ENGINE_REUSE[folder]) if is_decided else nullcontext():
         yield
+
+
+@pytest.fixture(scope="session")
+def web() -> ContextRunner:
+    """An application with only the web starter, which answers in the process."""
+    return ContextRunner(auto=[WebAutoConfiguration]).properties({"server.enabled": False})
+
+
+@pytest.fixture(scope="session")
+def listening() -> ContextRunner:
+    """An application with only the web starter, which listens on a free port."""
+    return ContextRunner(auto=[WebAutoConfiguration]).properties({"server.port": 0})
 
 
 class DocstringExamples:

@@ -14,7 +14,7 @@ import pytest
 
 from tests.acceptance.cluster import Cluster, ClusterNode, cluster, until
 from tests.acceptance.documents import QUICK, create, until_members
-from tests.web.receiver import Receiver, receiving
+from tests.documents.http.receiver import Receiver, receiving
 
 pytestmark = pytest.mark.acceptance
 

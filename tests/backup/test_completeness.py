@@ -15,8 +15,8 @@ from app_framework import component
 from app_framework.errors import ServiceUnavailableError
 from app_framework.messaging import Messages, message, on_message
 from app_framework.sql import transaction
+from tests.documents.http.document_nodes import until
 from tests.storage.damage import SHOP, LoneNode, af, damage, fill, find_refused, read_alarms
-from tests.web.document_nodes import until
 
 pytestmark = pytest.mark.slow
 

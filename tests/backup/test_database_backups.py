@@ -16,7 +16,7 @@ from app_framework.cli.program import program
 from app_framework.tables.file import TableFile
 from app_framework.tables.operations import REQUEST_MARK
 from app_framework.tables.partition import Row
-from tests.web.document_nodes import DocumentCluster, DocumentNode, document_nodes, until
+from tests.documents.http.document_nodes import DocumentCluster, DocumentNode, document_nodes, until
 
 PHOTO, LETTER = b"photo" * 200_000, b"letter" * 100_000
 MEMBERS = ("a", "b")

@@ -19,7 +19,7 @@ from app_framework.web.autoconfigure import WebAutoConfiguration
 from tests.backup.test_cube_backups import WORLD
 from tests.backup.test_database_backups import af, done
 from tests.distribution.test_yaml import CUBES, ROOMS
-from tests.web.document_nodes import DocumentCluster, DocumentNode, document_nodes, until
+from tests.documents.http.document_nodes import DocumentCluster, DocumentNode, document_nodes, until
 
 COLUMNS = {
     "tiny": "tinyint",

@@ -26,7 +26,7 @@ from app_framework.documents.databases import DocumentDatabases
 from app_framework.testing import ContextRunner, DistributionTestHelper
 from tests.acceptance.trouble import free_port
 from tests.backup.test_everything import run
-from tests.web.document_nodes import until
+from tests.documents.http.document_nodes import until
 
 pytestmark = pytest.mark.slow
 

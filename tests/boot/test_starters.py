@@ -91,7 +91,7 @@ def test_fa8_every_broken_starter_is_named_with_the_fix(site: Site, golden: Gold
     with pytest.raises(StarterError) as raised:
         site.discover()
     analysis = starter_failure(raised.value)
-    golden("fa8_starters.txt", analysis.to_text())
+    golden("starters.txt", analysis.to_text())
 
 
 @auto_configuration(after=["beta", "not-installed"])

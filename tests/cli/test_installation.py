@@ -17,8 +17,8 @@ from app_framework import __version__
 from app_framework._internal import installation
 from app_framework._internal.installation import install_command
 from app_framework.cli.project import write_project
+from tests.cli.commands.test_run import DEADLINE_S, node
 from tests.cli.conftest import ROOT
-from tests.cli.test_run import DEADLINE_S, node
 from tests.new_environment import NewEnvironment
 
 MARKS = {"wheels": "dist/", "clone": "./starters", "git": "git+"}

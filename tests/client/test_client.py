@@ -26,9 +26,9 @@ from app_framework.client import (
 from app_framework.client.address import Address, may_follow
 from app_framework.client.topology import TopologyCache
 from app_framework.errors import ServiceUnavailableError
-from tests.web.document_nodes import until
-from tests.web.fake_cluster import FakeCluster
-from tests.web.nodes_in_process import URLS, Network, Node, running
+from tests.cluster.fake_cluster import FakeCluster
+from tests.cluster.nodes_in_process import URLS, Network, Node, running
+from tests.documents.http.document_nodes import until
 
 router = APIRouter()
 

@@ -11,8 +11,8 @@ from starlette.requests import Request
 
 from app_framework.client import Client, MaskReport, UnreachableError
 from app_framework.client.topology import TopologyCache
-from tests.web.fake_cluster import FakeCluster
-from tests.web.nodes_in_process import URLS, Network, running
+from tests.cluster.fake_cluster import FakeCluster
+from tests.cluster.nodes_in_process import URLS, Network, running
 
 router = APIRouter()
 CHANGES: list[tuple[str, object]] = []

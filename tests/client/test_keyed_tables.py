@@ -13,7 +13,7 @@ import pytest
 
 from app_framework.client import Client, ProblemError, connect, node_choice
 from tests.cli.conftest import Af, af, folder, installed  # noqa: F401 - fixtures
-from tests.web.document_nodes import DocumentCluster, document_nodes, until
+from tests.documents.http.document_nodes import DocumentCluster, document_nodes, until
 
 
 @pytest.fixture(scope="module")

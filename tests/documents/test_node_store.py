@@ -17,7 +17,7 @@ from app_framework.documents.errors import UnknownDatabaseError
 from app_framework.documents.node_store import PHASE
 from app_framework.documents.settings import ConflictResolver
 from app_framework.testing import ContextRunner
-from tests.web.document_nodes import DocumentCluster, DocumentNode, document_nodes, until
+from tests.documents.http.document_nodes import DocumentCluster, DocumentNode, document_nodes, until
 
 
 @pytest.fixture(scope="module")

@@ -18,8 +18,8 @@ from app_framework import Application
 from app_framework._internal.files.disk import LostFileError
 from app_framework.boot import Environment
 from app_framework.testing import DistributionTestHelper
+from tests.documents.http.document_nodes import until
 from tests.storage.damage import PATHS, SHOP, WAYS, LoneNode, af, damage, fill, find_command, find_refused, read_alarms
-from tests.web.document_nodes import until
 
 REPLICAS = ("documents/Shop-*/*.db", "tables/prices-*.db")
 BOOKKEEPING = (

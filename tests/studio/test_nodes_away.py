@@ -18,8 +18,8 @@ from app_framework.messaging.memory import MemoryNetwork
 from app_framework.studio.autoconfigure import StudioAutoConfiguration
 from app_framework.testing import ContextRunner
 from tests.chromium import FLAGS, PATH, needs_chromium
-from tests.web.test_distribution_routes import AUTO
-from tests.web.test_partial_answers import DATA_NODE, QUERY_NODE
+from tests.distribution.http.test_partial_answers import DATA_NODE, QUERY_NODE
+from tests.distribution.http.test_routes import AUTO
 
 pytestmark = [pytest.mark.browser, needs_chromium]
 

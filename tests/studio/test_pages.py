@@ -16,8 +16,8 @@ from app_framework.studio.autoconfigure import StudioAutoConfiguration
 from app_framework.studio.views import SharedViews
 from app_framework.testing import Client, ContextRunner
 from app_framework.web.pages import CONTENT_SECURITY_POLICY
+from tests.documents.http.test_access import ROLES, USERS
 from tests.studio.shop import AUTO, MODEL, ROWS
-from tests.web.test_database_access import ROLES, USERS
 
 
 @pytest.fixture(scope="module")

@@ -26,7 +26,7 @@ from app_framework.errors import ServiceUnavailableError
 from app_framework.security.autoconfigure import SecurityAutoConfiguration
 from app_framework.testing import ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
-from tests.web.document_nodes import DocumentCluster, DocumentNode, document_nodes, until
+from tests.documents.http.document_nodes import DocumentCluster, DocumentNode, document_nodes, until
 
 JOHN, DOE = {"Name": "John"}, {"Name": "Doe"}
 

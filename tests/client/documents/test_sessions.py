@@ -14,7 +14,7 @@ from pydantic import BaseModel
 
 from app_framework.client import ConcurrencyError, DocumentExistsError, DocumentStore, ProblemError
 from app_framework.client.documents.errors import DocumentTypeError, SessionError
-from tests.web.document_nodes import DocumentNode, document_nodes
+from tests.documents.http.document_nodes import DocumentNode, document_nodes
 
 
 @dataclass

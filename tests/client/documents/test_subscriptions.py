@@ -17,7 +17,7 @@ from app_framework.client.documents.errors import SessionError
 from app_framework.cluster.errors import NoQuorumError
 from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.documents.node_store import NodeDocumentStore
-from tests.web.document_nodes import DocumentCluster, document_nodes
+from tests.documents.http.document_nodes import DocumentCluster, document_nodes
 
 
 @dataclass
