@@ -1,53 +1,79 @@
 """Lazy names of packages and modules: a name is imported when it is first used (PEP 562).
 
-The imports that type checkers read are the only declaration. As for them, `import Name as Name` exports a name:
-
-    if TYPE_CHECKING:
+    with lazy_exports(globals()):
         from app_framework.olap.cube import Cube as Cube
 
-    if not TYPE_CHECKING:
-        __getattr__, __dir__ = lazy_exports(globals())
-
-A type checker that sees a `__getattr__` accepts every misspelt name, so it is hidden from them.
+These imports are the only declaration. Type checkers take them for ordinary ones, and see no `__getattr__`, which
+would make them accept every misspelt name. Python runs them too, but they only record where each name comes from.
+The module's own code may use these names in annotations. A function that needs one imports it itself.
 """
 
 from __future__ import annotations
 
+import builtins
 import importlib
-import re
-from collections.abc import Callable
-from typing import Any
+import threading
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from types import SimpleNamespace
+from typing import Any, NamedTuple
 
-# Parsing a whole module with `ast` would take a hundred times as long, for each package of every start.
-_BLOCK = re.compile(r"^if TYPE_CHECKING:\n(?:(?: .*)?\n)+", re.MULTILINE)
-_IMPORT = re.compile(r"from ([\w.]+) import (\([^)]*\)|.*)")
-_NAME = re.compile(r"(\w+)(?: as (\w+))?")
-_COMMENT = re.compile(r"#.*")
+_REPLACING_IMPORT = threading.RLock()
 
 
-def lazy_exports(namespace: dict[str, Any]) -> tuple[Callable[[str], object], Callable[[], list[str]]]:
-    """Return the functions `__getattr__` and `__dir__` of a module, and set its `__all__` if it exports names.
+class _Origin(NamedTuple):
+    module: str
+    name: str
+
+
+@contextmanager
+def lazy_exports(namespace: dict[str, Any]) -> Iterator[None]:
+    """Put off each `from module import name` of the block until the name is used. A package exports these names.
 
     Args:
-        namespace: the `globals()` of the module.
+        namespace: the `globals()` of the module. It receives `__getattr__` and `__dir__`, and in a package `__all__`.
 
     >>> from app_framework import olap
     >>> olap.Cube, "Cube" in olap.__all__
     (<class 'app_framework.olap.cube.Cube'>, True)
     """
-    # The loader also reads zip files. Unlike `get_source`, every loader has `get_data`, including that of pytest.
-    source = namespace["__spec__"].loader.get_data(namespace["__file__"].removesuffix("c"))
-    declarations = _COMMENT.sub("", "".join(_BLOCK.findall(source.decode().replace("\r\n", "\n"))))
-    imports = [(module, *each) for module, names in _IMPORT.findall(declarations) for each in _NAME.findall(names)]
-    origins = {alias or name: (module, name) for module, name, alias in imports}
-    if exported := sorted(alias for _, name, alias in imports if alias == name):
-        namespace["__all__"] = exported
+    with _record_imports(namespace):
+        yield
+    origins = {name: namespace.pop(name) for name, value in list(namespace.items()) if type(value) is _Origin}
 
     def get(name: str) -> object:
         if name not in origins:
             raise AttributeError(f"module {namespace['__name__']!r} has no attribute {name!r}")
-        module, original = origins[name]
-        value = namespace[name] = getattr(importlib.import_module(module), original)
+        origin = origins[name]
+        value = namespace[name] = getattr(importlib.import_module(origin.module), origin.name)
         return value
 
-    return get, lambda: sorted(origins)
+    namespace["__getattr__"] = get
+    namespace["__dir__"] = lambda: sorted(origins)
+    if "__path__" in namespace:
+        namespace["__all__"] = sorted(origins)
+
+
+@contextmanager
+def _record_imports(namespace: dict[str, Any]) -> Iterator[None]:
+    """Make the import statements of one module bind an `_Origin` to each name. Other modules import as usual."""
+
+    def record(
+        name: str,
+        globals: Mapping[str, object] | None = None,  # noqa: A002 - callers of `__import__` may name its arguments
+        locals: Mapping[str, object] | None = None,  # noqa: A002
+        fromlist: Sequence[str] | None = (),
+        level: int = 0,
+    ) -> Any:
+        if globals is not namespace or not fromlist:
+            return usual_import(name, globals, locals, fromlist, level)
+        return SimpleNamespace(**{each: _Origin(name, each) for each in fromlist})
+
+    # The function belongs to the whole process. The block loads no module, so other threads wait only for microseconds.
+    with _REPLACING_IMPORT:
+        usual_import = builtins.__import__
+        builtins.__import__ = record
+        try:
+            yield
+        finally:
+            builtins.__import__ = usual_import

@@ -6,15 +6,9 @@ print(repository.newest("databases", "Spade"))
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from app_framework._internal.lazy_exports import lazy_exports
 
-if TYPE_CHECKING:
+with lazy_exports(globals()):
     from app_framework.backup.repository import Backup as Backup, BackupRepository as BackupRepository
     from app_framework.backup.source import BackupContent as BackupContent, BackupSource as BackupSource
     from app_framework.backup.storage import open_storage as open_storage
-
-
-if not TYPE_CHECKING:
-    __getattr__, __dir__ = lazy_exports(globals())

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 from zoneinfo import ZoneInfo
 
 from app_framework._internal.clock import Clock
@@ -35,15 +34,12 @@ from app_framework.boot.lifecycle import uncounted_time
 from app_framework.boot.management.availability import RESTORE
 from app_framework.boot.tasks.scheduler import TaskClaims
 
-if TYPE_CHECKING:
+with lazy_exports(globals()):
     from app_framework.backup.errors import DamagedBackupError, RecoveryError, UnclearInstallationError
     from app_framework.backup.health import BackupHealth
     from app_framework.backup.node import NodeBackups
     from app_framework.backup.recovery import Recovery
     from app_framework.backup.schedule import BackupSchedule
-
-if not TYPE_CHECKING:
-    __getattr__, __dir__ = lazy_exports(globals())
 
 COPIES = "outgoing"
 """The folder of a node for backups on their way."""

@@ -9,11 +9,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from app_framework._internal.lazy_exports import lazy_exports
 
-if TYPE_CHECKING:
+with lazy_exports(globals()):
     from app_framework.client.answer import Answer as Answer, CellRows as CellRows, Column as Column, Rows as Rows
     from app_framework.client.async_cubes import AsyncCube as AsyncCube, AsyncCubes as AsyncCubes
     from app_framework.client.client import Client as Client, connect as connect
@@ -61,7 +59,3 @@ if TYPE_CHECKING:
         KeyedTable as KeyedTable,
         Tables as Tables,
     )
-
-
-if not TYPE_CHECKING:
-    __getattr__, __dir__ = lazy_exports(globals())

@@ -8,11 +8,9 @@ async def show(cluster: ClusterService) -> None:
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from app_framework._internal.lazy_exports import lazy_exports
 
-if TYPE_CHECKING:
+with lazy_exports(globals()):
     from app_framework.cluster.errors import (
         ClusterDataError as ClusterDataError,
         ConflictError as ConflictError,
@@ -30,7 +28,3 @@ if TYPE_CHECKING:
         NodeDocument as NodeDocument,
     )
     from app_framework.cluster.store.interface import Change as Change, ConsensusStore as ConsensusStore, Entry as Entry
-
-
-if not TYPE_CHECKING:
-    __getattr__, __dir__ = lazy_exports(globals())

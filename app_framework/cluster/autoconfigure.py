@@ -6,7 +6,7 @@ import logging
 import socket
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import urlsplit
 
 from app_framework._internal.clock import Clock
@@ -50,7 +50,8 @@ from app_framework.security.health import CertificateHealth
 from app_framework.security.node_certificate import NodeCertificate, check_company_files
 from app_framework.security.properties import SslProperties
 
-if TYPE_CHECKING:
+# These types are imported only on nodes that have a cluster, or after a failure.
+with lazy_exports(globals()):
     from app_framework.cluster.backends.interface import ClusterBackend
     from app_framework.cluster.errors import ClusterDataError, JetStreamMissingError, NodeRefusedError
     from app_framework.cluster.health import ClusterHealth
@@ -59,10 +60,6 @@ if TYPE_CHECKING:
     from app_framework.cluster.node import ClusterNode
     from app_framework.cluster.state.timings import ClusterRules
     from app_framework.cluster.state.view import ClusterView
-
-if not TYPE_CHECKING:
-    __getattr__, __dir__ = lazy_exports(globals())
-"""These types are imported only on nodes that have a cluster, or after a failure."""
 
 _logger = logging.getLogger(__name__)
 

@@ -6,11 +6,9 @@ with Database.open(tables=[Table("orders", Source.of(parquet="orders.parquet"), 
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from app_framework._internal.lazy_exports import lazy_exports
 
-if TYPE_CHECKING:
+with lazy_exports(globals()):
     from app_framework.database.commits.commit_listener import (
         CommitListener as CommitListener,
         CommitNews as CommitNews,
@@ -57,7 +55,3 @@ if TYPE_CHECKING:
     from app_framework.database.model.source import Source as Source
     from app_framework.database.versions.receipt import Receipt as Receipt
     from app_framework.database.versions.version import Branch as Branch
-
-
-if not TYPE_CHECKING:
-    __getattr__, __dir__ = lazy_exports(globals())

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 from app_framework._internal.deprecation import renamed_exports
 from app_framework._internal.lazy_exports import lazy_exports
 
-if TYPE_CHECKING:
+with lazy_exports(globals()):
     from app_framework.distribution.data_cube import DataCube as DataCube
     from app_framework.distribution.definition import (
         DataCubeDefinition as DataCubeDefinition,
@@ -45,5 +45,4 @@ if TYPE_CHECKING:
 
 
 if not TYPE_CHECKING:
-    _get, __dir__ = lazy_exports(globals())
-    __getattr__ = renamed_exports(_get, {"Outline": "PublishedModel", "World": "FederatedModel"})
+    __getattr__ = renamed_exports(globals()["__getattr__"], {"Outline": "PublishedModel", "World": "FederatedModel"})

@@ -10,7 +10,6 @@ import asyncio
 import logging
 from collections.abc import AsyncIterator, Callable, Sequence
 from dataclasses import KW_ONLY, dataclass, field
-from typing import TYPE_CHECKING
 
 from app_framework._internal.clock import Clock
 from app_framework._internal.concurrency.background import BackgroundTasks
@@ -45,7 +44,8 @@ from app_framework.errors import ServiceUnavailableError, UserError
 from app_framework.messaging.messengers import Messengers
 from app_framework.security.cube_rules import CubeRules
 
-if TYPE_CHECKING:
+# These types are imported only on nodes that have distributed cubes.
+with lazy_exports(globals()):
     from app_framework.cluster.node import ClusterNode
     from app_framework.cluster.state.view import ClusterView
     from app_framework.database.database import Database
@@ -56,10 +56,6 @@ if TYPE_CHECKING:
     from app_framework.distribution.query_cube import QueryCube
     from app_framework.olap.manager import Manager
     from app_framework.olap.modeler import ModelChange
-
-if not TYPE_CHECKING:
-    __getattr__, __dir__ = lazy_exports(globals())
-"""These types are imported only on nodes that have distributed cubes."""
 
 _logger = logging.getLogger(__name__)
 

@@ -6,11 +6,9 @@ async def greet(databases: DocumentDatabases) -> None:
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from app_framework._internal.lazy_exports import lazy_exports
 
-if TYPE_CHECKING:
+with lazy_exports(globals()):
     from app_framework.documents.database import DocumentDatabase as DocumentDatabase
     from app_framework.documents.databases import DocumentDatabases as DocumentDatabases
     from app_framework.documents.errors import (
@@ -33,7 +31,3 @@ if TYPE_CHECKING:
     from app_framework.documents.tasks.subscriptions import Subscriptions as Subscriptions
     from app_framework.documents.transactions.cluster_transactions import ClusterTransactions as ClusterTransactions
     from app_framework.documents.transactions.compare_exchange import CompareExchange as CompareExchange
-
-
-if not TYPE_CHECKING:
-    __getattr__, __dir__ = lazy_exports(globals())

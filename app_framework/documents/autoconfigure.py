@@ -8,7 +8,7 @@ import logging
 from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import Any, Protocol
 
 from app_framework._internal.clock import Clock
 from app_framework._internal.concurrency.background import BackgroundTasks, begin_again
@@ -48,8 +48,8 @@ from app_framework.messaging.messengers import Messengers
 from app_framework.messaging.properties import messenger_type
 from app_framework.security.properties import SslProperties
 
-if TYPE_CHECKING:
-    import ssl
+with lazy_exports(globals()):
+    from ssl import SSLContext
 
     from app_framework.client.documents.store import DocumentStore
     from app_framework.cluster.node import ClusterNode
@@ -63,9 +63,6 @@ if TYPE_CHECKING:
     from app_framework.documents.tasks.subscriptions import Subscriptions
     from app_framework.documents.tasks.table_tasks import TableTasks
     from app_framework.documents.transactions.cluster_transactions import ClusterTransactions
-
-if not TYPE_CHECKING:
-    __getattr__, __dir__ = lazy_exports(globals())
 
 _logger = logging.getLogger(__name__)
 
@@ -446,7 +443,7 @@ class DocumentsAutoConfiguration:
         from app_framework.documents.tasks.outgoing_http import OutgoingHttp
         from app_framework.documents.tasks.runner import DatabaseTasks
 
-        def verify() -> ssl.SSLContext:
+        def verify() -> SSLContext:
             context = environment.bind(SslProperties).files().client_context()
             context.load_default_certs()  # webhooks may have a public certificate
             return context

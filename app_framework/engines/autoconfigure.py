@@ -4,20 +4,16 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Iterable
-from typing import TYPE_CHECKING
 
 from app_framework._internal.lazy_exports import lazy_exports
 from app_framework.boot import Environment, auto_configuration, bean, on_property
 from app_framework.database.properties import DatabaseProperties
 from app_framework.engines.properties import SECTION, EnginesProperties
 
-if TYPE_CHECKING:
+with lazy_exports(globals()):
     from app_framework.engines.engine import CellEngine
     from app_framework.engines.health import EngineHealth
     from app_framework.engines.tables import EngineTables
-
-if not TYPE_CHECKING:
-    __getattr__, __dir__ = lazy_exports(globals())
 
 
 def engine_names(environment: Environment) -> Iterable[str]:

@@ -6,16 +6,10 @@ await feed.start()
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from app_framework._internal.lazy_exports import lazy_exports
 
-if TYPE_CHECKING:
+with lazy_exports(globals()):
     from app_framework.feeds.directory import DirectoryFeed as DirectoryFeed
     from app_framework.feeds.feed import Feed as Feed, FeedState as FeedState
     from app_framework.feeds.folder import Folder as Folder
     from app_framework.feeds.subject import FeedOverloadedError as FeedOverloadedError, SubjectFeed as SubjectFeed
-
-
-if not TYPE_CHECKING:
-    __getattr__, __dir__ = lazy_exports(globals())

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, cast
+from typing import cast
 
 from app_framework._internal.installation import MESSAGING, install_command
 from app_framework._internal.lazy_exports import lazy_exports
@@ -32,15 +32,12 @@ from app_framework.messaging.messengers import Messengers
 from app_framework.messaging.properties import MessagingProperties, messenger_type
 from app_framework.messaging.subject import matches
 
-if TYPE_CHECKING:
+with lazy_exports(globals()):
     from app_framework.feeds.directory import DirectoryFeed
     from app_framework.feeds.feed import Feed, FeedState
     from app_framework.feeds.health import FeedsHealth
     from app_framework.feeds.subject import SubjectFeed
     from app_framework.olap.execution.row_formats import RowFormat
-
-if not TYPE_CHECKING:
-    __getattr__, __dir__ = lazy_exports(globals())
 
 _logger = logging.getLogger(__name__)
 

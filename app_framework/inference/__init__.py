@@ -8,18 +8,12 @@ application.cube.definition
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from app_framework._internal.lazy_exports import lazy_exports
 
-if TYPE_CHECKING:
+with lazy_exports(globals()):
     from app_framework.inference.application import (
         InferredApplication as InferredApplication,
         infer_application as infer_application,
     )
     from app_framework.inference.data_files import tables_of_files as tables_of_files
     from app_framework.inference.model import InferredCube as InferredCube
-
-
-if not TYPE_CHECKING:
-    __getattr__, __dir__ = lazy_exports(globals())

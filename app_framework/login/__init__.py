@@ -7,13 +7,7 @@ def name_of(key: SessionKey, cookie: str) -> str | None:
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from app_framework._internal.lazy_exports import lazy_exports
 
-if TYPE_CHECKING:
+with lazy_exports(globals()):
     from app_framework.login.session import Session as Session, SessionKey as SessionKey
-
-
-if not TYPE_CHECKING:
-    __getattr__, __dir__ = lazy_exports(globals())

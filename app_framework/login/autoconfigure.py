@@ -6,7 +6,6 @@ import asyncio
 import hashlib
 import logging
 from collections.abc import AsyncIterator
-from typing import TYPE_CHECKING
 
 from app_framework._internal.clock import Clock
 from app_framework._internal.lazy_exports import lazy_exports
@@ -28,17 +27,14 @@ from app_framework.security.properties import SecurityProperties
 from app_framework.security.sessions import METADATA
 from app_framework.web.app import Later, Routes
 
-if TYPE_CHECKING:
+# These types are imported only on nodes that have logins or a cluster.
+with lazy_exports(globals()):
     from fastapi import APIRouter
 
     from app_framework.cluster.node import ClusterNode
     from app_framework.login.browser_sessions import BrowserSessions
     from app_framework.login.company import CompanyAuthenticator, CompanyLogin
     from app_framework.login.session import Session
-
-if not TYPE_CHECKING:
-    __getattr__, __dir__ = lazy_exports(globals())
-"""These types are imported only on nodes that have logins or a cluster."""
 
 _logger = logging.getLogger(__name__)
 

@@ -11,11 +11,9 @@ reply = await messenger.request("greet", b"ada", timeout_s=1)
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from app_framework._internal.lazy_exports import lazy_exports
 
-if TYPE_CHECKING:
+with lazy_exports(globals()):
     from app_framework.messaging.bus import (
         Bus as Bus,
         BusEvent as BusEvent,
@@ -70,7 +68,3 @@ if TYPE_CHECKING:
         message as message,
     )
     from app_framework.messaging.typed.messages import Messages as Messages
-
-
-if not TYPE_CHECKING:
-    __getattr__, __dir__ = lazy_exports(globals())

@@ -7,7 +7,6 @@ import logging
 import re
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING
 
 from app_framework._internal.concurrency.background import loop_time_s
 from app_framework._internal.installation import install_command
@@ -47,11 +46,8 @@ from app_framework.messaging.server_binary import NatsBinaryMissingError, find_b
 from app_framework.security.node_certificate import NodeCertificate
 from app_framework.security.tls import TlsFiles
 
-if TYPE_CHECKING:
+with lazy_exports(globals()):
     from app_framework.messaging.nats_bus import NatsBus
-
-if not TYPE_CHECKING:
-    __getattr__, __dir__ = lazy_exports(globals())
 
 _logger = logging.getLogger(__name__)
 

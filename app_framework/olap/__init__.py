@@ -7,11 +7,9 @@ cube.query_sync(CubeQuery(measures=["flights"], levels=["origin"], totals="grand
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from app_framework._internal.lazy_exports import lazy_exports
 
-if TYPE_CHECKING:
+with lazy_exports(globals()):
     from app_framework.database.errors import (
         ModelError as ModelError,
         ModelProblem as ModelProblem,
@@ -72,7 +70,3 @@ if TYPE_CHECKING:
     from app_framework.olap.planner.plan import QueryPlan as QueryPlan
     from app_framework.olap.planner.rewrites import Rewrites as Rewrites
     from app_framework.olap.query import CubeQuery as CubeQuery, Order as Order, Top as Top
-
-
-if not TYPE_CHECKING:
-    __getattr__, __dir__ = lazy_exports(globals())

@@ -6,7 +6,7 @@ import asyncio
 import logging
 from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, ClassVar
+from typing import ClassVar
 
 from app_framework._internal.lazy_exports import lazy_exports
 from app_framework.boot import (
@@ -46,13 +46,10 @@ from app_framework.olap.properties import OlapProperties
 from app_framework.security.cube_rules import CubeRules
 from app_framework.security.properties import SecurityProperties
 
-if TYPE_CHECKING:
+with lazy_exports(globals()):
     from app_framework.client.async_cubes import AsyncCubes
     from app_framework.client.cubes import Cubes
     from app_framework.olap.node_cubes import NodeCubeAccess
-
-if not TYPE_CHECKING:
-    __getattr__, __dir__ = lazy_exports(globals())
 
 _log = logging.getLogger(__name__)
 _COMPONENT_QUERIES = "security.component-queries"

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import logging
 from collections.abc import AsyncIterator
-from typing import TYPE_CHECKING
 
 from app_framework._internal.lazy_exports import lazy_exports
 from app_framework._internal.private_state import PrivateState
@@ -27,15 +26,12 @@ from app_framework.messaging.typed.autoconfigure import list_marks
 from app_framework.messaging.typed.declarations import read_switched_off
 from app_framework.messaging.typed.messages import Messages
 
-if TYPE_CHECKING:
+with lazy_exports(globals()):
     from app_framework.outbox.health import MessagesEndpoint, MessagesHealth
     from app_framework.outbox.publisher import Outbox
     from app_framework.outbox.service import DurableEvents
     from app_framework.sql.database import SqlDatabase
     from app_framework.sql.transactions import RequestTransaction
-
-if not TYPE_CHECKING:
-    __getattr__, __dir__ = lazy_exports(globals())
 
 _logger = logging.getLogger(__name__)
 

@@ -12,11 +12,9 @@ class Orders:
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from app_framework._internal.lazy_exports import lazy_exports
 
-if TYPE_CHECKING:
+with lazy_exports(globals()):
     from app_framework.sql.database import DatabaseSettings as DatabaseSettings, SqlDatabase as SqlDatabase
     from app_framework.sql.errors import (
         DiscardedChangesError as DiscardedChangesError,
@@ -32,7 +30,3 @@ if TYPE_CHECKING:
         transaction as transaction,
         transactional as transactional,
     )
-
-
-if not TYPE_CHECKING:
-    __getattr__, __dir__ = lazy_exports(globals())

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 from app_framework._internal.files.recovery import PendingRestore
 from app_framework._internal.lazy_exports import lazy_exports
@@ -34,7 +34,7 @@ from app_framework.database.properties import DatabaseProperties, SourceProperti
 from app_framework.errors import RepeatRequestError, ServiceUnavailableError
 from app_framework.sql.properties import MAIN, SECTION, SqlProperties, section_of
 
-if TYPE_CHECKING:
+with lazy_exports(globals()):
     from sqlalchemy import URL, Engine, MetaData, QueuePool
     from sqlalchemy.exc import SQLAlchemyError
     from sqlalchemy.ext.asyncio import AsyncEngine, AsyncSession, async_sessionmaker
@@ -49,9 +49,6 @@ if TYPE_CHECKING:
     from app_framework.sql.migrations import Migrations
     from app_framework.sql.session_classes import AsyncModelSession, ModelSession
     from app_framework.sql.transactions import RequestTransaction
-
-if not TYPE_CHECKING:
-    __getattr__, __dir__ = lazy_exports(globals())
 
 
 def has_address(context: ConditionContext) -> Outcome:

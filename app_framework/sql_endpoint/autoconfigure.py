@@ -5,7 +5,6 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Iterator
 from functools import partial
-from typing import TYPE_CHECKING
 
 from app_framework._internal.lazy_exports import lazy_exports
 from app_framework._internal.loopback import is_loopback
@@ -33,15 +32,12 @@ from app_framework.web.autoconfigure import DRAIN_MARGIN_S
 from app_framework.web.properties import ServerProperties
 from app_framework.web.serving.server import safe_address
 
-if TYPE_CHECKING:
+with lazy_exports(globals()):
     from fastapi import APIRouter
 
     from app_framework.sql_endpoint.catalogue.catalog import SqlCatalog
     from app_framework.sql_endpoint.health import SqlEndpointHealth
     from app_framework.sql_endpoint.protocol.server import SqlServer
-
-if not TYPE_CHECKING:
-    __getattr__, __dir__ = lazy_exports(globals())
 
 _logger = logging.getLogger(__name__)
 

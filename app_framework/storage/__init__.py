@@ -6,14 +6,8 @@ mark.accepts("a text from the file")  # False if the file was restored from a ba
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from app_framework._internal.lazy_exports import lazy_exports
 
-if TYPE_CHECKING:
+with lazy_exports(globals()):
     from app_framework.storage.file_mark import FileMark as FileMark
     from app_framework.storage.folder_age import FolderAge as FolderAge
-
-
-if not TYPE_CHECKING:
-    __getattr__, __dir__ = lazy_exports(globals())

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from app_framework._internal.lazy_exports import lazy_exports
 from app_framework.boot import (
@@ -21,14 +20,11 @@ from app_framework.security import AccessRule, DataUse, Role
 from app_framework.studio.properties import StudioProperties
 from app_framework.web.app import Later, Routes
 
-if TYPE_CHECKING:
+with lazy_exports(globals()):
     from fastapi import APIRouter
 
     from app_framework.documents.databases import DocumentDatabases
     from app_framework.studio.views import SharedViews
-
-if not TYPE_CHECKING:
-    __getattr__, __dir__ = lazy_exports(globals())
 
 CLUSTER = "app_framework.cluster.service:ClusterService"
 DOCUMENTS = "app_framework.documents.databases:DocumentDatabases"

@@ -6,14 +6,8 @@ async def count(tables: KeyedTables) -> None:
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from app_framework._internal.lazy_exports import lazy_exports
 
-if TYPE_CHECKING:
+with lazy_exports(globals()):
     from app_framework.tables.keyed_tables import KeyedTables as KeyedTables
     from app_framework.tables.record import TableSettings as TableSettings
-
-
-if not TYPE_CHECKING:
-    __getattr__, __dir__ = lazy_exports(globals())

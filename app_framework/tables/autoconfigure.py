@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Mapping
-from typing import TYPE_CHECKING
 
 from app_framework._internal.clock import Clock
 from app_framework._internal.features import Feature
@@ -29,16 +28,13 @@ from app_framework.documents.autoconfigure import UNUSED, DocumentTables, Storag
 from app_framework.messaging.messengers import Messengers
 from app_framework.tables.properties import KeyedTableProperties, TablesProperties
 
-if TYPE_CHECKING:
+with lazy_exports(globals()):
     from app_framework.client.tables import AsyncTables, Tables
     from app_framework.cluster.node import ClusterNode
     from app_framework.database.database import Database
     from app_framework.database.feeding.table_feed import TableFeed
     from app_framework.documents.databases import DocumentDatabases
     from app_framework.tables.keyed_tables import KeyedTables
-
-if not TYPE_CHECKING:
-    __getattr__, __dir__ = lazy_exports(globals())
 
 
 class KeyedTableService(StorageService):

@@ -7,11 +7,9 @@ def test_the_starter_backs_off():
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from app_framework._internal.lazy_exports import lazy_exports
 
-if TYPE_CHECKING:
+with lazy_exports(globals()):
     from app_framework.testing.client import AsyncClient as AsyncClient, Client as Client
     from app_framework.testing.clusters.node import ApplicationNode as ApplicationNode, NodeStartError as NodeStartError
     from app_framework.testing.cubes.cube_tester import CubeTester as CubeTester
@@ -44,7 +42,3 @@ if TYPE_CHECKING:
         postgres as postgres,
         rolled_back as rolled_back,
     )
-
-
-if not TYPE_CHECKING:
-    __getattr__, __dir__ = lazy_exports(globals())

@@ -6,16 +6,10 @@ assert report.difference is None, report
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from app_framework._internal.lazy_exports import lazy_exports
 
-if TYPE_CHECKING:
+with lazy_exports(globals()):
     from app_framework.verify.comparison import Difference as Difference
     from app_framework.verify.proof import Proof as Proof, prove as prove
     from app_framework.verify.report import Report as Report
     from app_framework.verify.verification import verify as verify
-
-
-if not TYPE_CHECKING:
-    __getattr__, __dir__ = lazy_exports(globals())

@@ -10,11 +10,9 @@ app = Application(sources=[Greeter, router])
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from app_framework._internal.lazy_exports import lazy_exports
 
-if TYPE_CHECKING:
+with lazy_exports(globals()):
     from app_framework.web.access import principal_of as principal_of
     from app_framework.web.app import (
         Direct as Direct,
@@ -41,6 +39,3 @@ if TYPE_CHECKING:
     from app_framework.web.serving.server import WebServer as WebServer
     from app_framework.web.studio import StudioItem as StudioItem, StudioSection as StudioSection
     from app_framework.web.studio.section import StudioPage as StudioPage
-
-if not TYPE_CHECKING:
-    __getattr__, __dir__ = lazy_exports(globals())

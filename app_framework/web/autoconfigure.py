@@ -10,7 +10,6 @@ import logging
 import socket
 import sys
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING
 
 from app_framework._internal.lazy_exports import lazy_exports
 from app_framework.boot import (
@@ -68,15 +67,12 @@ from app_framework.web.studio import StudioSection
 from app_framework.web.studio.application import section as application_pages
 from app_framework.web.studio.section import ActuatorSection, ApiSection
 
-if TYPE_CHECKING:
+with lazy_exports(globals()):
     from anyio import CapacityLimiter
 
     from app_framework.web.serving.cors import CorsPolicy
     from app_framework.web.serving.guard import ForwardedHeaders
     from app_framework.web.serving.request_middleware import RequestTimer
-
-if not TYPE_CHECKING:
-    __getattr__, __dir__ = lazy_exports(globals())
 
 _logger = logging.getLogger(__name__)
 

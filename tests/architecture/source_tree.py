@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import cache, cached_property
 from pathlib import Path
-from typing import Literal
+from typing import Literal, TypeGuard
 
 ROOT = Path(__file__).resolve().parents[2]
 PACKAGE = "app_framework"
@@ -24,7 +24,8 @@ class Import:
     Args:
         target: its full dotted name.
         line: where the import is written.
-        when: `at once` when the importing module is, `later` in a function, `never` but for a type checker.
+        when: `at once` when the importing module is, `later` in a function, `never` but for a type checker
+            or for whoever uses a lazy name.
     """
 
     target: str
@@ -103,7 +104,7 @@ def _import_nodes(parent: ast.AST, when: When) -> Iterator[tuple[ast.Import | as
             continue
         if isinstance(node, ast.Import | ast.ImportFrom):
             yield node, when
-        elif _is_for_type_checkers(node):
+        elif _is_for_type_checkers(node) or is_lazy_block(node):
             yield from _import_nodes(node, "never")
         elif isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
             yield from _import_nodes(node, "later")
@@ -113,6 +114,11 @@ def _import_nodes(parent: ast.AST, when: When) -> Iterator[tuple[ast.Import | as
 
 def _is_for_type_checkers(node: ast.AST) -> bool:
     return isinstance(node, ast.If) and ast.unparse(node.test) in ("TYPE_CHECKING", "typing.TYPE_CHECKING")
+
+
+def is_lazy_block(node: ast.AST) -> TypeGuard[ast.With]:
+    """Return whether a statement declares the lazy names of its module."""
+    return isinstance(node, ast.With) and ast.unparse(node.items[0]) == "lazy_exports(globals())"
 
 
 def _targets(node: ast.Import | ast.ImportFrom, package: str, known: dict[str, Path]) -> list[str]:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import functools
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from app_framework._internal.lazy_exports import lazy_exports
 from app_framework.boot import ApplicationContext, auto_configuration, bean, on_component
@@ -15,11 +14,8 @@ from app_framework.security.access_rules import READS
 from app_framework.security.lineage import DataKind, Lineage
 from app_framework.web.app import Routes, WebApp, import_later
 
-if TYPE_CHECKING:
+with lazy_exports(globals()):
     from app_framework.distribution import Distribution, QueryCube
-
-if not TYPE_CHECKING:
-    __getattr__, __dir__ = lazy_exports(globals())
 
 ACCESS_RULES = (
     AccessRule("/cubes/*/distribution/**", Role.READER, READS),

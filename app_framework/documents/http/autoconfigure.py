@@ -5,7 +5,6 @@ from __future__ import annotations
 import functools
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from app_framework._internal.lazy_exports import lazy_exports
 from app_framework.backup.autoconfigure import UNSCHEDULED
@@ -26,7 +25,7 @@ from app_framework.security.lineage import Lineage
 from app_framework.web.app import Direct, Later, Routes, WebApp, import_later
 from app_framework.web.studio import StudioSection
 
-if TYPE_CHECKING:
+with lazy_exports(globals()):
     from fastapi import APIRouter
     from starlette.responses import Response
 
@@ -36,9 +35,6 @@ if TYPE_CHECKING:
     from app_framework.documents.databases import DocumentDatabases
     from app_framework.documents.tasks.ongoing_task import TaskSource
     from app_framework.documents.tasks.table_tasks import TableTasks
-
-if not TYPE_CHECKING:
-    __getattr__, __dir__ = lazy_exports(globals())
 
 DOCUMENTS = "app_framework.documents.databases:DocumentDatabases"
 ACCESS_RULES = (

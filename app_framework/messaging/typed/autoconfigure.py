@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
 
 from app_framework._internal.installation import install_command
 from app_framework._internal.lazy_exports import lazy_exports
@@ -39,11 +38,8 @@ from app_framework.messaging.typed.declarations import (
 from app_framework.messaging.typed.message_type import DECLARED_SUBJECTS
 from app_framework.messaging.typed.messages import EventStore, Messages
 
-if TYPE_CHECKING:
+with lazy_exports(globals()):
     from app_framework.messaging.typed.listeners import Listeners
-
-if not TYPE_CHECKING:
-    __getattr__, __dir__ = lazy_exports(globals())
 
 
 def list_marks(definitions: Iterable[Definition]) -> list[MessageMark]:

@@ -8,11 +8,9 @@ Start reading at `store.py`.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from app_framework._internal.lazy_exports import lazy_exports
 
-if TYPE_CHECKING:
+with lazy_exports(globals()):
     from app_framework.olap.aggregates.advisor import Advice as Advice, Choice as Choice
     from app_framework.olap.aggregates.aggregate import (
         Aggregate as Aggregate,
@@ -21,6 +19,3 @@ if TYPE_CHECKING:
         requirements_of as requirements_of,
     )
     from app_framework.olap.aggregates.store import AggregateStore as AggregateStore
-
-if not TYPE_CHECKING:
-    __getattr__, __dir__ = lazy_exports(globals())

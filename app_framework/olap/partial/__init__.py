@@ -9,11 +9,9 @@ Start reading at `plan_splitter.py`.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from app_framework._internal.lazy_exports import lazy_exports
 
-if TYPE_CHECKING:
+with lazy_exports(globals()):
     from app_framework.olap.partial.arrangement import ApplicationPart as ApplicationPart
     from app_framework.olap.partial.cell_merger import CellMerger as CellMerger
     from app_framework.olap.partial.distinct import KnownDictionaries as KnownDictionaries
@@ -36,7 +34,3 @@ if TYPE_CHECKING:
         PartialQueryError as PartialQueryError,
         Restriction as Restriction,
     )
-
-
-if not TYPE_CHECKING:
-    __getattr__, __dir__ = lazy_exports(globals())

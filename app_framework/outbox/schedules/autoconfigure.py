@@ -2,19 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from app_framework._internal.lazy_exports import lazy_exports
 from app_framework._internal.private_state import PrivateState
 from app_framework.boot import ApplicationContext, ConditionContext, Outcome, auto_configuration, bean, on_condition
 from app_framework.boot.decorators import ScheduledMark, marked_attributes
 from app_framework.boot.tasks.scheduler import Replicas, TaskClaims
 
-if TYPE_CHECKING:
+with lazy_exports(globals()):
     from app_framework.sql.database import SqlDatabase
-
-if not TYPE_CHECKING:
-    __getattr__, __dir__ = lazy_exports(globals())
 
 
 def has_shared_tasks(context: ConditionContext) -> Outcome:

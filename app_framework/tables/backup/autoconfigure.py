@@ -2,19 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from app_framework._internal.lazy_exports import lazy_exports
 from app_framework.backup.autoconfigure import UNSCHEDULED
 from app_framework.backup.source import BackupSource
 from app_framework.boot import auto_configuration, bean, on_component
 
-if TYPE_CHECKING:
+with lazy_exports(globals()):
     from app_framework.documents.databases import DocumentDatabases
     from app_framework.tables.keyed_tables import KeyedTables
-
-if not TYPE_CHECKING:
-    __getattr__, __dir__ = lazy_exports(globals())
 
 
 @auto_configuration(

@@ -1,0 +1,130 @@
+"""Lazy names are imported on first use, also where the package has no source text."""
+
+from __future__ import annotations
+
+import builtins
+import importlib
+import os
+import py_compile
+import shutil
+import subprocess
+import sys
+import zipfile
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from types import ModuleType
+
+import pytest
+
+import app_framework
+
+PACKAGE = Path(app_framework.__file__).parent
+BLOCK = "from app_framework._internal.lazy_exports import lazy_exports\nwith lazy_exports(globals()):\n"
+
+
+@pytest.fixture
+def import_shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[[str], ModuleType]]:
+    """Return a function that imports a package with the given lazy block."""
+    folder = tmp_path / "lazy_shop"
+    folder.mkdir()
+    (folder / "prices.py").write_text("TAX = 7\n", encoding="utf-8")
+    monkeypatch.syspath_prepend(tmp_path)
+
+    def load(block: str) -> ModuleType:
+        (folder / "__init__.py").write_text(BLOCK + block, encoding="utf-8")
+        importlib.invalidate_caches()
+        return importlib.import_module("lazy_shop")
+
+    yield load
+    for name in ("lazy_shop", "lazy_shop.prices"):
+        sys.modules.pop(name, None)
+
+
+def test_a_name_is_imported_when_it_is_first_used(import_shop: Callable[[str], ModuleType]) -> None:
+    shop = import_shop("    from lazy_shop.prices import TAX as TAX, TAX as RATE\n")
+    assert shop.__all__ == dir(shop) == ["RATE", "TAX"]
+    assert "lazy_shop.prices" not in sys.modules
+    assert (shop.TAX, shop.RATE) == (7, 7)
+    with pytest.raises(AttributeError, match="module 'lazy_shop' has no attribute 'TAKS'"):
+        shop.TAKS
+
+
+def test_other_modules_import_as_usual_during_the_block(import_shop: Callable[[str], ModuleType]) -> None:
+    shop = import_shop("    exec('from lazy_shop.prices import TAX', other := {})\n")
+    assert shop.other["TAX"] == 7
+
+
+def test_a_block_that_fails_leaves_the_imports_of_the_process_alone(import_shop: Callable[[str], ModuleType]) -> None:
+    before = builtins.__import__
+    with pytest.raises(KeyboardInterrupt):
+        import_shop("    raise KeyboardInterrupt\n")
+    assert builtins.__import__ is before
+
+
+@pytest.mark.processes
+def test_the_client_is_imported_from_a_zip_file(tmp_path: Path) -> None:
+    with zipfile.ZipFile(tmp_path / "all.zip", "w") as archive:
+        for file in PACKAGE.rglob("*.py"):
+            archive.write(file, file.relative_to(PACKAGE.parent).as_posix())
+    code = "import sys; sys.path.insert(0, 'all.zip')\n"
+    code += "from app_framework.client import connect; print(connect.__code__)"
+    assert "all.zip" in subprocess.check_output([sys.executable, "-c", code], cwd=tmp_path, text=True)
+
+
+SETTINGS = """
+server: {port: 0}
+database:
+  tables:
+    sales: {source: {csv: sales.csv}}
+schemas:
+  Shop:
+    base: sales
+    cubes:
+      sales: {dimensions: {Region: [region]}, measures: {revenue: {sum: amount}}}
+"""
+PROGRAM = """
+import json, pathlib, signal, threading, time, urllib.request
+
+import app_framework
+from app_framework.client import connect
+
+
+def ask():
+    try:
+        while not pathlib.Path("ready.json").exists():
+            time.sleep(0.02)
+        address = json.loads(pathlib.Path("ready.json").read_text())["http"]
+        for path in ("actuator/beans", "actuator/conditions", "actuator/configprops", "studio"):
+            urllib.request.urlopen(f"{address}/{path}").close()
+        with connect(address) as client:
+            print("answer", client.cubes["sales"].query(measures=["revenue"], levels=["region"]).rows)
+    finally:
+        signal.raise_signal(signal.SIGINT)
+
+
+print("package", pathlib.Path(app_framework.__file__).name)
+threading.Thread(target=ask, daemon=True).start()
+app_framework.Application(name="shop").run(ready_file=pathlib.Path("ready.json"))
+"""
+
+
+@pytest.mark.processes
+def test_an_installation_with_only_bytecode_starts_a_node_and_answers_a_query(tmp_path: Path) -> None:
+    installed = tmp_path / "installed"
+    shutil.copytree(PACKAGE, installed / PACKAGE.name, ignore=shutil.ignore_patterns("__pycache__"))
+    for source in installed.rglob("*.py"):
+        py_compile.compile(str(source), str(source.with_suffix(".pyc")), doraise=True)
+        source.unlink()
+    (tmp_path / "sales.csv").write_text("region,amount\nnorth,5\nnorth,7\n", encoding="utf-8")
+    (tmp_path / "application.yml").write_text(SETTINGS, encoding="utf-8")
+    run = subprocess.run(
+        [sys.executable, "-c", PROGRAM, "--management.endpoints.web.exposure.include=*"],
+        cwd=tmp_path,
+        env=os.environ | {"PYTHONPATH": str(installed)},
+        capture_output=True,
+        text=True,
+        timeout=120,
+        check=False,
+    )
+    assert "package __init__.pyc" in run.stdout, run.stderr
+    assert "answer (('north', 12),)" in run.stdout, run.stdout + run.stderr
