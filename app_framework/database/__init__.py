@@ -13,7 +13,7 @@ with lazy_exports(globals()):
         CommitListener as CommitListener,
         CommitNews as CommitNews,
     )
-    from app_framework.database.database import Database as Database, DatabaseLimits as DatabaseLimits
+    from app_framework.database.database import Database as Database
     from app_framework.database.engine.stream import RowStream as RowStream
     from app_framework.database.errors import (
         BranchConflictError as BranchConflictError,
@@ -38,6 +38,7 @@ with lazy_exports(globals()):
         VersionGoneError as VersionGoneError,
     )
     from app_framework.database.expressions.parser import Expression as Expression, ExpressionParser as ExpressionParser
+    from app_framework.database.limits import DatabaseLimits as DatabaseLimits
     from app_framework.database.model.changes import (
         BadRow as BadRow,
         Commit as Commit,

@@ -41,7 +41,7 @@ from app_framework.boot.config.app_properties import AppProperties
 from app_framework.boot.config.errors import advise, describe
 from app_framework.boot.lifecycle import uncounted_time
 from app_framework.boot.management.builtin_health import DiskSpaceHealth
-from app_framework.database.database import Database
+from app_framework.database.database import Database, core_of
 from app_framework.database.errors import (
     DamagedDatabaseError,
     DatabaseError,
@@ -99,8 +99,8 @@ class LoadedTables(Lifecycle):
 
     async def start(self) -> None:
         """Log how the tables were loaded, and wait for the end of the start."""
-        self._database._log_loads()
-        if self._database._writer.is_provisional:
+        core_of(self._database).log_loads()
+        if core_of(self._database).writer.is_provisional:
             await self.run_when_ready(lambda: self._database.confirm().wait())
 
     async def run_when_ready(self, work: Callable[[], Awaitable[None]]) -> None:

@@ -2,51 +2,38 @@
 
 from __future__ import annotations
 
-import logging
-import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
-from contextlib import closing, contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
-from types import MappingProxyType
 from typing import TYPE_CHECKING, TypeVar
 
 from app_framework._internal.clock import Clock, SystemClock
 from app_framework._internal.engine_reuse import REUSES_ENGINES
-from app_framework.database.commits.checkpoints import Checkpoints
-from app_framework.database.commits.commit_listener import CommitListener, CommitNews
-from app_framework.database.commits.commit_queue import CommitQueue, InlineCommitQueue
-from app_framework.database.commits.history_check import HistoryCheck
-from app_framework.database.commits.integrity import ReferenceCheck, check_rows
-from app_framework.database.commits.key_index import KeyIndexes
-from app_framework.database.commits.request import CommitRequest, RejectsRecorder, check_few_rows
-from app_framework.database.commits.writer import Writer
+from app_framework.database.commits.commit_listener import CommitListener
+from app_framework.database.core import DatabaseCore
 from app_framework.database.engine.absent_tables import refuse_absent_tables
 from app_framework.database.engine.inline import InlinePool
 from app_framework.database.engine.postponed import PostponedStatements
 from app_framework.database.engine.query_pool import PendingResult, QueryPool
-from app_framework.database.engine.scratch import Scratch, ScratchTable
+from app_framework.database.engine.scratch import ScratchTable
 from app_framework.database.engine.stream import RowStream
 from app_framework.database.errors import (
     DatabaseError,
-    EngineLostError,
     FailedCopyError,
     IncompleteTableError,
     MemoryLimitError,
     ModelError,
     ResultTooLargeError,
-    TooManyStreamsError,
     UnknownTableError,
 )
 from app_framework.database.expressions.parser import ExpressionParser
-from app_framework.database.feeding.source_status import FollowedTables, SourceStatuses
 from app_framework.database.files.settings import RECOGNISED, FileSettings
+from app_framework.database.limits import DatabaseLimits
 from app_framework.database.loading.start import start_tables, undo_upgrade
-from app_framework.database.loading.widening import Widening
 from app_framework.database.model.changes import Change, Commit, Insert, OnError
 from app_framework.database.model.model_constraint import ModelConstraint
-from app_framework.database.model.rejected_rows import Rejects
 from app_framework.database.model.rows import Row
 from app_framework.database.model.schema import Column, Reference, Table, TableSchema
 from app_framework.database.reading.file_rows import read_rows
@@ -55,56 +42,14 @@ from app_framework.database.versions.branches import MASTER
 from app_framework.database.versions.database_copy import DatabaseCopy, write_copy
 from app_framework.database.versions.history import UNCHANGED, DataView, LastChanges
 from app_framework.database.versions.receipt import Receipt, Receipts
-from app_framework.database.versions.snapshot import Snapshots
 from app_framework.database.versions.version import Branch, milliseconds
 from app_framework.errors import near_matches
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor, Engine
     from app_framework.database.files.formats import FileFormat
-    from app_framework.database.reading.file_table import FileReader
 
 T = TypeVar("T")
-_logger = logging.getLogger(__name__)
-BACKGROUND_JOBS_MAX = 64
-BACKGROUND_TIMEOUT_S = 3_600.0
-READER_SHARE = 4
-"""Reading files that arrive later takes the memory of the database divided by this number."""
-
-
-@dataclass(frozen=True, slots=True)
-class DatabaseLimits:
-    """The limits of one database.
-
-    Args:
-        threads: the number of threads that queries use together; None for one per processor.
-        memory_limit: the memory in bytes above which queries use the disk; None for `data_memory_bytes`.
-        pool_size: the number of queries that run at once.
-        queue_size: the number of waiting queries above which more are refused.
-        query_timeout_s: the default time for a query, including waiting.
-        streams_max: the number of answers that can be read row by row at once.
-        commit_queue_size: the number of commits that can wait for the running one.
-        commit_timeout_s: the default time for a commit, including waiting.
-        versions_kept: the number of versions that can be read, including the newest.
-        branches_max: the largest number of branches beside master.
-        rejects_bytes_max: the total size of the files of rejected rows.
-        rejected_rows_max: the number of rows that one commit may reject.
-        log_bytes_max: the size of a file's log above which a commit writes it into the tables.
-    """
-
-    threads: int | None = None
-    memory_limit: int | None = None
-    pool_size: int = 2
-    queue_size: int = 64
-    query_timeout_s: float = 30.0
-    streams_max: int = 16
-    commit_queue_size: int = 256
-    commit_timeout_s: float = 120.0
-    versions_kept: int = 10
-    branches_max: int = 16
-    rejects_bytes_max: int = 1 << 30
-    rejected_rows_max: int = 100_000
-    log_bytes_max: int = 256_000_000
 
 
 class Database:
@@ -129,53 +74,11 @@ class Database:
         rejects: Path | None,
         pool: type[QueryPool] = QueryPool,
     ) -> None:
-        self.tables: Mapping[str, TableSchema] = MappingProxyType(dict(tables))
-        self.references = references
+        self._core = DatabaseCore(engine, tables, references, versions, branches, limits, clock, rejects, pool)
+        self.tables: Mapping[str, TableSchema] = self._core.tables
         self.limits = limits
-        self._engine = engine
-        self._clock = clock
-        self._reports: list[str] = []
-        self._widenings: list[Widening] = []  # the cubes of this start must not compare these columns
-        self._snapshots = Snapshots(versions, branches, self.tables, clock)
-        self._scratch = Scratch()
-        builder = pool(engine, threads=1, queue_size=BACKGROUND_JOBS_MAX, name="key index")
-        self._indexes = KeyIndexes(engine, self._scratch, builder)
-        self._sources = SourceStatuses(self._snapshots, clock, self._tell_listeners)
-        self._writer = Writer(
-            self.tables,
-            references,
-            self._snapshots,
-            clock,
-            self._indexes,
-            Checkpoints(engine, limits.log_bytes_max),
-            followed=FollowedTables(self._sources),
-            keep=limits.versions_kept,
-            branches_max=limits.branches_max,
-            rejects=Rejects(rejects, limits.rejects_bytes_max, limits.rejected_rows_max) if rejects else None,
-        )
-        self._pool = pool(engine, threads=limits.pool_size, queue_size=limits.queue_size, repeating=True)
-        self._streams: set[RowStream] = set()
-        self._commits = (
-            InlineCommitQueue(engine, self._writer)
-            if pool is InlinePool
-            else CommitQueue(
-                engine, self._writer, queue_size=limits.commit_queue_size, timeout_s=limits.commit_timeout_s
-            )
-        )
-        self._background = pool(engine, threads=1, queue_size=BACKGROUND_JOBS_MAX, name="background", repeating=True)
-        self._files: FileReader | None = None
-        self._catalog: Cursor | None = None
-        self._catalog_lock = threading.Lock()
-        self._reopened: list[Callable[[], None]] = []
-        self._found_version = 0  # the newest version of the file before it was opened
-        self._written: set[str] = set()  # the tables with commits that no source has
-        self._file_id = ""  # the id in the inventory of the node, if it is listed there
-        self._is_derived = True  # whether sources hold all rows, also those of branches
-        self._before_commit: Callable[[], None] | None = None  # called before commits that no source has
         self.published: set[str] = set()
         """The tables of data cubes, whose cells other nodes can query."""
-        engine.reopening = self._reopening
-        engine.checkpointing = self._writer.checkpointing
 
     @classmethod
     def open(
@@ -235,15 +138,12 @@ class Database:
                 engine.seal()
                 pool = InlinePool if inline else QueryPool
                 database = cls(engine, *loaded, limits, clock, Path(rejects) if rejects else None, pool)
+                core = core_of(database)
+                core.adopt_start(start, opened_ms)
                 if ledger is not None:
-                    database._snapshots.prepare_ledger = ledger.run
-                database._writer.opened_ms = opened_ms
-                database._reports, database._widenings = start.reports, start.widenings
-                database._found_version, database._written = start.found_version, start.written
-                database._is_derived = not (start.written or database.branches)
-                database._writer.is_provisional = start.is_provisional
+                    core.snapshots.prepare_ledger = ledger.run
                 if not provisional:
-                    database._log_loads()
+                    core.log_loads()
                 return database
             except BaseException as error:
                 undo_upgrade(engine, clock)
@@ -282,23 +182,27 @@ class Database:
         engine = DeferredEngine(prepare, threads=limits.threads, memory_limit=limits.memory_limit, copies=folder)
         versions = (milliseconds(opened) + 1,)  # the first one of a `Ledger`
         database = cls(engine, {}, (), versions, {}, limits, clock, Path(rejects) if rejects else None)
-        database._writer.opened_ms = milliseconds(opened)
+        core_of(database).writer.opened_ms = milliseconds(opened)
         return database
 
     def confirm(self) -> PendingResult[None]:
         """Record that the application has started with the loaded tables. Wait for the result."""
-        self._log_loads()
-        return self._commit_job(self._confirm, BACKGROUND_TIMEOUT_S)  # a feed may be committing a large file
+        return self._core.confirm_start()
+
+    @property
+    def references(self) -> tuple[Reference, ...]:
+        """The references between the tables."""
+        return self._core.references
 
     @property
     def path(self) -> str:
         """The database file, or ``:memory:``."""
-        return self._engine.path
+        return self._core.engine.path
 
     @property
     def engine_version(self) -> str:
         """The version of DuckDB."""
-        return self._engine.version
+        return self._core.engine.version
 
     def submit(
         self,
@@ -320,13 +224,9 @@ class Database:
 
         return self.submit_job(run, timeout_s)
 
-    def _submit_stored(self, sql: str) -> PendingResult[list[Row]]:
-        """Queue a query for which a table is empty if only other nodes have a copy."""
-        return self.submit_job(lambda cursor: cursor.rows(sql))
-
     def submit_job(self, job: Callable[[Cursor], T], timeout_s: float | None = None) -> PendingResult[T]:
         """Put a job into the queue that runs one or more statements with a cursor of its own."""
-        return self._pool.submit(job, timeout_s or self.limits.query_timeout_s)
+        return self._core.submit_job(job, timeout_s)
 
     def submit_stream(
         self,
@@ -347,43 +247,27 @@ class Database:
             OverloadedError: too many queries are running or waiting. The result raises it if too many streams are open.
             VersionGoneError: raised by the result if the version is not kept.
         """
-        seconds = timeout_s or self.limits.query_timeout_s
-
-        def job(cursor: Cursor) -> T:
-            self._snapshots.prepare_ledger()
-            stream = RowStream(cursor, self._pool.limit_s(seconds))
-            try:
-                result = opened(stream, self._snapshots.view(cursor, version, branch))
-                self._keep(stream)
-            except BaseException:
-                stream.close()
-                raise
-            return result
-
-        return self._pool.submit(job, seconds, own_cursor=True)
+        return self._core.submit_stream(opened, timeout_s, version, branch)
 
     def refuse_reads(self, table: str, reason: str) -> None:
         """Refuse queries of cubes that need a table, because it has only a part of its rows."""
-        status = self._sources.get(table)
+        status = self._core.sources.get(table)
         status.refusal = reason
-        self._sources.put(table, status)
+        self._core.sources.put(table, status)
 
     def allow_reads(self, table: str) -> None:
         """Answer queries of cubes that need a table again."""
-        self._sources.get(table).refusal = None
+        self._core.sources.get(table).refusal = None
 
     @property
     def left_out(self) -> Mapping[str, Mapping[str, int]]:
         """For each table, the number of documents or entries that are in conflict or do not fit, by their source."""
-        return {each.table: {each.source: each.count} for each in self._sources.list_left_out(self.tables)}
+        return {each.table: {each.source: each.count} for each in self._core.sources.list_left_out(self.tables)}
 
     @property
     def behind(self) -> Mapping[str, str]:
         """The tables that are behind their source, each with the last time at which it was current, in ISO 8601."""
-        return self._sources.list_behind()
-
-    def _tell_listeners(self, news: Iterable[CommitNews]) -> None:
-        self._writer.feed.tell(news)
+        return self._core.sources.list_behind()
 
     def require_complete(self, tables: Iterable[str]) -> None:
         """Check that tables have all their rows.
@@ -391,7 +275,7 @@ class Database:
         Raises:
             IncompleteTableError: one of them has only a part of its rows.
         """
-        if statuses := self._sources.by_table:
+        if statuses := self._core.sources.by_table:
             for table in tables:
                 if (status := statuses.get(table)) and (reason := status.uncommitted or status.refusal) is not None:
                     if (queue := status.refreshes) and queue.obstacle:
@@ -401,17 +285,17 @@ class Database:
     @property
     def version(self) -> int:
         """The newest data version."""
-        return self._snapshots.newest
+        return self._core.snapshots.newest
 
     @property
     def versions(self) -> tuple[int, ...]:
         """The data versions that can be read, newest last."""
-        return self._snapshots.kept
+        return self._core.snapshots.kept
 
     @property
     def branches(self) -> Mapping[str, Branch]:
         """The branches beside master, by name."""
-        return self._snapshots.branches
+        return self._core.snapshots.branches
 
     def create_branch(self, name: str, base: int | None = None, *, follow: bool = False) -> PendingResult[Branch]:
         """Create a branch based on a version of master, by default the newest one. Wait for the result.
@@ -421,7 +305,9 @@ class Database:
         Raises:
             BranchConflictError, VersionGoneError: raised by the result if the branch cannot be created.
         """
-        return self._commit_job(lambda cursor: self._writer.create_branch(cursor, name, base, follow=follow))
+        return self._core.submit_commit_job(
+            lambda cursor: self._core.writer.create_branch(cursor, name, base, follow=follow)
+        )
 
     def delete_branch(self, name: str) -> PendingResult[Branch]:
         """Remove a branch. Wait for the result.
@@ -429,7 +315,7 @@ class Database:
         Raises:
             NoSuchBranchError: raised by the result if there is no such branch.
         """
-        return self._commit_job(lambda cursor: self._writer.delete_branch(cursor, name))
+        return self._core.submit_commit_job(lambda cursor: self._core.writer.delete_branch(cursor, name))
 
     def fast_forward(self, name: str, expected: int | None = None) -> PendingResult[Branch]:
         """Apply the changes of a branch to master in one commit. Wait for the result.
@@ -442,7 +328,7 @@ class Database:
             BranchConflictError: raised by the result if master has changed since the branch was created, or the branch
                 has another version.
         """
-        return self._commit_job(lambda cursor: self._writer.fast_forward(cursor, name, expected))
+        return self._core.submit_commit_job(lambda cursor: self._core.writer.fast_forward(cursor, name, expected))
 
     def read(self, cursor: Cursor, job: Callable[[DataView], T], version: int | None = None, branch: str = MASTER) -> T:
         """Run statements that all read one version, while commits go on. Call this inside a job.
@@ -456,7 +342,7 @@ class Database:
         Raises:
             VersionGoneError, NoSuchBranchError: the version or branch cannot be read.
         """
-        return self._snapshots.read(cursor, job, version, branch)
+        return self._core.snapshots.read(cursor, job, version, branch)
 
     def read_changes(self, cursor: Cursor, job: Callable[[DataView], T], since: int) -> T:
         """Run statements over the rows of master added or removed since a version. Call this inside a job.
@@ -469,20 +355,15 @@ class Database:
         Raises:
             VersionGoneError: the version is not kept.
         """
-        return self._snapshots.read_changes(cursor, job, since)
+        return self._core.snapshots.read_changes(cursor, job, since)
 
     def listen(self) -> CommitListener:
         """Return a listener for all commits from now on, with their version, branch and changed tables."""
-        return self._writer.feed.listen()
+        return self._core.writer.feed.listen()
 
     def changes(self, table: str) -> LastChanges:
         """Return the changes of a table of master since the database was opened, including those of running commits."""
-        return self._snapshots.changes.get(table, UNCHANGED)
-
-    def _find_last_write(self, tables: Iterable[str]) -> int:
-        """Return a version with all commits to some tables that no source could repeat; 0 if there were none."""
-        versions = (self.changes(name).last or self._found_version for name in tables if name in self._written)
-        return min(max(versions, default=0), self.version)
+        return self._core.snapshots.changes.get(table, UNCHANGED)
 
     def copy_to(self, path: Path) -> PendingResult[DatabaseCopy]:
         """Write a copy of one version into a new file, with its branches and its history. Wait for the result.
@@ -494,8 +375,8 @@ class Database:
         """
 
         def copy(cursor: Cursor) -> DatabaseCopy:
-            self._snapshots.prepare_ledger()
-            with self._engine.writable_path(path) as writable:
+            self._core.snapshots.prepare_ledger()
+            with self._core.engine.writable_path(path) as writable:
                 return write_copy(cursor, writable)
 
         return self.submit_background(copy)
@@ -506,7 +387,7 @@ class Database:
         Raises:
             OverloadedError: too many jobs are waiting.
         """
-        return self._background.submit(job, BACKGROUND_TIMEOUT_S)
+        return self._core.submit_background(job)
 
     @contextmanager
     def scratch(self, cursor: Cursor) -> Iterator[ScratchTable]:
@@ -514,8 +395,8 @@ class Database:
 
         All cursors can read the table after the block has ended without an error. The caller drops the table.
         """
-        name = self._scratch.new_table(cursor)
-        with self._snapshots.pinned(cursor) as kept:
+        name = self._core.scratch.new_table(cursor)
+        with self._core.snapshots.pinned(cursor) as kept:
             yield ScratchTable(name, kept[-1], kept[0])
 
     def submit_commit(
@@ -533,31 +414,10 @@ class Database:
         If `new_version`, it becomes a version even if no row has changed.
         """
         changes = tuple(changes)
-        self._writer.check_writable((change.table for change in changes), branch)
-        self._written.update({change.table for change in changes} & self.tables.keys() - self._writer.read_only.keys())
-        self._is_derived = False
-        if (notify := self._before_commit) is not None:
-            notify()
-        return self._submit_copy(
+        self._core.admit_write([change.table for change in changes], branch)
+        return self._core.submit_copy(
             changes, branch=branch, on_error=on_error, timeout_s=timeout_s, receipt=receipt, new_version=new_version
         )
-
-    def _submit_copy(
-        self,
-        changes: Sequence[Change],
-        *,
-        branch: str = MASTER,
-        on_error: OnError = "refuse",
-        timeout_s: float | None = None,
-        receipt: Receipt | None = None,
-        new_version: bool = False,
-        record_rejects: RejectsRecorder | None = None,
-    ) -> PendingResult[Commit]:
-        """Submit changes that every copy of a table gets, such as those of its source. The table may be read-only."""
-        self._writer.check(changes, on_error)
-        checked = check_few_rows(self.tables, changes)
-        request = CommitRequest(checked, on_error, branch, receipt, new_version, record_rejects)
-        return self._commits.submit_commit(request, timeout_s or self.limits.commit_timeout_s)
 
     def commit(
         self,
@@ -615,14 +475,14 @@ class Database:
             yield Insert(table, rows_there, texts=True)
             return
         bad_max = self.limits.rejected_rows_max
-        with read_rows(self._file_reader(), path, format, schema, settings, bad_max=bad_max) as rows:
+        with read_rows(self._core.open_file_reader(), path, format, schema, settings, bad_max=bad_max) as rows:
             yield Insert(table, rows)
 
     def receipts(self, source: str) -> PendingResult[list[Receipt]]:
         """Return the receipts of commits from a source. Wait for the result."""
 
         def read(cursor: Cursor) -> list[Receipt]:
-            self._snapshots.prepare_ledger()
+            self._core.snapshots.prepare_ledger()
             return Receipts(cursor).of(source)
 
         return self.submit_job(read)
@@ -647,10 +507,10 @@ class Database:
         def exchange(cursor: Cursor) -> bool:
             if self.version != version and any(cursor.rows(constraint.sql) for constraint in new):
                 return False
-            self._writer.constraints.exchange(old, new)
+            self._core.writer.constraints.exchange(old, new)
             return True
 
-        return self._commit_job(exchange).result()
+        return self._core.submit_commit_job(exchange).result()
 
     def query(self, sql: str, parameters: Sequence[object] = ()) -> list[Row]:
         """Return the rows of a query. This blocks the calling thread."""
@@ -662,15 +522,15 @@ class Database:
         Raises:
             DatabaseError: the engine does not answer.
         """
-        self._look_up(lambda cursor: cursor.rows("SELECT 1"))
+        self._core.look_up(lambda cursor: cursor.rows("SELECT 1"))
 
     def describe(self, sql: str) -> tuple[Column, ...]:
         """Return the columns a query would have, without running it."""
-        return self._look_up(lambda cursor: cursor.describe(sql))
+        return self._core.look_up(lambda cursor: cursor.describe(sql))
 
     def when_lost(self, told: Callable[[str], None]) -> None:
         """Call `told` with the reason when the engine stops working and the process must be restarted."""
-        self._engine.when_lost = told
+        self._core.engine.when_lost = told
 
     def when_reopened(self, told: Callable[[], None]) -> Callable[[], None]:
         """Call `told` when the file was opened again after a failure. All tables made with `scratch` are then lost.
@@ -678,8 +538,7 @@ class Database:
         Returns:
             a function that removes the callback.
         """
-        self._reopened.append(told)
-        return lambda: self._reopened.remove(told) if told in self._reopened else None
+        return self._core.when_reopened(told)
 
     def add_references(self, references: Sequence[str | Reference]) -> PendingResult[None]:
         """Add references between the tables, for cubes that are built from now on. Wait for the result.
@@ -687,113 +546,25 @@ class Database:
         Raises:
             ModelError: raised by the result if one of them has mistakes; none was added.
         """
-
-        def add(cursor: Cursor) -> None:
-            check = ReferenceCheck(self.tables, self.tables)
-            checked = check.read([*self.references, *references])
-            if problems := [*check.problems, *check_rows(cursor, self.tables, (), check.references)]:
-                raise ModelError(problems)
-            history = HistoryCheck(cursor, self.tables, (), check.references[len(self.references) :])
-            if problems := [*history.check_branches(self.branches.values())]:
-                raise ModelError(problems)
-            last, reason = history.find_last_violation(self.versions)
-            if last:
-                self._writer.drop_versions(cursor, last)
-                _logger.info("the versions up to %d are no longer kept, because %s", last, reason)
-            self.references = self._writer.references = checked
-
-        return self._commit_job(add)
+        return self._core.submit_commit_job(lambda cursor: self._core.add_references(cursor, references))
 
     @property
     def expressions(self) -> ExpressionParser:
         """The parser of scalar expressions, which uses the engine's grammar."""
-        return ExpressionParser(self._parse, self._render)
+        look_up = self._core.look_up
+        return ExpressionParser(
+            lambda sql: look_up(lambda cursor: cursor.parse(sql)),
+            lambda tree: look_up(lambda cursor: cursor.render(tree)),
+        )
 
     @property
     def load(self) -> tuple[int, int]:
         """The number of queries that are running or waiting, and its maximum."""
-        return self._pool.load, self._pool.capacity
+        return self._core.pool.load, self._core.pool.capacity
 
     def close(self) -> None:
         """Interrupt running queries, finish writing and close the file."""
-        self._background.close()
-        self._commits.close()
-        self._indexes.close()
-        self._writer.feed.close()
-        self._pool.close()
-        for stream in tuple(self._streams):
-            stream.close()
-        if self._catalog is not None:
-            with suppress(DatabaseError):
-                self._catalog.close()
-        # Another thread may be opening the reader. The file is released even if the reader hangs in its source.
-        with self._catalog_lock, closing(self._engine):
-            if self._writer.is_provisional:
-                undo_upgrade(self._engine, self._clock)
-            if self._files is not None:
-                with self._files:
-                    self._files.engine.close()
-
-    def _file_reader(self) -> FileReader:
-        with self._catalog_lock:
-            if self._files is None:
-                from app_framework.database.reading.file_table import FileReader  # not needed before the first file
-
-                # The engine of the database cannot read files any more.
-                self._files = FileReader(self._engine.beside(READER_SHARE))
-            return self._files
-
-    def _keep(self, stream: RowStream) -> None:
-        """Count a stream that stays open. Answers that are already complete do not count."""
-        if not stream.is_open:
-            return
-        with self._catalog_lock:
-            if len(self._streams) >= self.limits.streams_max:
-                raise TooManyStreamsError(self.limits.streams_max)
-            self._streams.add(stream)
-        stream.when_closed(lambda: self._streams.discard(stream))
-
-    def _confirm(self, cursor: Cursor) -> None:
-        if self._writer.is_provisional:
-            self._writer.confirm_loads(cursor)
-        self._widenings = []
-
-    def _log_loads(self) -> None:
-        """Log how the files of the tables were read. If the start fails, only its reason is logged."""
-        for report in self._reports:
-            _logger.info("%s", report)
-        self._reports = []
-
-    def _commit_job(self, job: Callable[[Cursor], T], timeout_s: float | None = None) -> PendingResult[T]:
-        return self._commits.submit(job, timeout_s or self.limits.commit_timeout_s)
-
-    def _parse(self, sql: str) -> dict[str, object]:
-        return self._look_up(lambda cursor: cursor.parse(sql))
-
-    def _render(self, tree: dict[str, object]) -> str:
-        return self._look_up(lambda cursor: cursor.render(tree))
-
-    def _look_up(self, job: Callable[[Cursor], T]) -> T:
-        """Run a short job with the reserved cursor, or with a new one if that is no longer usable."""
-        with self._catalog_lock:
-            self._catalog = self._catalog or self._engine.cursor()
-            try:
-                return job(self._catalog)
-            except EngineLostError:
-                self._catalog = self._engine.cursor()
-            return job(self._catalog)
-
-    @contextmanager
-    def _reopening(self) -> Iterator[None]:
-        """Release everything that uses the lost database, and read the versions again after the file was opened."""
-        for stream in tuple(self._streams):
-            stream.close()
-        self._scratch.forget()
-        self._indexes.forget()
-        yield
-        self._snapshots.refresh(self._engine.cursor())
-        for told in tuple(self._reopened):
-            told()
+        self._core.close()
 
     def __enter__(self) -> Database:
         return self
@@ -803,6 +574,11 @@ class Database:
 
     def __repr__(self) -> str:
         return f"<Database {self.path} {len(self.tables)} tables, version {self.version}>"
+
+
+def core_of(database: Database) -> DatabaseCore:
+    """Return the parts of a database that other packages work with, and that no release promises to users."""
+    return database._core
 
 
 @dataclass(frozen=True, slots=True)

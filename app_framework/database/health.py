@@ -9,7 +9,7 @@ from pathlib import Path
 
 from app_framework._internal.files.damage import find_loss
 from app_framework.boot import Health, HealthIndicator, Metrics
-from app_framework.database.database import Database
+from app_framework.database.database import Database, core_of
 from app_framework.database.feeding.table_feed import TableFeed
 from app_framework.database.properties import TableProperties
 from app_framework.database.retention import Retention
@@ -28,9 +28,10 @@ class DatabaseHealth(HealthIndicator):
 
     def health(self) -> Health:
         """Run an empty query, and return some facts about the database."""
-        if damage := self._database._engine.damage:
+        core = core_of(self._database)
+        if damage := core.engine.damage:
             return Health.down(str(damage))
-        if self._database._file_id and (loss := find_loss(Path(self._database.path))):
+        if core.file_id and (loss := find_loss(Path(self._database.path))):
             return Health.down(f"the open file {self._database.path} {loss}. Run 'af backup' before the node stops")
         self._database.ping()
         running, capacity = self._database.load
@@ -49,7 +50,7 @@ class DatabaseHealth(HealthIndicator):
         if behind := self._database.behind:
             details["behind"] = behind
             reasons.append(f"behind their source: {', '.join(behind)}")
-        if left_out := self._database._sources.list_left_out(self._database.tables):
+        if left_out := core.sources.list_left_out(self._database.tables):
             details["leftOut"] = {each.table: each.count for each in left_out}
             reasons.append(f"rows are left out of: {', '.join(each.table for each in left_out)}")
         if problems := [each.problem for each in self._retentions if each.problem]:
@@ -61,9 +62,9 @@ def add_metrics(metrics: Metrics, database: Database, tables: Mapping[str, Table
     """Add the meters that show how a database grows, and whether its tables follow their sources."""
     sources = {name: table.source for name, table in tables.items() if table.source is not None}
     local = [name for name in database.tables if not (name in sources and sources[name].engine)]
-    usage = DatabaseUsage(database, local)
+    core, usage = core_of(database), DatabaseUsage(database, local)
     metrics._before_reading("database.", partial(asyncio.to_thread, usage.measure))
-    database._writer.on_commit = metrics.timer("database.commit", "Duration of transactions, without waiting.").record
+    core.writer.on_commit = metrics.timer("database.commit", "Duration of transactions, without waiting.").record
     for name, about in (
         ("memory.used", "Memory of the engine, including cached parts of the file."),
         ("memory.max", "Memory limit of the engine."),
@@ -72,7 +73,7 @@ def add_metrics(metrics: Metrics, database: Database, tables: Mapping[str, Table
     ):
         metrics.gauge(f"database.{name}", partial(usage.sizes.get, name), about, unit="bytes")
 
-    statuses = database._sources
+    statuses = core.sources
 
     def read_age_s(table: str) -> float | None:
         return statuses.read_age_s(statuses.get(table))

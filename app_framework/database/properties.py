@@ -10,9 +10,9 @@ from pydantic import AfterValidator, ValidationError, create_model, model_valida
 
 from app_framework._internal.system.machine import processors
 from app_framework.boot import ConfigGlob, ConfigPath, ConfigProperties, DataSize, Duration, Field
-from app_framework.database.database import DatabaseLimits
 from app_framework.database.files.formats import FORMATS, SOURCES
 from app_framework.database.files.settings import FileSettings
+from app_framework.database.limits import DatabaseLimits
 from app_framework.database.model.kept_period import parse_kept_period
 from app_framework.database.model.schema import Table
 from app_framework.database.model.source import Source

@@ -18,7 +18,7 @@ from zlib import crc32
 from typing_extensions import override
 
 from app_framework._internal.concurrency.background import BackgroundTasks
-from app_framework.database.database import Database
+from app_framework.database.database import Database, core_of
 from app_framework.database.errors import ModelProblem
 from app_framework.database.model.changes import Condition, Delete
 from app_framework.database.model.datatype import DataType
@@ -55,7 +55,8 @@ class Retention(ABC):
         self._period = parse_kept_period(period)
         self._setting = period
         self._database = database
-        self._clock = database._clock
+        self._core = core_of(database)
+        self._clock = self._core.clock
         self._confirmed = confirmed
         self._source = f"retention of {name}"
         self._tasks = BackgroundTasks(self._source)
@@ -63,7 +64,7 @@ class Retention(ABC):
     async def could_spoil_start(self) -> bool:
         """Return whether a run could remove data that the previous configuration needs if this start fails."""
         database = self._database
-        if not database._found_version:
+        if not self._core.found_version:
             return False
         runs = await database.receipts(self._source).wait()  # a reload has removed those of its table
         return not runs or runs[-1].size != crc32(self._setting.encode())
@@ -140,15 +141,13 @@ class RowRetention(Retention):
     @override
     async def _find_latest_day(self, today: date) -> date | None:
         rows = f"{quote(self._table)} WHERE {self._write_before(today + timedelta(days=1))}"
-        ((latest,),) = await self._database._submit_stored(
-            f"SELECT CAST(max({self._column}) AS DATE) FROM {rows}"
-        ).wait()
+        ((latest,),) = await self._core.submit_stored(f"SELECT CAST(max({self._column}) AS DATE) FROM {rows}").wait()
         return latest if isinstance(latest, date) else None
 
     @override
     async def _delete_before(self, first: date, receipt: Receipt) -> None:
         delete = Delete(self._table, Condition(self._write_before(first)))
-        commit = await self._database._submit_copy([delete], receipt=receipt, timeout_s=INTERVAL_S).wait()
+        commit = await self._core.submit_copy([delete], receipt=receipt, timeout_s=INTERVAL_S).wait()
         if count := commit.rows[0]:
             _logger.info("%s: deleted %d rows before %s (`keep`), version %d", self._name, count, first, commit.version)
 

@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING
 from app_framework._internal.files.damage import describe_corruption, find_loss
 from app_framework._internal.files.inventory import Inventory, create_file_id
 from app_framework.backup.source import UPGRADED
-from app_framework.database.database import Database
+from app_framework.database.core import DatabaseCore
+from app_framework.database.database import Database, core_of
 from app_framework.database.errors import DamagedDatabaseError, DiskFullError, EngineLostError
 from app_framework.database.versions.version import META
 
@@ -39,32 +40,36 @@ def open_listed(open_database: Callable[[], Database], path: Path, inventory: In
                 raise
             damage = describe_corruption(error.reason)
         else:
-            is_other = known is not None and not known.is_derived and known.id != database._file_id
-            if is_other and database._is_derived and not database._file_id.startswith(UPGRADED):
+            core = core_of(database)
+            is_other = known is not None and not known.is_derived and known.id != core.file_id
+            if is_other and core.is_derived and not core.file_id.startswith(UPGRADED):
                 database.close()
                 damage = "was replaced by a new database without commits"
     if damage:
         inventory.settle_loss(ROLE, path, damage, restore)
         database = _open_with_id(open_database)
-    elif known is not None and known.id == database._file_id:
-        database._is_derived &= known.is_derived
+    elif known is not None and known.id == core.file_id:
+        core.is_derived &= known.is_derived
+    _record_writes(core_of(database), path, inventory)
+    return database
+
+
+def _record_writes(core: DatabaseCore, path: Path, inventory: Inventory) -> None:
+    """List the file in the inventory, and again before the first commit that no source has."""
 
     def record() -> None:
-        if (
-            inventory.record(ROLE, path, database._file_id, is_derived=database._is_derived)
-            and not database._is_derived
-        ):
-            database._before_commit = None
+        if inventory.record(ROLE, path, core.file_id, is_derived=core.is_derived) and not core.is_derived:
+            core.before_commit = None
 
-    if database._file_id:
-        database._before_commit = record
+    if core.file_id:
+        core.before_commit = record
         record()
-    return database
 
 
 def _open_with_id(open_database: Callable[[], Database]) -> Database:
     database = open_database()
-    new_id = (UPGRADED if database._found_version else "") + create_file_id()
+    core = core_of(database)
+    new_id = (UPGRADED if core.found_version else "") + create_file_id()
 
     def identify(cursor: Cursor) -> str:
         cursor.execute(f"CREATE TABLE IF NOT EXISTS {META}.identity AS SELECT '{new_id}' AS id")
@@ -72,7 +77,7 @@ def _open_with_id(open_database: Callable[[], Database]) -> Database:
 
     try:
         with suppress(DiskFullError, EngineLostError):  # the next start gives it one
-            database._file_id = database._commit_job(identify).result()
+            core.file_id = core.submit_commit_job(identify).result()
     except BaseException:
         database.close()
         raise

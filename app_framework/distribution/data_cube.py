@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Literal
 from uuid import uuid4
 
 from app_framework._internal.concurrency.background import BackgroundTasks
+from app_framework.database.database import core_of
 from app_framework.database.errors import (
     IncompleteTableError,
     ModelError,
@@ -300,7 +301,7 @@ class DataCube:
     def _opened(self, record: CubeRecord) -> CubeRecord:
         """Return the record for taking part again: with other rules, with another application, or after it left."""
         record = replace(record, rules=self._rules)
-        (known_ms, start), opened_ms = record.opened or (0, 0), self._database._writer.opened_ms
+        (known_ms, start), opened_ms = record.opened or (0, 0), core_of(self._database).writer.opened_ms
         if opened_ms != known_ms and self._database.path != ":memory:" and not self.cube.model.joins.base.parts:
             record = replace(record, opened=(opened_ms, max(opened_ms, start + 1)))
         if record.state == "left":
@@ -468,15 +469,15 @@ class DataCube:
     def _check_caught_up(self) -> None:
         """Refuse to offer parts before the sources were read, because the disk of this node may be of any age."""
         for name in (*self._tables, *sorted(self._looked_up)):
-            if name in self._followed and not self._database._sources.get(name).is_caught_up:
+            if name in self._followed and not core_of(self._database).sources.get(name).is_caught_up:
                 raise IncompleteTableError(name, "it has not caught up with its source since the start")
 
     def _read_stored(self) -> StoredVersions | None:
         database, (opened_ms, start) = self._database, self._opening or (None, 0)
-        if opened_ms != database._writer.opened_ms:
+        if opened_ms != core_of(database).writer.opened_ms:
             return None
-        written = database._find_last_write([*self._tables, *self._looked_up])
-        return StoredVersions(start, database._writer.opened_ms, database._found_version, written)
+        written = core_of(database).find_last_write([*self._tables, *self._looked_up])
+        return StoredVersions(start, core_of(database).writer.opened_ms, core_of(database).found_version, written)
 
     async def _announce(self) -> None:
         if self.state == "closed":

@@ -19,6 +19,7 @@ from typing_extensions import override
 
 from app_framework._internal.clock import Clock
 from app_framework._internal.features import ClusterFeatures
+from app_framework.database.database import core_of
 from app_framework.database.errors import ModelError, ModelProblem
 from app_framework.distribution.copies.checks import check_copied_tables
 from app_framework.distribution.copies.cluster_copies import ClusterCopies
@@ -464,7 +465,7 @@ class Distribution(CubeSource):
         assert self._messengers is not None, "the start reports it"
         divided = {name for each in self.data_cubes.values() for name in each._tables}
         tables = {name for name, each in database.tables.items() if each._placement or name not in divided}
-        comparison = database._sources.copies = CopyComparison(
+        comparison = core_of(database).sources.copies = CopyComparison(
             self.node,
             database,
             self.store,

@@ -19,6 +19,7 @@ from app_framework._internal.clock import Clock, SystemClock
 from app_framework._internal.features import ClusterFeatures
 from app_framework.client.cube_writes import BranchChange
 from app_framework.cluster.store.records import change_record
+from app_framework.database.database import core_of
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.discovery.description import (
     DataNode,
@@ -286,7 +287,7 @@ class QueryCube(BaseCube, Forwarder):
             return ""
         view, gaps = (
             registry.view.newest,
-            self._own.database._sources.condition if self._own and (self._looked_up or self._shared) else "",
+            core_of(self._own.database).sources.condition if self._own and (self._looked_up or self._shared) else "",
         )
         # The tables of a node are compared only while it answers.
         silent = [id_ for id_ in view.published.keys() - registry.usable if view.published[id_].contribution.joined]

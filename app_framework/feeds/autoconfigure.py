@@ -23,7 +23,7 @@ from app_framework.boot import (
 )
 from app_framework.boot.graph.definition import Definitions
 from app_framework.database.autoconfigure import LoadedTables, Retentions
-from app_framework.database.database import Database
+from app_framework.database.database import Database, core_of
 from app_framework.database.errors import ModelError, ModelProblem
 from app_framework.database.model.schema import Table
 from app_framework.database.properties import DatabaseProperties
@@ -109,7 +109,10 @@ class FeedsAutoConfiguration:
         problems = problems_of(properties.feeds, database.tables, messengers)
         tables = environment.bind(DatabaseProperties).tables
         followed = [name for name, each in tables.items() if each.source and each.source._is_mirrored]
-        read_only = {**dict.fromkeys(followed, "it follows its `source`. Write there"), **database._writer.read_only}
+        read_only = {
+            **dict.fromkeys(followed, "it follows its `source`. Write there"),
+            **core_of(database).writer.read_only,
+        }
         for name, declared in properties.feeds.items():
             if reason := read_only.get(declared.table):
                 text = f"a feed cannot change table {declared.table!r}: {reason}."

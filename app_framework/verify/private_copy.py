@@ -10,8 +10,9 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, cast
 
-from app_framework.database.database import Database, DatabaseLimits
+from app_framework.database.database import Database
 from app_framework.database.errors import ModelError
+from app_framework.database.limits import DatabaseLimits
 from app_framework.database.model.changes import Condition, Delete, Insert
 from app_framework.database.model.quoting import names, quote
 from app_framework.database.model.schema import Table

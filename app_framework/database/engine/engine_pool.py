@@ -33,7 +33,7 @@ from app_framework.database.model.schema import Table
 from app_framework.database.model.source import MissingFileError
 
 if TYPE_CHECKING:
-    from app_framework.database.database import DatabaseLimits
+    from app_framework.database.limits import DatabaseLimits
 
 SPARE: ContextVar[EnginePool | None] = ContextVar("spare engines", default=None)
 """The pool from which inline databases in memory take their engines."""

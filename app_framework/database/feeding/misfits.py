@@ -13,7 +13,7 @@ from zlib import crc32
 
 from app_framework._internal.marks import LeftOut
 from app_framework.database.commits.staging import ROW, RowReader
-from app_framework.database.database import Database
+from app_framework.database.database import Database, core_of
 from app_framework.database.errors import EngineError
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.quoting import quote
@@ -109,7 +109,7 @@ async def drop_unwanted_misfits(
                 unwanted.update(row[0] for row in cursor.rows(sql, [*map(list, zip(*found, strict=True))]))
         return [row for number, row in enumerate(rows) if number not in unwanted]
 
-    return await database._commit_job(drop).wait() if rows else rows
+    return await core_of(database).submit_commit_job(drop).wait() if rows else rows
 
 
 def _name(table: str) -> str:

@@ -12,6 +12,7 @@ from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING
 
 from app_framework._internal.concurrency.background import loop_time_s, wait_briefly
+from app_framework.database.database import core_of
 from app_framework.database.errors import StaleTableError
 
 if TYPE_CHECKING:
@@ -115,7 +116,7 @@ def _answer(results: Iterable[asyncio.Future[bool]], *, has_succeeded: bool) -> 
 
 
 def _list_queues(database: Database, tables: Iterable[str]) -> list[RefreshQueue]:
-    return [queue for name in sorted(tables) if (queue := database._sources.get(name).refreshes)]
+    return [queue for name in sorted(tables) if (queue := core_of(database).sources.get(name).refreshes)]
 
 
 async def _await_all(queues: Iterable[RefreshQueue], timeout_s: float) -> None:

@@ -24,7 +24,7 @@ from app_framework.database.reading.transfer import transferred
 from app_framework.database.versions.history import FROM, ID
 
 if TYPE_CHECKING:
-    from app_framework.database.database import DatabaseLimits
+    from app_framework.database.limits import DatabaseLimits
 
 MEMORY_BYTES = 512_000_000
 """The memory for the rows. Further ones are on disk."""

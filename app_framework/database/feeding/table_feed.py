@@ -14,7 +14,7 @@ from statistics import median_low
 from typing import Any, ClassVar
 
 from app_framework._internal.concurrency.background import BackgroundTasks, wait_briefly
-from app_framework.database.database import Database
+from app_framework.database.database import Database, core_of
 from app_framework.database.errors import DatabaseError
 from app_framework.database.feeding.refresh import RefreshQueue
 from app_framework.database.feeding.source_status import SourceStatus
@@ -70,10 +70,11 @@ class TableFeed(ABC):
         self.state = SourceStatus(followed)
         self._name = name
         self._database = database
+        self._core = core_of(database)
         self._tasks = BackgroundTasks(name)
         self._ready = asyncio.Event()
         self._advanced = asyncio.Event()
-        self._quiet_until_s = database._clock.monotonic_s() + self._quiet_start_s
+        self._quiet_until_s = self._core.clock.monotonic_s() + self._quiet_start_s
         self._failures = 0
         self._deadline: asyncio.TimerHandle | None = None
         # A reading that finds changes, or reads all rows, may take far longer than the many that find nothing.
@@ -108,7 +109,7 @@ class TableFeed(ABC):
 
     async def start(self) -> None:
         """Read the position of the last commit, and begin to follow the source."""
-        state, statuses = self.state, self._database._sources
+        state, statuses = self.state, self._core.sources
         state.refusal = statuses.get(self.table).refusal
         statuses.put(self.table, state)
         if self._database.tables[self.table]._is_elsewhere:
@@ -117,14 +118,14 @@ class TableFeed(ABC):
             return
         self._refreshes = RefreshQueue(self.table)
         state.refreshes = self._refreshes if self._is_following else None
-        state.current_s = self._database._clock.monotonic_s()
+        state.current_s = self._core.clock.monotonic_s()
         await self._restore()
         if self._is_following:
             self._tasks.start(self._run(), "changes")
 
     async def _restore(self) -> None:
         """Restore the status of the last commit."""
-        receipts, clock = await self._database.receipts(self._name).wait(), self._database._clock
+        receipts, clock = await self._database.receipts(self._name).wait(), self._core.clock
         if not (receipts and self._continue(json.loads(receipts[-1].digest))):
             self._refuse_reads()
             return
@@ -146,7 +147,7 @@ class TableFeed(ABC):
         if self.state.refreshes:
             self.state.refreshes.close()
         self.state.refreshes = self.state.current_s = None
-        self._database._sources.set_trouble(self.state, "")
+        self._core.sources.set_trouble(self.state, "")
 
     async def wait(self, timeout_s: float) -> None:
         """Wait until the table can be read and has its status, or until the time is over."""
@@ -177,7 +178,7 @@ class TableFeed(ABC):
         if self.state.is_quiet:
             self._end_quiet()
             self._set_deadline(self._patience_s)
-        clock = self._database._clock
+        clock = self._core.clock
         self._began_s, commits, self._reads_all = clock.monotonic_s(), self.state.commits, False
         yield
         self._durations_s[self.state.commits > commits, self._reads_all].append(clock.monotonic_s() - self._began_s)
@@ -185,7 +186,7 @@ class TableFeed(ABC):
     def _list_usual_times(self) -> list[tuple[bool, bool, float]]:
         """Return each kind of reading with its usual time. During the first one, that is the time so far."""
         usual = [(*kind, median_low(each)) for kind, each in self._durations_s.items()]
-        return usual or [(True, self._reads_all, self._database._clock.monotonic_s() - self._began_s)]
+        return usual or [(True, self._reads_all, self._core.clock.monotonic_s() - self._began_s)]
 
     @property
     def _patience_s(self) -> float:
@@ -195,7 +196,7 @@ class TableFeed(ABC):
         """Record that the source has answered, and why the table may lack changes anyway; empty if it is current."""
         self._failures = 0
         if not trouble:
-            self.state.current_s = self._database._clock.monotonic_s()
+            self.state.current_s = self._core.clock.monotonic_s()
             self.state.is_quiet = self.state.is_complete and (self._is_pushed or not self._is_following)
             self._set_deadline(None if self.state.is_quiet else self._patience_s)
         self._set_trouble(trouble)
@@ -208,7 +209,7 @@ class TableFeed(ABC):
         elif self._failures > self._failures_tolerated:
             if str(error) != self.state.trouble:
                 self._set_trouble(str(error))
-            if not self._is_logged and self._database._clock.monotonic_s() >= self._quiet_until_s:
+            if not self._is_logged and self._core.clock.monotonic_s() >= self._quiet_until_s:
                 self._is_logged = True
                 _logger.warning("table %r does not get changes of %s now: %s", self.table, self.followed, error)
 
@@ -226,10 +227,10 @@ class TableFeed(ABC):
         if trouble and self.state.is_quiet:
             self._end_quiet()
         self._is_logged = False
-        self._database._sources.set_trouble(self.state, trouble)
+        self._core.sources.set_trouble(self.state, trouble)
 
     def _end_quiet(self) -> None:
-        self.state.current_s, self.state.is_quiet = self._database._clock.monotonic_s(), False
+        self.state.current_s, self.state.is_quiet = self._core.clock.monotonic_s(), False
 
     def _complete(self) -> None:
         self.state.is_complete, self.state.refusal = True, None
@@ -252,7 +253,7 @@ class TableFeed(ABC):
 
     def _receipt(self, position: object) -> Receipt:
         """Return the receipt that stores a position with a commit. Its time tells the next start how old it is."""
-        now_ns = int(self._database._clock.now().timestamp() * 1e9)
+        now_ns = int(self._core.clock.now().timestamp() * 1e9)
         return Receipt(self._name, POSITION, json.dumps(position), changed_ns=now_ns, replaces=True)
 
     def _count(self, commit: Commit) -> None:

@@ -8,6 +8,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from app_framework.database.database import core_of
 from app_framework.database.model.quoting import names, quote
 from app_framework.database.versions.history import FROM, ID, TO, DataView, present_rows, rows_at, rows_lost
 
@@ -43,7 +44,7 @@ class ChangedRows:
 
     def are_known(self, table: str) -> bool:
         """Return whether the removed rows of a table are still there. A `Hold` keeps them for longer."""
-        return self.database._snapshots.holds.has_rows(table, self.since)
+        return core_of(self.database).snapshots.holds.has_rows(table, self.since)
 
     def write_added(self, table: str) -> str:
         """Return the SQL of the rows that only the view has."""

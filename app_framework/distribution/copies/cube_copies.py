@@ -8,6 +8,7 @@ from hashlib import blake2b
 from typing import TYPE_CHECKING
 
 from app_framework._internal.recent import RecentValues
+from app_framework.database.database import core_of
 from app_framework.distribution.copies.messages import CubeStatus, NodeStatus, Read
 from app_framework.distribution.errors import NoCopyError
 from app_framework.distribution.placement.copies import ABSENT, BEHIND, LOADING
@@ -86,7 +87,7 @@ class CubeCopies:
         state, followed = "current", self.cluster.followed
         for name in self._tables:
             if name in followed:
-                status = self.database._sources.get(name)
+                status = core_of(self.database).sources.get(name)
                 if status.refusal is not None or not (status.is_caught_up or (status.trouble and status.is_complete)):
                     return "loading"
                 if status.trouble and state != "old":

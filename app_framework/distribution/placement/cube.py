@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from typing_extensions import override
 
+from app_framework.database.database import core_of
 from app_framework.database.errors import ModelError, ModelProblem
 from app_framework.database.model.parts import PART
 from app_framework.database.model.schema import Table
@@ -76,7 +77,7 @@ class PlacedCube(QueryCube):
     @override
     def _create_topology(self) -> Topology:
         gate = super()._create_topology().gate
-        read_only, division = self.local.database._writer.read_only, Division(self.local.model)
+        read_only, division = core_of(self.local.database).writer.read_only, Division(self.local.model)
         return Topology(replace(gate, placement=Placement(self.name, self._edition, read_only, division)))
 
     @override

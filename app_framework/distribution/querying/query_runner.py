@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Literal, TypeVar
 
 from app_framework._internal.concurrency.background import loop_time_s
 from app_framework._internal.marks import LeftOut, has_faults
+from app_framework.database.database import core_of
 from app_framework.database.feeding.refresh import refresh_tables
 from app_framework.distribution.checks.answer_check import AnswerCheck
 from app_framework.distribution.checks.digest_reader import DigestReader
@@ -302,7 +303,7 @@ class QueryRunner:
         """Return the rows of tables that lookups read, after comparing them with those on other nodes."""
         found = {}
         if tables and self.own:
-            state, sources = self.own.find_state(check.view, query), self.own.database._sources
+            state, sources = self.own.find_state(check.view, query), core_of(self.own.database).sources
             for name in sorted(tables):
                 found[name], copy = await self.own.copy_table(name, state)
                 await check.check_lookup(copy, sources.list_marks(copy.node, {name}, *state))

@@ -14,6 +14,7 @@ from dataclasses import dataclass, replace
 from hashlib import blake2b
 from typing import TYPE_CHECKING
 
+from app_framework.database.database import core_of
 from app_framework.database.versions.branches import MASTER
 from app_framework.database.versions.version import Branch
 from app_framework.distribution.checks.digests import NodeDigests
@@ -126,7 +127,7 @@ class Publisher:
         before = self.current.contribution if self.current else None
         # First, because a table that catches up meanwhile has its rows only in a later version.
         behind = {name: since for name, since in self._database.behind.items() if name in self.contribution.tables}
-        earlier, sources = self._database.branches, self._database._sources
+        earlier, sources = self._database.branches, core_of(self._database).sources
         version, members = await self._members()
         joined = await self.digests.describe(version)
         if self._read_outline and (outline := await self._read_outline()) is not self.contribution.outline:
@@ -168,7 +169,7 @@ class Publisher:
 
     def offers(self, branch: str) -> bool:
         """Return whether query cubes may see a branch. Other copies of a part stand in for one from an old disk."""
-        copies = self._database._sources.copies if self.contribution.edition else None
+        copies = core_of(self._database).sources.copies if self.contribution.edition else None
         return branch not in self._hidden and not (copies and copies.is_doubtful(branch))
 
     def pieces(self, since: ContributionVersion | None) -> Iterator[bytes]:

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework._internal.marks import DIFFERS, LOST, Mark
 from app_framework.cluster.store.records import change_record, follow_records
+from app_framework.database.database import core_of
 from app_framework.database.errors import NoSuchBranchError
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.errors import InvalidContributionError
@@ -82,7 +83,7 @@ class CopyComparison:
         self._stored = [each.name for each in schemas if not each._is_elsewhere]
         self._writable = [each.name for each in schemas if not each._placement and each.name not in followed]
         self._unsourced = unsourced
-        self._written_before = frozenset(database._written)
+        self._written_before = frozenset(core_of(database).written)
         self._digests = TableDigests(database)
         self._prefix = ""
         self._known: Mapping[str, tuple[int, NodeRecord | None]] = {}  # with their revisions, by key
@@ -177,7 +178,7 @@ class CopyComparison:
         return [name for name in self._list_written() if len(records) == 1 or self._find_last_change(name) > own[0]]
 
     def _list_written(self) -> list[str]:
-        written = (name for name in self._writable if name in self.database._written)
+        written = (name for name in self._writable if name in core_of(self.database).written)
         return [name for name in written if name in self._written_before or self._find_last_change(name)]
 
     def _find_last_change(self, table: str) -> int:
@@ -316,7 +317,7 @@ class CopyComparison:
         """Tell continuous queries and data cubes if marks have changed."""
         if self._announced != (state := (self._differences, self.is_ready)):
             self._announced = state
-            self.database._sources.announce(is_for_all=True)
+            core_of(self.database).sources.announce(is_for_all=True)
 
     def _name_key(self, node: str) -> str:
         return f"{self._prefix}.{token(node)}"

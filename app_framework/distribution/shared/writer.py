@@ -9,6 +9,7 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Literal
 from uuid import uuid4
 
+from app_framework.database.database import core_of
 from app_framework.database.errors import NoSuchBranchError, UnknownTableError
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.errors import WriteRefusedError, WriteUnavailableError
@@ -150,7 +151,7 @@ class SharedWriter(Forwarder):
             text = f"Table {write.table!r} belongs to a data cube. Write through its query cube."
             raise WriteRefusedError(text, "CONFLICT")
         if write.branch == MASTER or own.database.tables[write.table].parts:
-            own.database._writer.check_writable([write.table], write.branch)
+            core_of(own.database).writer.check_writable([write.table], write.branch)
         if node is not None:
             raise refuse_node(write.table)
         async with self.shared.changing(write.branch):

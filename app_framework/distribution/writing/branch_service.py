@@ -7,6 +7,7 @@ from dataclasses import asdict, dataclass
 from typing import TYPE_CHECKING
 
 from app_framework.client.cube_writes import BranchChange
+from app_framework.database.database import core_of
 from app_framework.database.feeding.refresh import refresh_tables
 from app_framework.distribution.protocol.data_cube_requests import ANSWERS
 from app_framework.distribution.protocol.json_documents import read_json, write_json
@@ -65,7 +66,7 @@ class BranchService:
         if change.name in self.concealed or (change.action == "delete" and change.name not in branches):
             return BranchReply(applies=False)
         if change.action == "create":
-            self.database._writer.check_new_branch(change.name, branches)
+            core_of(self.database).writer.check_new_branch(change.name, branches)
         database = self.database
         frozen = [name for name, each in database.tables.items() if name in request.frozen and not each._is_elsewhere]
         if request.is_trial:

@@ -14,6 +14,7 @@ from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
 
 from app_framework.database.commits.staging import BATCH, ROW, try_insert
+from app_framework.database.database import core_of
 from app_framework.database.errors import InvalidRowsError, UnknownTableError
 from app_framework.database.files.settings import FileSettings
 from app_framework.database.model.changes import Change, Delete, Insert
@@ -63,7 +64,7 @@ class TableService:
         if write.branch in self.concealed_branches or write.branch not in (MASTER, *self.database.branches):
             raise WriteRefusedError(f"There is no branch {write.branch!r}.", UNKNOWN_BRANCH)
         if write.branch == MASTER and write.step == "try":  # so that no other node commits it
-            self.database._writer.check_writable([write.table])
+            core_of(self.database).writer.check_writable([write.table])
         try:
             reply = await (self._commit if write.step == "commit" else self._try)(write, call.remaining_s)
         except InvalidRowsError as error:
@@ -87,7 +88,7 @@ class TableService:
     async def _commit(self, write: TableWrite, timeout_s: float) -> WriteReply:
         # Every node gets a write to the branch of a placed table, and keeps the rows of its parts.
         is_copied = write.branch != MASTER and self.database.tables[write.table].parts
-        submit = self.database._submit_copy if is_copied else self.database.submit_commit
+        submit = core_of(self.database).submit_copy if is_copied else self.database.submit_commit
         with ExitStack() as stack:
             is_long = len(write.body) > LONG_BYTES or write.format not in (None, "json", "arrow")
             change = await run_aside(lambda: stack.enter_context(self._read_change(write)), if_long=is_long)

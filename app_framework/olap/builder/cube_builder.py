@@ -14,6 +14,7 @@ from dataclasses import dataclass, replace
 from types import MappingProxyType
 from typing import TYPE_CHECKING
 
+from app_framework.database.database import core_of
 from app_framework.database.expressions.parser import Expression, column_text
 from app_framework.database.model.datatype import BIGINT, VARCHAR, DataType
 from app_framework.database.model.model_constraint import FunctionalDependency, ModelConstraint
@@ -182,10 +183,10 @@ class _CubeBuilder:
         self._check_calendars()
         self._check_aliases()
         model = self._model()
-        if self.database._widenings:
+        if core_of(self.database).widenings:
             from app_framework.olap.builder.widened_columns import check_widened_columns  # few starts widen a column
 
-            self.reader.problems += check_widened_columns(model, self.database._widenings)
+            self.reader.problems += check_widened_columns(model, core_of(self.database).widenings)
         return replace(model, keeping=self._materialization_policy(model), definition=cube)
 
     def _check_calendars(self) -> None:

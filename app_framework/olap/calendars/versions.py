@@ -12,6 +12,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from app_framework._internal.recent import RecentValues
+from app_framework.database.database import core_of
 from app_framework.database.errors import NoSuchBranchError, VersionGoneError
 from app_framework.database.versions.branches import MASTER
 from app_framework.errors import ServiceUnavailableError
@@ -109,7 +110,7 @@ class ModelVersions:
     def _name_state(self, branch: str, version: int) -> Hashable:
         """Return a value that is the same as long as the rows of the surveyed tables are."""
         changed = self._find_last_change()
-        is_present = branch == MASTER and version >= (changed or self._database._snapshots.opened)
+        is_present = branch == MASTER and version >= (changed or core_of(self._database).snapshots.opened)
         return changed if is_present else (branch, version)
 
     def _find_newest(self, branch: str) -> int:

@@ -15,6 +15,7 @@ from functools import partial
 from typing import TYPE_CHECKING, cast
 
 from app_framework._internal.recent import RecentValues
+from app_framework.database.database import core_of
 from app_framework.database.model.quoting import quote
 from app_framework.database.versions.branches import MASTER
 from app_framework.database.versions.changed_rows import ChangedRows
@@ -204,7 +205,7 @@ class CalendarReader:
             days = self._compute_days(rows, source, partial(reader.write_table, members))
         # Under a rule, the facts also decide which rows a calendar table has.
         if days is not None and is_newest and not (source.listed and plan.tree.rule and rows.conditions):
-            hold = database._snapshots.holds.add([plan.tree.base.name], self.view.version)
+            hold = core_of(database).snapshots.holds.add([plan.tree.base.name], self.view.version)
             self._members[name] = _KnownMembers(hold, members, days)
         return days
 

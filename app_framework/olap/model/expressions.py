@@ -7,7 +7,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 from app_framework._internal.text.format import Format, FormatError, NumberFormat, time_format
-from app_framework.database.database import Database
+from app_framework.database.database import Database, core_of
 from app_framework.database.errors import EngineError, ExpressionError, ModelProblem, QueryTimeoutError
 from app_framework.database.expressions.parser import Expression, Resolve
 from app_framework.database.model.datatype import DataType
@@ -90,7 +90,7 @@ class ExpressionReader:
         if not self.checks_rows:
             return
         try:
-            breaches = [str(row[0]) for row in self.database._submit_stored(constraint.sql).result()]
+            breaches = [str(row[0]) for row in core_of(self.database).submit_stored(constraint.sql).result()]
         except (EngineError, QueryTimeoutError) as error:
             self.add(path, "INVALID_EXPRESSION", f"the rows cannot be checked: {error}")
             return

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, cast
 
 import pyarrow as pa
 
+from app_framework.database.database import core_of
 from app_framework.database.errors import EngineError, ResultTooLargeError
 from app_framework.database.model.datatype import BIGINT
 from app_framework.database.versions.changed_rows import ChangedRows
@@ -73,7 +74,7 @@ class MemberCounts:
         """
         database, known, counts = self._database, self._counts, None
         database.require_complete(join.table.name for join in self._tree.joins.values())
-        hold = database._snapshots.holds.add(self._joined.tables, database.version)
+        hold = core_of(database).snapshots.holds.add(self._joined.tables, database.version)
         if known is not None:
             # Reading all rows finds the cause of an error.
             with suppress(EngineError, ResultTooLargeError, WrongPathsError):

@@ -15,6 +15,7 @@ from functools import partial
 from typing import Any, TypeVar
 
 from app_framework._internal.concurrency.background import loop_time_s
+from app_framework.database.database import core_of
 from app_framework.database.errors import QueryTimeoutError
 from app_framework.database.versions.branches import MASTER
 from app_framework.errors import ServiceUnavailableError, UserError
@@ -259,7 +260,7 @@ class SideBySide(BaseCube):
         raise QueryTimeoutError(query.timeout_s)
 
     def _keep_versions(self) -> AbstractContextManager[None]:
-        return self.cube.database._snapshots.keeping() if isinstance(self.cube, Cube) else nullcontext()
+        return core_of(self.cube.database).snapshots.keeping() if isinstance(self.cube, Cube) else nullcontext()
 
     def _pin(self, query: CubeQuery) -> list[CubeQuery]:
         found = self._find_versions(query)

@@ -17,7 +17,8 @@ from sqlalchemy.exc import SQLAlchemyError
 from typing_extensions import override
 
 from app_framework._internal.concurrency.uninterrupted import in_thread
-from app_framework.database.database import BACKGROUND_TIMEOUT_S, Database
+from app_framework.database.core import BACKGROUND_TIMEOUT_S
+from app_framework.database.database import Database, core_of
 from app_framework.database.feeding.row_copy import RowCopy
 from app_framework.database.feeding.table_feed import RETRY_S, TableFeed
 from app_framework.database.model.changes import Change, Condition, Delete
@@ -162,7 +163,7 @@ class SqlTableFeed(TableFeed):
         for number, each in enumerate(commits, 1):
             self._check_wanted()
             last = receipt if number == len(commits) else None
-            done = self._database._submit_copy(each, receipt=last, timeout_s=BACKGROUND_TIMEOUT_S).result()
+            done = core_of(self._database).submit_copy(each, receipt=last, timeout_s=BACKGROUND_TIMEOUT_S).result()
             self._count(done)
             self.state.taken += sum(done.rows)
 

@@ -21,6 +21,7 @@ import pytest
 import xlsxwriter
 
 from app_framework.database import Condition, Database, Delete, InvalidRowsError, Source, Table
+from app_framework.database.database import core_of
 from app_framework.database.engine.duckdb import Engine
 from app_framework.database.files.formats import format_of
 from app_framework.database.files.settings import RECOGNISED, FileSettings
@@ -264,6 +265,6 @@ def test_a_reader_that_opens_during_the_close_leaves_no_folder(tmp_path: Path, m
         return opened
 
     monkeypatch.setattr(Engine, "beside", open_during_close)
-    database._file_reader()
+    core_of(database).open_file_reader()
     closer.join()
     assert [*folders.iterdir()] == []

@@ -20,6 +20,7 @@ from fastapi import APIRouter
 from app_framework import Application, Autowired, component
 from app_framework.client import AsyncCubes
 from app_framework.database import Database
+from app_framework.database.database import core_of
 from app_framework.database.feeding.source_status import SourceStatus
 from app_framework.documents.autoconfigure import DocumentsAutoConfiguration
 from app_framework.engines.autoconfigure import EnginesAutoConfiguration
@@ -75,7 +76,7 @@ class Subject:
             sources.set_trouble(status, "the source does not answer")
 
         for run, database in self.databases:
-            run(report(database._sources))
+            run(report(core_of(database).sources))
         self.settle()
 
     def put_items(self, state, branch="master"):

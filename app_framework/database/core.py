@@ -1,0 +1,301 @@
+"""The state and the working parts of a database, which the framework's packages share but users do not see."""
+
+from __future__ import annotations
+
+import logging
+import threading
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import closing, contextmanager, suppress
+from pathlib import Path
+from types import MappingProxyType
+from typing import TYPE_CHECKING, TypeVar
+
+from app_framework._internal.clock import Clock
+from app_framework.database.commits.checkpoints import Checkpoints
+from app_framework.database.commits.commit_listener import CommitNews
+from app_framework.database.commits.commit_queue import CommitQueue, InlineCommitQueue
+from app_framework.database.commits.history_check import HistoryCheck
+from app_framework.database.commits.integrity import ReferenceCheck, check_rows
+from app_framework.database.commits.key_index import KeyIndexes
+from app_framework.database.commits.request import CommitRequest, RejectsRecorder, check_few_rows
+from app_framework.database.commits.writer import Writer
+from app_framework.database.engine.inline import InlinePool
+from app_framework.database.engine.query_pool import PendingResult, QueryPool
+from app_framework.database.engine.scratch import Scratch
+from app_framework.database.engine.stream import RowStream
+from app_framework.database.errors import (
+    DatabaseError,
+    EngineLostError,
+    ModelError,
+    TooManyStreamsError,
+)
+from app_framework.database.feeding.source_status import FollowedTables, SourceStatuses
+from app_framework.database.limits import DatabaseLimits
+from app_framework.database.loading.start import Start, undo_upgrade
+from app_framework.database.loading.widening import Widening
+from app_framework.database.model.changes import Change, Commit, OnError
+from app_framework.database.model.rejected_rows import Rejects
+from app_framework.database.model.rows import Row
+from app_framework.database.model.schema import Reference, TableSchema
+from app_framework.database.versions.branches import MASTER
+from app_framework.database.versions.history import UNCHANGED, DataView
+from app_framework.database.versions.receipt import Receipt
+from app_framework.database.versions.snapshot import Snapshots
+from app_framework.database.versions.version import Branch
+
+if TYPE_CHECKING:
+    from app_framework.database.engine.duckdb import Cursor, Engine
+    from app_framework.database.reading.file_table import FileReader
+
+T = TypeVar("T")
+_logger = logging.getLogger("app_framework.database.database")
+BACKGROUND_JOBS_MAX = 64
+BACKGROUND_TIMEOUT_S = 3_600.0
+READER_SHARE = 4
+"""Reading files that arrive later takes the memory of the database divided by this number."""
+
+
+class DatabaseCore:
+    """Everything behind a `Database`. Get it with `core_of`. It is not exported, so its members can change."""
+
+    def __init__(
+        self,
+        engine: Engine,
+        tables: Mapping[str, TableSchema],
+        references: tuple[Reference, ...],
+        versions: tuple[int, ...],
+        branches: Mapping[str, Branch],
+        limits: DatabaseLimits,
+        clock: Clock,
+        rejects: Path | None,
+        pool: type[QueryPool],
+    ) -> None:
+        self.tables: Mapping[str, TableSchema] = MappingProxyType(dict(tables))
+        self.references = references
+        self.limits = limits
+        self.engine = engine
+        self.clock = clock
+        self.snapshots = Snapshots(versions, branches, self.tables, clock)
+        self.scratch = Scratch()
+        builder = pool(engine, threads=1, queue_size=BACKGROUND_JOBS_MAX, name="key index")
+        self._indexes = KeyIndexes(engine, self.scratch, builder)
+        self.sources = SourceStatuses(self.snapshots, clock, self._tell_listeners)
+        self.writer = Writer(
+            self.tables,
+            references,
+            self.snapshots,
+            clock,
+            self._indexes,
+            Checkpoints(engine, limits.log_bytes_max),
+            followed=FollowedTables(self.sources),
+            keep=limits.versions_kept,
+            branches_max=limits.branches_max,
+            rejects=Rejects(rejects, limits.rejects_bytes_max, limits.rejected_rows_max) if rejects else None,
+        )
+        self.pool = pool(engine, threads=limits.pool_size, queue_size=limits.queue_size, repeating=True)
+        self.streams: set[RowStream] = set()
+        self.commits = (
+            InlineCommitQueue(engine, self.writer)
+            if pool is InlinePool
+            else CommitQueue(
+                engine, self.writer, queue_size=limits.commit_queue_size, timeout_s=limits.commit_timeout_s
+            )
+        )
+        self.widenings: list[Widening] = []  # the cubes of this start must not compare these columns
+        self.found_version = 0  # the newest version of the file before it was opened
+        self.written: set[str] = set()  # the tables with commits that no source has
+        self.file_id = ""  # the id in the inventory of the node, if it is listed there
+        self.is_derived = True  # whether sources hold all rows, also those of branches
+        self.before_commit: Callable[[], None] | None = None  # called before commits that no source has
+        self._background = pool(engine, threads=1, queue_size=BACKGROUND_JOBS_MAX, name="background", repeating=True)
+        self._reports: list[str] = []
+        self._files: FileReader | None = None
+        self._catalog: Cursor | None = None
+        self._catalog_lock = threading.Lock()
+        self._reopened: list[Callable[[], None]] = []
+        engine.reopening = self._reopening
+        engine.checkpointing = self.writer.checkpointing
+
+    def adopt_start(self, start: Start, opened_ms: int) -> None:
+        """Take over what the start has found and done. It began at `opened_ms`."""
+        self._reports, self.widenings = start.reports, start.widenings
+        self.found_version, self.written = start.found_version, start.written
+        self.is_derived = not (start.written or start.branches)
+        self.writer.opened_ms = opened_ms
+        self.writer.is_provisional = start.is_provisional
+
+    def log_loads(self) -> None:
+        """Log how the files of the tables were read. If the start fails, only its reason is logged."""
+        for report in self._reports:
+            _logger.info("%s", report)
+        self._reports = []
+
+    def confirm_start(self) -> PendingResult[None]:
+        """Record that the application has started with the loaded tables."""
+
+        def confirm(cursor: Cursor) -> None:
+            if self.writer.is_provisional:
+                self.writer.confirm_loads(cursor)
+            self.widenings = []
+
+        self.log_loads()
+        return self.submit_commit_job(confirm, BACKGROUND_TIMEOUT_S)  # a feed may be committing a large file
+
+    def submit_job(self, job: Callable[[Cursor], T], timeout_s: float | None = None) -> PendingResult[T]:
+        """Put a job into the queue of queries."""
+        return self.pool.submit(job, timeout_s or self.limits.query_timeout_s)
+
+    def submit_stored(self, sql: str) -> PendingResult[list[Row]]:
+        """Queue a query for which a table is empty if only other nodes have a copy."""
+        return self.submit_job(lambda cursor: cursor.rows(sql))
+
+    def submit_stream(
+        self, opened: Callable[[RowStream, DataView], T], timeout_s: float | None, version: int | None, branch: str
+    ) -> PendingResult[T]:
+        """Put a job into the queue of queries that opens a stream. See `Database.submit_stream`."""
+        seconds = timeout_s or self.limits.query_timeout_s
+
+        def job(cursor: Cursor) -> T:
+            self.snapshots.prepare_ledger()
+            stream = RowStream(cursor, self.pool.limit_s(seconds))
+            try:
+                result = opened(stream, self.snapshots.view(cursor, version, branch))
+                self._keep(stream)
+            except BaseException:
+                stream.close()
+                raise
+            return result
+
+        return self.pool.submit(job, seconds, own_cursor=True)
+
+    def submit_background(self, job: Callable[[Cursor], T]) -> PendingResult[T]:
+        """Put a job into the background queue."""
+        return self._background.submit(job, BACKGROUND_TIMEOUT_S)
+
+    def look_up(self, job: Callable[[Cursor], T]) -> T:
+        """Run a short job with the reserved cursor, or with a new one if that is no longer usable."""
+        with self._catalog_lock:
+            self._catalog = self._catalog or self.engine.cursor()
+            try:
+                return job(self._catalog)
+            except EngineLostError:
+                self._catalog = self.engine.cursor()
+            return job(self._catalog)
+
+    def admit_write(self, tables: Sequence[str], branch: str) -> None:
+        """Take note of a commit that no source could repeat, before it is submitted.
+
+        Raises:
+            ReadOnlyTableError: only its source changes one of the tables.
+        """
+        self.writer.check_writable(tables, branch)
+        self.written.update({*tables} & self.tables.keys() - self.writer.read_only.keys())
+        self.is_derived = False
+        if (notify := self.before_commit) is not None:
+            notify()
+
+    def find_last_write(self, tables: Iterable[str]) -> int:
+        """Return a version with all commits to some tables that no source could repeat; 0 if there were none."""
+        changes = self.snapshots.changes
+        versions = (changes.get(name, UNCHANGED).last or self.found_version for name in tables if name in self.written)
+        return min(max(versions, default=0), self.snapshots.newest)
+
+    def submit_copy(
+        self,
+        changes: Sequence[Change],
+        *,
+        branch: str = MASTER,
+        on_error: OnError = "refuse",
+        timeout_s: float | None = None,
+        receipt: Receipt | None = None,
+        new_version: bool = False,
+        record_rejects: RejectsRecorder | None = None,
+    ) -> PendingResult[Commit]:
+        """Submit changes that every copy of a table gets, such as those of its source. The table may be read-only."""
+        self.writer.check(changes, on_error)
+        checked = check_few_rows(self.tables, changes)
+        request = CommitRequest(checked, on_error, branch, receipt, new_version, record_rejects)
+        return self.commits.submit_commit(request, timeout_s or self.limits.commit_timeout_s)
+
+    def submit_commit_job(self, job: Callable[[Cursor], T], timeout_s: float | None = None) -> PendingResult[T]:
+        """Put a job into the writer's queue, so that no commit is made while it runs."""
+        return self.commits.submit(job, timeout_s or self.limits.commit_timeout_s)
+
+    def add_references(self, cursor: Cursor, references: Sequence[str | Reference]) -> None:
+        """Check references against all rows, and add them. Call this inside a job of the writer.
+
+        Raises:
+            ModelError: one of them has mistakes; none was added.
+        """
+        check = ReferenceCheck(self.tables, self.tables)
+        checked = check.read([*self.references, *references])
+        if problems := [*check.problems, *check_rows(cursor, self.tables, (), check.references)]:
+            raise ModelError(problems)
+        history = HistoryCheck(cursor, self.tables, (), check.references[len(self.references) :])
+        if problems := [*history.check_branches(self.snapshots.branches.values())]:
+            raise ModelError(problems)
+        last, reason = history.find_last_violation(self.snapshots.kept)
+        if last:
+            self.writer.drop_versions(cursor, last)
+            _logger.info("the versions up to %d are no longer kept, because %s", last, reason)
+        self.references = self.writer.references = checked
+
+    def open_file_reader(self) -> FileReader:
+        """Return the reader of files that arrive after the start. The first call opens its engine."""
+        with self._catalog_lock:
+            if self._files is None:
+                from app_framework.database.reading.file_table import FileReader  # not needed before the first file
+
+                # The engine of the database cannot read files any more.
+                self._files = FileReader(self.engine.beside(READER_SHARE))
+            return self._files
+
+    def when_reopened(self, told: Callable[[], None]) -> Callable[[], None]:
+        """Call `told` when the file was opened again after a failure. Return a function that removes the callback."""
+        self._reopened.append(told)
+        return lambda: self._reopened.remove(told) if told in self._reopened else None
+
+    def close(self) -> None:
+        """Interrupt running queries, finish writing and close the file."""
+        self._background.close()
+        self.commits.close()
+        self._indexes.close()
+        self.writer.feed.close()
+        self.pool.close()
+        for stream in tuple(self.streams):
+            stream.close()
+        if self._catalog is not None:
+            with suppress(DatabaseError):
+                self._catalog.close()
+        # Another thread may be opening the reader. The file is released even if the reader hangs in its source.
+        with self._catalog_lock, closing(self.engine):
+            if self.writer.is_provisional:
+                undo_upgrade(self.engine, self.clock)
+            if self._files is not None:
+                with self._files:
+                    self._files.engine.close()
+
+    def _tell_listeners(self, news: Iterable[CommitNews]) -> None:
+        self.writer.feed.tell(news)
+
+    def _keep(self, stream: RowStream) -> None:
+        """Count a stream that stays open. Answers that are already complete do not count."""
+        if not stream.is_open:
+            return
+        with self._catalog_lock:
+            if len(self.streams) >= self.limits.streams_max:
+                raise TooManyStreamsError(self.limits.streams_max)
+            self.streams.add(stream)
+        stream.when_closed(lambda: self.streams.discard(stream))
+
+    @contextmanager
+    def _reopening(self) -> Iterator[None]:
+        """Release everything that uses the lost database, and read the versions again after the file was opened."""
+        for stream in tuple(self.streams):
+            stream.close()
+        self.scratch.forget()
+        self._indexes.forget()
+        yield
+        self.snapshots.refresh(self.engine.cursor())
+        for told in tuple(self._reopened):
+            told()
