@@ -15,7 +15,7 @@ import duckdb
 from app_framework.olap import CellSet, CubeQuery
 from app_framework.olap.manager import Catalog, Manager
 from app_framework.testing import CubeTester, DistributionTestHelper
-from app_framework.testing.cubes.distribution_nodes import QueryNode
+from app_framework.testing.nodes.distribution_nodes import QueryNode
 from benchmarks.comparison import Case, Side, Target
 from benchmarks.distribution import compare
 from benchmarks.facts import Ground

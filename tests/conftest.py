@@ -101,7 +101,7 @@ def pytest_configure(config: pytest.Config) -> None:
     cache, patch = TemporaryDirectory(prefix="cache-", ignore_cleanup_errors=True), pytest.MonkeyPatch()
     patch.setenv("XDG_CACHE_HOME", cache.name)
     if tools.MODE == "hidden":
-        patch.setattr("app_framework.testing.sql._DEBIAN_FOLDER", Path(cache.name, "postgresql"))
+        patch.setattr("app_framework.testing.application.sql._DEBIAN_FOLDER", Path(cache.name, "postgresql"))
         patch.delenv("APP_TEST_SQL_URL", raising=False)
     if (mode := config.getoption("--rewrites")) != "auto":
         from app_framework.olap import Rewrites

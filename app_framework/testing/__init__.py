@@ -10,22 +10,21 @@ from __future__ import annotations
 from app_framework._internal.lazy_exports import lazy_exports
 
 with lazy_exports(globals()):
-    from app_framework.testing.client import AsyncClient as AsyncClient, Client as Client
+    from app_framework.testing.application.client import AsyncClient as AsyncClient, Client as Client
+    from app_framework.testing.application.message_tester import MessageTester as MessageTester
+    from app_framework.testing.application.runner import ContextRunner as ContextRunner
+    from app_framework.testing.application.sql import (
+        fresh_database as fresh_database,
+        postgres as postgres,
+        rolled_back as rolled_back,
+    )
     from app_framework.testing.clusters.node import ApplicationNode as ApplicationNode, NodeStartError as NodeStartError
     from app_framework.testing.cubes.cube_tester import CubeTester as CubeTester
-    from app_framework.testing.cubes.distribution_nodes import (
-        Asked as Asked,
-        DataNode as DataNode,
-        Plan as Plan,
-        QueryNode as QueryNode,
-        RunningQuestion as RunningQuestion,
-    )
     from app_framework.testing.cubes.results import (
         CubeResult as CubeResult,
         ResultMismatchError as ResultMismatchError,
         RowsResult as RowsResult,
     )
-    from app_framework.testing.cubes.simulated_node import NodeIsDownError as NodeIsDownError
     from app_framework.testing.cubes.verification import WrongAnswerError as WrongAnswerError, verify as verify
     from app_framework.testing.distribution_helper import (
         DistributionTestHelper as DistributionTestHelper,
@@ -35,10 +34,11 @@ with lazy_exports(globals()):
         UnsettledError as UnsettledError,
     )
     from app_framework.testing.golden import GoldenFiles as GoldenFiles, GoldenMismatchError as GoldenMismatchError
-    from app_framework.testing.message_tester import MessageTester as MessageTester
-    from app_framework.testing.runner import ContextRunner as ContextRunner
-    from app_framework.testing.sql import (
-        fresh_database as fresh_database,
-        postgres as postgres,
-        rolled_back as rolled_back,
+    from app_framework.testing.nodes.distribution_nodes import (
+        Asked as Asked,
+        DataNode as DataNode,
+        Plan as Plan,
+        QueryNode as QueryNode,
+        RunningQuestion as RunningQuestion,
     )
+    from app_framework.testing.nodes.simulated_node import NodeIsDownError as NodeIsDownError

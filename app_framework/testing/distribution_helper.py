@@ -49,8 +49,8 @@ from app_framework.distribution.protocol.subjects import SubjectNames, token
 from app_framework.errors import FrameworkError, NoSuchNameError, near_matches
 from app_framework.messaging.memory import MemoryNetwork
 from app_framework.testing.cubes.rows import Rows, row_list
-from app_framework.testing.cubes.simulated_node import NodeProcess, SimulatedNode
-from app_framework.testing.network_faults import NamedNode, NetworkFaults
+from app_framework.testing.nodes.network_faults import NamedNode, NetworkFaults
+from app_framework.testing.nodes.simulated_node import NodeProcess, SimulatedNode
 from app_framework.testing.simulation.event_loop import ProcessLoop
 from app_framework.testing.virtual_time import LoopClock
 
@@ -67,7 +67,7 @@ if TYPE_CHECKING:  # methods import what cubes need, because that takes longer t
     from app_framework.testing.clusters.settings import ClusterSettings
     from app_framework.testing.clusters.simulated_cluster import SimulatedCluster
     from app_framework.testing.cubes.cube_tester import CubeTester
-    from app_framework.testing.cubes.distribution_nodes import Asked, DataNode, DataNodeSetting, QueryNode
+    from app_framework.testing.nodes.distribution_nodes import Asked, DataNode, DataNodeSetting, QueryNode
 
 T = TypeVar("T")
 Node: TypeAlias = "DataNode | QueryNode"
@@ -227,7 +227,7 @@ class DistributionTestHelper(NetworkFaults):
         """
         from app_framework.distribution.model.model_publisher import Concealment
         from app_framework.testing.cubes.cube_tester import database_of, definition_of
-        from app_framework.testing.cubes.distribution_nodes import DataNodeSetting
+        from app_framework.testing.nodes.distribution_nodes import DataNodeSetting
 
         if name in self._data:
             raise ValueError(f"there is a data node {name!r} already; `restart` it, or give this one another name")
@@ -469,7 +469,7 @@ class DistributionTestHelper(NetworkFaults):
             application: the name of the application; optional if there is only one.
             branch: the branch to read. Nodes without this branch contribute master.
         """
-        from app_framework.testing.cubes.distribution_oracle import parts_of, state_of, union_of
+        from app_framework.testing.nodes.distribution_oracle import parts_of, state_of, union_of
 
         nodes = parts_of(self._data.values(), application)
         settings = [query.setting for query in self._queries.values() if query.setting.data_overlap]
@@ -486,7 +486,7 @@ class DistributionTestHelper(NetworkFaults):
 
     def transcript(self) -> str:
         """Return the recorded messages of the network as text, oldest first."""
-        from app_framework.testing.cubes.distribution_nodes import transcript_text
+        from app_framework.testing.nodes.distribution_nodes import transcript_text
 
         return transcript_text(self.network.transcript, dict(self._words()))
 
@@ -507,7 +507,7 @@ class DistributionTestHelper(NetworkFaults):
 
     def asked(self, node: QueryNode) -> Asked:
         """Return the network traffic of the last query to a query node."""
-        from app_framework.testing.cubes.distribution_nodes import Asked, since
+        from app_framework.testing.nodes.distribution_nodes import Asked, since
 
         places = SubjectNames(node.setting.cluster)
         subjects = {
@@ -663,12 +663,12 @@ class DistributionTestHelper(NetworkFaults):
             self._cluster.note(text)
 
     def _new_data_node(self, name: str, database: Database, setting: DataNodeSetting) -> DataNode:
-        from app_framework.testing.cubes.distribution_nodes import DataNode
+        from app_framework.testing.nodes.distribution_nodes import DataNode
 
         return DataNode(self, self._process(name), database, setting)
 
     def _new_query_node(self, name: str, setting: QueryCubeDefinition) -> QueryNode:
-        from app_framework.testing.cubes.distribution_nodes import QueryNode
+        from app_framework.testing.nodes.distribution_nodes import QueryNode
 
         return QueryNode(self, self._process(name), setting)
 

@@ -109,7 +109,7 @@ def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> 
 
 def pytest_sessionfinish() -> None:
     """Stop the applications that tests have shared."""
-    runner = sys.modules.get("app_framework.testing.runner")
+    runner = sys.modules.get("app_framework.testing.application.runner")
     if runner is not None:
         runner.close_cached()
 

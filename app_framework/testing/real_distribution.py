@@ -27,18 +27,18 @@ from app_framework.distribution.serving.masks import MaskReport
 from app_framework.olap.cellset import CellColumn, CellSet
 from app_framework.olap.execution.drillthrough import Drillthrough
 from app_framework.olap.query import CubeQuery
-from app_framework.testing.cubes.distribution_nodes import (
+from app_framework.testing.cubes.results import CubeResult, RowsResult
+from app_framework.testing.cubes.rows import Rows, row_list
+from app_framework.testing.distribution_helper import CLUSTER, DistributionTestHelper, Node, NotOnRealNodesError
+from app_framework.testing.nodes.distribution_nodes import (
     DataNode,
     DataNodeSetting,
     QueryNode,
     RunningQuestion,
 )
-from app_framework.testing.cubes.distribution_oracle import rows_of
-from app_framework.testing.cubes.real_process import RealProcess
-from app_framework.testing.cubes.results import CubeResult, RowsResult
-from app_framework.testing.cubes.rows import Rows, row_list
-from app_framework.testing.distribution_helper import CLUSTER, DistributionTestHelper, Node, NotOnRealNodesError
-from app_framework.testing.network_faults import NamedNode
+from app_framework.testing.nodes.distribution_oracle import rows_of
+from app_framework.testing.nodes.network_faults import NamedNode
+from app_framework.testing.nodes.real_process import RealProcess
 
 if TYPE_CHECKING:
     from app_framework.distribution.definition import QueryCubeDefinition

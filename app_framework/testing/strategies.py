@@ -27,9 +27,9 @@ from app_framework.olap.query import CubeQuery
 if TYPE_CHECKING:
     from hypothesis.strategies import DrawFn, SearchStrategy
 
-    from app_framework.testing.cubes.distribution_nodes import QueryNode
     from app_framework.testing.cubes.results import Asking
     from app_framework.testing.distribution_helper import DistributionTestHelper
+    from app_framework.testing.nodes.distribution_nodes import QueryNode
 
 
 class HypothesisMissingError(FrameworkError, ImportError):

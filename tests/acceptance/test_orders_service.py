@@ -17,7 +17,7 @@ import pytest
 from sqlalchemy import NullPool, Row, create_engine, text
 
 from app_framework.sql.database import read_address
-from app_framework.testing.sql import PostgresServer
+from app_framework.testing.application.sql import PostgresServer
 from tests.acceptance import orders_service
 from tests.acceptance.processes import DEADLINE_S, Node, running
 from tests.cli.conftest import write_distribution

@@ -121,7 +121,7 @@ SUB_PACKAGES: dict[str, tuple[str, ...]] = {
         *("builder", "access", "aggregates", "scenarios", "continuous", "partial", "http"),
     ),
     "sql_endpoint": ("syntax", "typing", "limits", "catalogue", "translation", "protocol"),
-    "testing": ("simulation", "cubes", "clusters"),
+    "testing": ("simulation", "application", "cubes", "nodes", "clusters"),
 }
 """The stages of the large packages. A sub-package imports only those before it."""
 
@@ -166,7 +166,13 @@ LIBRARY_HOMES: dict[str, tuple[str, ...]] = {
         "sql_endpoint",
         "engines",
     ),
-    "sqlalchemy": ("sql", "outbox", "cli.commands.migrate", "testing.sql", "testing.uncommitted_writes"),
+    "sqlalchemy": (
+        "sql",
+        "outbox",
+        "cli.commands.migrate",
+        "testing.application.sql",
+        "testing.application.uncommitted_writes",
+    ),
     "pydantic": (
         "boot",
         "messaging.typed",

@@ -37,7 +37,7 @@ from app_framework.documents.transactions.cluster_transactions import TRANSACTIO
 from app_framework.documents.transactions.compare_exchange import CompareExchange, TransactionLog
 from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError
 from app_framework.messaging import MemoryNetwork
-from app_framework.testing.cubes.simulated_node import MortalStore, SimulatedNode
+from app_framework.testing.nodes.simulated_node import MortalStore, SimulatedNode
 from app_framework.testing.virtual_time import EPOCH, LoopClock, SimulationLoop
 from tests.documents.replicas import numbers_in, stored_documents
 

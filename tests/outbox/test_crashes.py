@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from app_framework import Application
-from app_framework.testing.sql import PostgresServer
+from app_framework.testing.application.sql import PostgresServer
 from tests.outbox.shop import Invoices, JetStream, Orders, check_invoices, create_tables, list_billed, query, wait_until
 
 pytestmark = pytest.mark.processes

@@ -10,7 +10,7 @@ from app_framework import component, scheduled
 from app_framework.boot.tasks import scheduler
 from app_framework.sql.autoconfigure import SqlAutoConfiguration
 from app_framework.testing import ContextRunner
-from app_framework.testing.sql import PostgresServer
+from app_framework.testing.application.sql import PostgresServer
 from tests.outbox.shop import query, wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("quick_beats")]

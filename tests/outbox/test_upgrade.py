@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from app_framework.testing.sql import PostgresServer
+from app_framework.testing.application.sql import PostgresServer
 from tests.cli.conftest import write_distribution
 from tests.outbox.shop import create_tables, query
 from tests.outbox.test_crashes import DELIVERING, STORING, Shops, shops  # noqa: F401

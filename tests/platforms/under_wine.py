@@ -9,7 +9,7 @@ import tempfile
 from pathlib import Path
 
 from app_framework.messaging.server import free_port
-from app_framework.testing.sql import PostgresServer
+from app_framework.testing.application.sql import PostgresServer
 
 SCRIPT = """
 . "$0/activate"

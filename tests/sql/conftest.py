@@ -12,7 +12,7 @@ from sqlalchemy import make_url
 
 from app_framework.sql import database
 from app_framework.testing import fresh_database, postgres
-from app_framework.testing.sql import PostgresServer
+from app_framework.testing.application.sql import PostgresServer
 from tests.sql.mariadb import create_database, run_mariadb
 
 MARIADB = pytest.param("mariadb", marks=pytest.mark.slow)

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import psycopg
 
-from app_framework.testing.sql import PostgresServer
+from app_framework.testing.application.sql import PostgresServer
 
 
 class ReplicatedPostgres:

@@ -26,7 +26,7 @@ from app_framework.sql import SqlDatabase, TransactionError, transaction, transa
 from app_framework.sql.autoconfigure import SqlAutoConfiguration
 from app_framework.sql.errors import UnreachableDatabaseError
 from app_framework.testing import AsyncClient, Client, ContextRunner, fresh_database
-from app_framework.testing.sql import PostgresServer
+from app_framework.testing.application.sql import PostgresServer
 from app_framework.web.autoconfigure import WebAutoConfiguration
 
 runner = ContextRunner(auto=[SqlAutoConfiguration])

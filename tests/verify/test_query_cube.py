@@ -13,8 +13,8 @@ from app_framework.olap.partial.arrangement import ApplicationPart
 from app_framework.olap.partial.cell_merger import CellMerger
 from app_framework.olap.partial.plan_splitter import Split
 from app_framework.testing import DistributionTestHelper, WrongAnswerError, verify
-from app_framework.testing.cubes.distribution_nodes import QueryNode
 from app_framework.testing.cubes.verification import waiting
+from app_framework.testing.nodes.distribution_nodes import QueryNode
 from app_framework.verify import prove
 from tests.examples import sample
 from tests.verify.conftest import COLUMNS, sales

@@ -30,8 +30,8 @@ from app_framework.testing.clusters.cluster import DiskSnapshot
 from app_framework.testing.clusters.scratch_data import ScratchData
 from app_framework.testing.clusters.simulated_cluster import SimulatedCluster
 from app_framework.testing.clusters.timeline import node_of_caller
-from app_framework.testing.cubes.simulated_node import NodeIsDownError
-from app_framework.testing.network_faults import NetworkFaults
+from app_framework.testing.nodes.network_faults import NetworkFaults
+from app_framework.testing.nodes.simulated_node import NodeIsDownError
 from app_framework.testing.simulation.application_code import Place
 from app_framework.testing.virtual_time import OWNER
 

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from app_framework.boot import ApplicationContext
     from app_framework.cluster.store.interface import Change
     from app_framework.testing.clusters.node import ApplicationNode
-    from app_framework.testing.cubes.simulated_node import NodeProcess
+    from app_framework.testing.nodes.simulated_node import NodeProcess
 
 T = TypeVar("T")
 REQUEST_TIMEOUT_S = 60.0

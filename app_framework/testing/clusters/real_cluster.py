@@ -26,8 +26,8 @@ from app_framework.testing.clusters.cluster import REQUEST_TIMEOUT_S, Applicatio
 from app_framework.testing.clusters.node import ApplicationNode, NodeStartError
 from app_framework.testing.clusters.settings import ClusterSettings
 from app_framework.testing.clusters.status import NodeStatus
-from app_framework.testing.cubes.real_process import ProcessEndedError, RealProcess, wait_until
 from app_framework.testing.distribution_helper import NotOnRealNodesError
+from app_framework.testing.nodes.real_process import ProcessEndedError, RealProcess, wait_until
 
 T = TypeVar("T")
 _MAIN = "app_framework.testing.clusters.real_node"

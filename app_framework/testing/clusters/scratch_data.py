@@ -22,7 +22,7 @@ from app_framework._internal.concurrency.background import wait_briefly
 from app_framework.cluster.store.deletions import clear_revocation, find_live_id, record_deletion
 from app_framework.errors import FrameworkError, UserError
 from app_framework.testing.clusters.simulated_cluster import SimulatedCluster
-from app_framework.testing.cubes.simulated_node import NodeIsDownError
+from app_framework.testing.nodes.simulated_node import NodeIsDownError
 
 NAME = "af-chaos"
 BETWEEN_S = (1.0, 4.0)

@@ -31,7 +31,7 @@ from app_framework.testing.clusters.simulated_http import SimulatedHttp
 from app_framework.testing.clusters.simulated_process import SimulatedProcess
 from app_framework.testing.clusters.status import NodeStatus, read_status
 from app_framework.testing.clusters.timeline import ClusterTimeline, node_of_caller
-from app_framework.testing.cubes.simulated_node import NodeIsDownError
+from app_framework.testing.nodes.simulated_node import NodeIsDownError
 from app_framework.testing.simulation.application_code import ApplicationCode
 from app_framework.testing.simulation.event_loop import ProcessLoop
 from app_framework.testing.simulation.machine import SimulatedMachine

@@ -21,7 +21,7 @@ from app_framework.cluster.state.view import ClusterView
 from app_framework.messaging.memory import MemoryNetwork
 from app_framework.testing.clusters.node import NodeStartError
 from app_framework.testing.clusters.simulated_http import SimulatedConnection
-from app_framework.testing.cubes.simulated_node import NodeIsDownError
+from app_framework.testing.nodes.simulated_node import NodeIsDownError
 from app_framework.testing.simulation.event_loop import variables_of
 from app_framework.web.app import WebApp
 from app_framework.web.application.paths import on_management_port

@@ -1,4 +1,4 @@
-"""Cubes in tests: their rows, models and answers, alone and on the nodes of a `DistributionTestHelper`.
+"""One cube in a test: its rows, its model and its answers.
 
 Start reading at `cube_tester.py`.
 """

@@ -16,7 +16,7 @@ from app_framework.olap.autoconfigure import OlapAutoConfiguration
 from app_framework.olap.model.definition import CubeDefinition
 from app_framework.olap.model.reader import read_model
 from app_framework.olap.properties import OlapProperties
-from app_framework.testing.runner import ContextRunner
+from app_framework.testing.application.runner import ContextRunner
 
 
 @dataclass(frozen=True, slots=True)

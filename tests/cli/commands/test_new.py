@@ -23,7 +23,7 @@ from app_framework.cli import wheels
 from app_framework.cli.project import Kind, write_project
 from app_framework.cli.target import find_application
 from app_framework.testing import ContextRunner, GoldenFiles, postgres
-from app_framework.testing.cubes.real_process import wait_until
+from app_framework.testing.nodes.real_process import wait_until
 from tests.cli.commands.test_run import DEADLINE_S, node
 from tests.cli.conftest import ROOT, Af
 

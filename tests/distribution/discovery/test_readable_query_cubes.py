@@ -18,7 +18,7 @@ from app_framework.errors import ServiceUnavailableError
 from app_framework.olap import Cube, CubeDefinition, CubeQuery, Drillthrough, QueryError
 from app_framework.security.cube_rules import ReadablePart
 from app_framework.testing import DistributionTestHelper
-from app_framework.testing.cubes.distribution_nodes import QueryNode
+from app_framework.testing.nodes.distribution_nodes import QueryNode
 from tests.examples import sample
 from tests.olap.access.test_readable_part import RULES
 from tests.olap.planner.test_measure_pairs import (

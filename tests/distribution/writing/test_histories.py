@@ -10,7 +10,7 @@ from app_framework.distribution import NoOwnerError
 from app_framework.errors import ServiceUnavailableError
 from app_framework.olap import QueryError
 from app_framework.testing import CubeTester, DistributionTestHelper
-from app_framework.testing.cubes.distribution_oracle import rows_of
+from app_framework.testing.nodes.distribution_oracle import rows_of
 from tests.distribution.shop import MODEL, RATES, REGIONS, open_shop, query_as, rate, sale
 
 CURRENCIES = ["USD", "CHF", "YEN"]

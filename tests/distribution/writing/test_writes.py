@@ -10,7 +10,7 @@ from app_framework.database import InvalidRowsError, UnknownTableError
 from app_framework.distribution import NoOwnerError, PartlyWrittenError
 from app_framework.errors import ServiceUnavailableError, UserError
 from app_framework.olap import QueryError
-from app_framework.testing.cubes.distribution_oracle import rows_of
+from app_framework.testing.nodes.distribution_oracle import rows_of
 from tests.distribution.shop import REGIONS, open_shop, rate, sale
 
 

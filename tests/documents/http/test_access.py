@@ -13,7 +13,7 @@ from app_framework.documents.autoconfigure import DocumentsAutoConfiguration
 from app_framework.olap.autoconfigure import OlapAutoConfiguration
 from app_framework.security.autoconfigure import SecurityAutoConfiguration
 from app_framework.testing import Client, ContextRunner
-from app_framework.testing.cubes.real_process import wait_until
+from app_framework.testing.nodes.real_process import wait_until
 from app_framework.web.autoconfigure import WebAutoConfiguration
 
 USERS = {

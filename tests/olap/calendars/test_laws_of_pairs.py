@@ -21,7 +21,7 @@ from app_framework.olap.model.language import FORMS
 from app_framework.olap.restricted_cube import ReadableCube
 from app_framework.security.cube_rules import ReadablePart
 from app_framework.testing import CubeTester, DistributionTestHelper
-from app_framework.testing.cubes.distribution_nodes import RunningQuestion
+from app_framework.testing.nodes.distribution_nodes import RunningQuestion
 from app_framework.verify.comparison import same
 
 Words = Mapping[str, Mapping[str, object]]

@@ -30,7 +30,7 @@ from app_framework.security.principal import Principal, Role
 from app_framework.sql_endpoint.autoconfigure import SqlEndpointAutoConfiguration
 from app_framework.studio.autoconfigure import StudioAutoConfiguration
 from app_framework.testing import ContextRunner, DistributionTestHelper
-from app_framework.testing.client import Client
+from app_framework.testing.application.client import Client
 from tests.engines import spark_server
 from tests.olap.matrix.questions import NEWEST, OLD
 from tests.olap.matrix.shop import REGIONS, SHOPS, list_items

@@ -33,7 +33,7 @@ from app_framework.sql.database import read_address
 from app_framework.sql.following.records import remove_old_records
 from app_framework.sql.health import SqlHealth, SqlTablesHealth
 from app_framework.testing import ContextRunner, fresh_database
-from app_framework.testing.sql import PostgresServer
+from app_framework.testing.application.sql import PostgresServer
 from tests.examples import sample
 from tests.sql.conftest import MARIADB
 

@@ -172,7 +172,7 @@ class _RolledBack(ContextDecorator):
         from sqlalchemy import inspect
 
         from app_framework.sql import SqlDatabase
-        from app_framework.testing.uncommitted_writes import UncommittedWrites
+        from app_framework.testing.application.uncommitted_writes import UncommittedWrites
 
         context = self._context
         if context.scheduled_tasks() and context.environment.bind(SchedulingProperties).enabled:

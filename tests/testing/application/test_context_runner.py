@@ -12,7 +12,8 @@ from app_framework import Application, component
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.errors import FrameworkError
 from app_framework.olap import Manager
-from app_framework.testing import ContextRunner, runner as runner_module
+from app_framework.testing import ContextRunner
+from app_framework.testing.application import runner as runner_module
 from app_framework.web import WebApp
 
 

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from app_framework.sql import SqlDatabase
     from app_framework.sql.copying.table_feed import SqlTableFeed
 
-_logger = logging.getLogger(__name__)
+_logger = logging.getLogger("app_framework.testing.uncommitted_writes")  # the name that users configure
 _WRITE = re.compile(
     r"\b(?:(?:INSERT|REPLACE|MERGE)\s+(?:\w+\s+){0,2}?INTO|UPDATE|DELETE\s+FROM|TRUNCATE(?:\s+TABLE)?)\s+"
     r"""(?!(?:SET|OF|SKIP|NOWAIT)\s)(?:["`]?\w+["`]?\.)?["`]?(\w+)""",

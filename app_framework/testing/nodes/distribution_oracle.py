@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from app_framework.database.database import Database
     from app_framework.database.engine.duckdb import Cursor
     from app_framework.database.versions.history import DataView
-    from app_framework.testing.cubes.distribution_nodes import DataNode
+    from app_framework.testing.nodes.distribution_nodes import DataNode
 
 Row = dict[str, object]
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)

@@ -27,7 +27,7 @@ from app_framework.olap.model.definition import CubeDefinition
 from app_framework.olap.query import CubeQuery
 from app_framework.testing.cubes.results import Asking, CubeResult, build_query
 from app_framework.testing.cubes.rows import Rows, row_list
-from app_framework.testing.cubes.simulated_node import NodeIsDownError, SimulatedNode
+from app_framework.testing.nodes.simulated_node import NodeIsDownError, SimulatedNode
 
 if TYPE_CHECKING:
     from app_framework.testing.distribution_helper import DistributionTestHelper
