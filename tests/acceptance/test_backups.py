@@ -44,7 +44,7 @@ def run(node: ClusterNode, *arguments: str) -> str:
 
 
 def test_another_node_goes_on_with_the_backups_of_a_killed_one(nodes: Cluster, tmp_path: Path) -> None:
-    """RA18: none is missed, and none is made twice."""
+    """None is missed, and none is made twice."""
     folder = tmp_path / "backups"
     nodes.trio(*QUICK, f"--backup.to={folder}", "--backup.full=0 0 1 1 *", "--backup.incremental=* * * * *")
     create(nodes["node1"], "Spade", replicationFactor=3)
@@ -71,7 +71,7 @@ def test_another_node_goes_on_with_the_backups_of_a_killed_one(nodes: Cluster, t
 def test_an_unfinished_backup_is_ignored_and_a_whole_one_survives_every_deletion(
     nodes: Cluster, tmp_path: Path
 ) -> None:
-    """RA22: documents, revisions and attachments of a restored database are those that were backed up."""
+    """Documents, revisions and attachments of a restored database are those that were backed up."""
     folder = tmp_path / "backups"
     nodes.trio(*QUICK)
     first, other = nodes["node1"], nodes["node2"]

@@ -95,7 +95,7 @@ def test_through_a_follower_the_words_are_the_same(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_a_node_registers_itself_as_often_as_it_likes(node: ClusterNode) -> None:
-    """It is a member already (JA11)."""
+    """It is a member already."""
     for url in (node.url, node.url.replace("127.0.0.1", "localhost")):
         answer = node.post("/api/cluster/register", {"url": url})
         assert (answer.status_code, answer.json()["node"]["_id"]) == (200, "node1"), answer.text

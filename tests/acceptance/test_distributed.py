@@ -1,4 +1,4 @@
-"""Three real nodes, each with its part of the rows; any of them answers for all (AA6, AA7)."""
+"""Three real nodes, each with its part of the rows; any of them answers for all."""
 
 from __future__ import annotations
 
@@ -66,8 +66,8 @@ def rows(node: ClusterNode, **question: object) -> list[list[Any]]:
 
 def test_any_of_three_nodes_answers_for_all_until_one_is_gone(tmp_path: Path) -> None:
     """A node that is killed is missed by name and members, on every node, also after a restart, until it is back or
-    has left; a partial answer says what is missing (AA6). One that starts, or starts again, is part of the answers, and
-    `stop_distribution` takes it out at once (AA7).
+    has left; a partial answer says what is missing. One that starts, or starts again, is part of the answers, and
+    `stop_distribution` takes it out at once.
     """
     with cluster(tmp_path) as nodes:
         first = start(nodes, "node1")
@@ -114,7 +114,7 @@ def test_any_of_three_nodes_answers_for_all_until_one_is_gone(tmp_path: Path) ->
 
 
 def test_a_node_that_is_stopped_for_good_is_not_waited_for(tmp_path: Path) -> None:
-    """`stop` of the cluster is a leave, SIGTERM is none (AA6)."""
+    """`stop` of the cluster is a leave, SIGTERM is none."""
     with cluster(tmp_path) as nodes:
         first = start(nodes, "node1")
         for name in ("node2", "node3"):
@@ -143,7 +143,7 @@ def test_nodes_that_are_registered_bring_their_rows(tmp_path: Path) -> None:
 
 
 def test_a_node_that_is_registered_again_takes_part_again(tmp_path: Path) -> None:
-    """Its process ran on meanwhile; its data cube is needed, and its query cube is told of masks (AA6, AA7)."""
+    """Its process ran on meanwhile; its data cube is needed, and its query cube is told of masks."""
     with cluster(tmp_path) as nodes:
         first = start(nodes, "node1")
         for name in ("node2", "node3"):
@@ -166,7 +166,7 @@ def test_a_node_that_is_registered_again_takes_part_again(tmp_path: Path) -> Non
 
 
 def test_after_a_power_cut_nothing_is_answered_that_is_not_whole(tmp_path: Path) -> None:
-    """The first node that is back cannot read who has to answer, and so it answers nothing (AA6)."""
+    """The first node that is back cannot read who has to answer, and so it answers nothing."""
     with cluster(tmp_path) as nodes:
         first = start(nodes, "node1")
         for name in ("node2", "node3"):

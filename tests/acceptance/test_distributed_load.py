@@ -1,4 +1,4 @@
-"""Three data nodes and a query node under load; one of the three is killed and started ten times (AA6, AA7, AA13)."""
+"""Three data nodes and a query node under load; one of the three is killed and started ten times."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Clients of document databases while real nodes are killed and paused (RA5 to RA8)."""
+"""Clients of document databases while real nodes are killed and paused."""
 
 from __future__ import annotations
 
@@ -81,7 +81,7 @@ def run_client(url: str, cache: Path) -> subprocess.CompletedProcess[str]:
 
 
 def test_any_node_is_enough_and_a_later_run_knows_the_others(nodes: Cluster, tmp_path: Path) -> None:
-    """RA5: a dead URL in the list, a dead node after a restart of the client, and no node at all (R29 to R33, R37)."""
+    """A dead URL in the list, a dead node after a restart of the client, and no node at all."""
     create(nodes, "Spade", "node1", "node2")
     cache = tmp_path / "cache"
     with DocumentStore([NOBODY, nodes["node3"].url], "Spade", cache_folder=tmp_path / "other") as store:
@@ -103,7 +103,7 @@ def test_any_node_is_enough_and_a_later_run_knows_the_others(nodes: Cluster, tmp
 
 @pytest.mark.parametrize("how", ["kill", "pause"])
 def test_a_client_leaves_a_failed_node_within_a_second(nodes: Cluster, tmp_path: Path, how: str) -> None:
-    """RA6: reads and writes go on at the next node, and later at the preferred one again (R21, R32 to R36, R87)."""
+    """Reads and writes go on at the next node, and later at the preferred one again."""
     create(nodes, "Spade", "node1", "node2", "node3")
     with DocumentStore([node.url for node in nodes.alive], "Spade", cache_folder=tmp_path / "cache") as store:
         write(store, "users/1", Name="Ada")
@@ -133,7 +133,7 @@ def test_a_client_leaves_a_failed_node_within_a_second(nodes: Cluster, tmp_path:
 
 
 def test_a_client_goes_on_at_its_side_of_a_split(nodes: Cluster, tmp_path: Path) -> None:
-    """RA7: both sides accept writes; afterwards nothing is lost, and conflicts are those of the same document (R37)."""
+    """Both sides accept writes; afterwards nothing is lost, and conflicts are those of the same document."""
     create(nodes, "Spade", "node1", "node2", "node3")
     create(nodes, "Fork", "node1", "node2", "node3", conflicts={"default": "latest"})
     names = ("Spade", "Fork")
@@ -176,7 +176,7 @@ def test_a_client_goes_on_at_its_side_of_a_split(nodes: Cluster, tmp_path: Path)
 
 
 def test_a_write_waits_for_as_many_copies_as_wanted(nodes: Cluster, tmp_path: Path) -> None:
-    """RA8: too few copies are an error, and the document is stored all the same (R38 to R41)."""
+    """Too few copies are an error, and the document is stored all the same."""
     create(nodes, "Spade", "node1", "node2")
     create(nodes, "Single", "node1")
     create(nodes, "Trident", "node1", "node2", "node3")

@@ -88,10 +88,7 @@ def conflicts(node: ClusterNode) -> dict[str, dict[str, Any]]:
 
 
 def test_each_collection_has_its_own_strategy(pair: Cluster) -> None:
-    """A function, the version of one node, or people, who also decide between a change and a deletion.
-
-    R65, R66, R70 and RA13.
-    """
+    """A function, the version of one node, or people, who also decide between a change and a deletion."""
     for node in pair.alive:
         assert get(node, "Game/scores/1") == {"Points": 7}
         assert get(node, "Game/users/1") == {"By": "a"}
@@ -103,7 +100,7 @@ def test_each_collection_has_its_own_strategy(pair: Cluster) -> None:
 
 
 def test_a_failed_function_says_why_and_another_strategy_is_tried_and_set(pair: Cluster) -> None:
-    """Trying changes nothing; new settings also resolve the conflicts that exist (R69, RA15)."""
+    """Trying changes nothing; new settings also resolve the conflicts that exist."""
     a, b = pair.nodes.values()
     assert "IndexError" in conflicts(a)["notes/1"]["reason"]
     tried = b.post("/databases/Game/conflicts/notes/1/try", {"strategy": {"node": "B"}}).json()
@@ -117,7 +114,7 @@ def test_a_failed_function_says_why_and_another_strategy_is_tried_and_set(pair: 
 
 
 def test_change_vectors_and_not_clocks_tell_which_version_is_newer(pair: Cluster) -> None:
-    """A change on the node with the slow clock replaces the version that it was made from (R56 to R60)."""
+    """A change on the node with the slow clock replaces the version that it was made from."""
     a, b = pair.nodes.values()
     assert put(a, "Game/songs/1", {"Verse": 1}, **{"X-Wait-Replicas": "1"}).is_success
     first = b.get("/databases/Game/docs/songs/1").json()["@metadata"]
@@ -130,7 +127,7 @@ def test_change_vectors_and_not_clocks_tell_which_version_is_newer(pair: Cluster
 
 @needs_chromium
 def test_a_conflict_is_resolved_in_the_browser(pair: Cluster) -> None:
-    """The versions stand side by side, and the saved draft is in its collection again on both nodes (R63, R90)."""
+    """The versions stand side by side, and the saved draft is in its collection again on both nodes."""
     a, b = pair.nodes.values()
     expect.set_options(timeout=30_000)
     with sync_playwright() as playwright, playwright.chromium.launch(executable_path=PATH, args=FLAGS) as browser:

@@ -1,4 +1,4 @@
-"""Subscriptions while their workers and nodes are killed (RA3)."""
+"""Subscriptions while their workers and nodes are killed."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Cluster transactions while nodes are killed (RA20)."""
+"""Cluster transactions while nodes are killed."""
 
 from __future__ import annotations
 

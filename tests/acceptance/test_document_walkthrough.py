@@ -57,7 +57,7 @@ def both(nodes: Cluster, *, revisions: bool = True, conflicts: object = "manual"
 
 
 def conflict(nodes: Cluster, on_a: object, on_b: object) -> None:
-    """Change a document on each node while the other one is down, as the chapter does it (R62). None deletes it."""
+    """Change a document on each node while the other one is down, as the chapter does it. None deletes it."""
     a, b = nodes["node-a"], nodes["node-b"]
     b.kill_machine()
     change(a, on_a)
@@ -99,8 +99,7 @@ def in_step(nodes: Cluster) -> bool:
     )
 
 
-def test_ra1_a_database_grows_to_a_second_node(nodes: Cluster) -> None:
-    """R14 to R19 by HTTP."""
+def test_a_database_grows_to_a_second_node(nodes: Cluster) -> None:
     a = nodes.start("node-a").ready()
     assert tags(a) == {"node-a": "?"}
     assert a.post("/databases", {"name": "Spade"}).status_code == 201
@@ -124,7 +123,7 @@ def test_ra1_a_database_grows_to_a_second_node(nodes: Cluster) -> None:
 
 
 @needs_chromium
-def test_ra1_in_the_browser(nodes: Cluster) -> None:
+def test_in_the_browser(nodes: Cluster) -> None:
     """The same with the Studio's pages only."""
     a, b = (nodes.start(name) for name in ("node-a", "node-b"))
     a.ready()
@@ -160,8 +159,7 @@ def test_ra1_in_the_browser(nodes: Cluster) -> None:
         until(lambda: a.get(USER).json()["Name"] == "Ayende", "the edit of node-b on node-a", nodes.describe)
 
 
-def test_ra12_a_conflict_shows_all_versions_until_somebody_decides(nodes: Cluster) -> None:
-    """R61 to R63."""
+def test_a_conflict_shows_all_versions_until_somebody_decides(nodes: Cluster) -> None:
     a, b = both(nodes)
     conflict(nodes, {"Name": "John"}, {"Name": "Doe"})
     until(lambda: a.get(USER).status_code == b.get(USER).status_code == 409, "the conflict", nodes.describe)
@@ -184,8 +182,8 @@ def test_ra12_a_conflict_shows_all_versions_until_somebody_decides(nodes: Cluste
         assert all(newer[log] >= number for log, number in numbers(version["changeVector"]).items())
 
 
-def test_ra13_the_latest_change_wins_if_the_settings_say_so(nodes: Cluster) -> None:
-    """The other one stays as a revision (R67)."""
+def test_the_latest_change_wins_if_the_settings_say_so(nodes: Cluster) -> None:
+    """The other one stays as a revision."""
     a, b = both(nodes, conflicts="latest", revisions=False)
     conflict(nodes, {"Name": "John"}, {"Name": "Doe"})
     until(lambda: a.get(USER).json().get("Name") == "Doe", "the later version on node-a", nodes.describe)
@@ -195,8 +193,8 @@ def test_ra13_the_latest_change_wins_if_the_settings_say_so(nodes: Cluster) -> N
         assert ({"Name": "John"}, ["Conflicted"]) in [(each["document"], each["flags"]) for each in revisions]
 
 
-def test_ra13_equal_changes_and_two_deletions_are_no_conflict(nodes: Cluster) -> None:
-    """Nothing is written for them (R64)."""
+def test_equal_changes_and_two_deletions_are_no_conflict(nodes: Cluster) -> None:
+    """Nothing is written for them."""
     a, b = both(nodes)
     conflict(nodes, {"Name": "Doe"}, {"Name": "Doe"})
     until(lambda: in_step(nodes), "equal copies", nodes.describe)

@@ -20,7 +20,7 @@ from tests.acceptance.cluster import DEADLINE_S, Cluster, ClusterNode, cluster, 
 from tests.acceptance.documents import QUICK, create, get, put, topology, until_members, until_there
 from tests.acceptance.processes import af
 from tests.acceptance.trouble import SmallDisk
-from tests.client.documents.test_failover import Network
+from tests.client.documents.network import Network
 
 acceptance = pytest.mark.acceptance
 pytestmark = pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
@@ -31,10 +31,7 @@ OTHER_CART = [{"ProductId": "milk", "Quantity": 1}, {"ProductId": "eggs", "Quant
 
 @acceptance
 def test_a_database_on_two_nodes_goes_on_without_the_founder(tmp_path: Path) -> None:
-    """RA1, RA2, RA3 as far as they are about documents. The family's pass in the default suite.
-
-    R4, R5, R7, R8, R10 to R12, R15 to R20, R22, R23, R58 and R73.
-    """
+    """The one scenario of this file that runs without the mark `acceptance`."""
     with cluster(tmp_path) as nodes:
         a = nodes.start("a", *QUICK).ready()
         assert a.view()["nodes"][0]["tag"] == "?"
@@ -100,7 +97,6 @@ def has_left(other: ClusterNode, node: ClusterNode, database: str) -> bool:
 
 @acceptance
 def test_a_hundred_quick_edits_are_one_change_for_the_others_and_a_hundred_revisions(trio: Cluster) -> None:
-    """RA10 (R48 to R50, R52)."""
     a, b = trio["node1"], trio["node2"]
     for name, settings in (("Plain", {}), ("Kept", {"revisions": {"default": 200}})):
         create(a, name, members=["node1", "node2"], settings=settings)
@@ -121,7 +117,7 @@ def test_a_hundred_quick_edits_are_one_change_for_the_others_and_a_hundred_revis
 @acceptance
 @pytest.mark.parametrize("revisions", [0, 10])
 def test_nobody_sees_half_a_transfer(trio: Cluster, revisions: int) -> None:
-    """RA11: two transfers at a time, and an observer at the other node, with revisions and without (R51 to R55)."""
+    """Two transfers at a time, and an observer at the other node, with revisions and without."""
     a, b, bank = trio["node1"], trio["node2"], f"Bank{revisions}"
     create(a, bank, members=["node1", "node2"], settings={"revisions": {"default": revisions}})
     money = {"you": 100, "me": 100, "tax": 0}
@@ -155,7 +151,7 @@ def test_nobody_sees_half_a_transfer(trio: Cluster, revisions: int) -> None:
 
 @acceptance
 def test_two_carts_become_one_with_the_same_bytes_on_both_nodes(trio: Cluster) -> None:
-    """RA14: neither node loses an item, and nothing is sent for the resolution (R68)."""
+    """Neither node loses an item, and nothing is sent for the resolution."""
     a, b = trio["node2"], trio["node3"]
     create(a, "Shop", members=["node2", "node3"], settings={"conflicts": {"Carts": {"union": "Items"}}})
     assert put(a, "Shop/carts/1", {"Items": []}, **{"X-Wait-Replicas": "1"}).is_success
@@ -187,7 +183,7 @@ def test_two_carts_become_one_with_the_same_bytes_on_both_nodes(trio: Cluster) -
 
 @acceptance
 def test_copies_have_attachments_deletions_and_revisions_too(trio: Cluster) -> None:
-    """One that follows each change, and one that is added later and begins with a copy of everything (R47)."""
+    """One that follows each change, and one that is added later and begins with a copy of everything."""
     a, b, c = trio.nodes.values()
     create(a, "Files", members=["node1", "node2"], settings={"revisions": {"default": 10}})
     photo, here = random.Random(1).randbytes(3 << 20), {"X-No-Forward": "1"}
@@ -209,7 +205,7 @@ def test_copies_have_attachments_deletions_and_revisions_too(trio: Cluster) -> N
 
 @acceptance
 def test_every_copy_follows_each_other_one_and_shows_which_does_not_answer(trio: Cluster) -> None:
-    """Directly, and from where it was (R9, R10, R43, R45, R46)."""
+    """Directly, and from where it was."""
     a, b, c = trio.nodes.values()
     create(a, "Mesh", replicationFactor=3)
     until_members(trio, a, "Mesh", "node1", "node2", "node3")
@@ -235,7 +231,7 @@ def test_every_copy_follows_each_other_one_and_shows_which_does_not_answer(trio:
 
 @acceptance
 def test_a_change_is_soon_on_the_other_node(trio: Cluster) -> None:
-    """RA9, with three times its figures: 20 ms for most changes and 200 ms for nearly all, at 200 each second (R44)."""
+    """The limits are generous: 20 ms for most changes and 200 ms for nearly all, at 200 each second."""
     a, b = trio["node1"], trio["node2"]
     create(a, "Quick", members=["node1", "node2"])
     until_members(trio, a, "Quick", "node1", "node2")
@@ -276,7 +272,7 @@ class Far(Network):
 
 @acceptance
 def test_reads_go_to_all_nodes_in_turn_or_to_the_fastest(trio: Cluster, tmp_path: Path) -> None:
-    """As the client wants it (R42)."""
+    """As the client wants it."""
     first = trio["node1"]
     create(first, "Read", replicationFactor=3)
     until_members(trio, first, "Read", "node1", "node2", "node3")
@@ -303,7 +299,7 @@ def test_reads_go_to_all_nodes_in_turn_or_to_the_fastest(trio: Cluster, tmp_path
 
 @acceptance
 def test_one_of_six_clients_replaces_a_version_for_the_whole_cluster(trio: Cluster) -> None:
-    """RA20: the cluster transactions of the others are refused, whichever node they ask."""
+    """The cluster transactions of the others are refused, whichever node they ask."""
     create(trio["node1"], "Names", replicationFactor=3)
     until_members(trio, trio["node1"], "Names", "node1", "node2", "node3")
     version = put(trio["node1"], "Names/users/1", {}, **{"X-Wait-Replicas": "2"}).json()["@change-vector"]
@@ -322,7 +318,7 @@ def test_one_of_six_clients_replaces_a_version_for_the_whole_cluster(trio: Clust
 
 @acceptance
 def test_a_hundred_databases_are_spread_evenly(trio: Cluster) -> None:
-    """One for each tenant, with two copies that both take its documents (R27, R71)."""
+    """One for each tenant, with two copies that both take its documents."""
     first = trio["node1"]
     for number in range(100):
         create(first, f"Tenant{number}", replicationFactor=2)
@@ -334,7 +330,7 @@ def test_a_hundred_databases_are_spread_evenly(trio: Cluster) -> None:
 
 @acceptance
 def test_a_new_copy_serves_nobody_before_it_is_a_member(trio: Cluster) -> None:
-    """RA16: 100,000 documents with two indexes (R85, R86)."""
+    """100,000 documents with two indexes."""
     a, b = trio["node1"], trio["node2"]
     create(a, "Large", members=["node1"], settings={"indexes": {"Users": ["Number", "Text"]}})
     lines = "".join(f'{{"id":"users/{n}","document":{{"Number":{n},"Text":"{n % 97}"}}}}\n' for n in range(100_000))
@@ -355,7 +351,6 @@ def test_a_new_copy_serves_nobody_before_it_is_a_member(trio: Cluster) -> None:
 
 @acceptance
 def test_a_full_disk_takes_a_copy_out_of_service_with_its_reason(tmp_path: Path) -> None:
-    """RA16 (R84, R87, R88)."""
     with cluster(tmp_path) as nodes:
         a = nodes.start("a", *QUICK).ready()
         b = nodes.nodes["b"] = ClusterNode(tmp_path, "b", "--peer", a.url, "--cluster.node.type=watcher", *QUICK)
@@ -378,7 +373,7 @@ def test_a_full_disk_takes_a_copy_out_of_service_with_its_reason(tmp_path: Path)
 
 @acceptance
 def test_a_replacement_takes_the_place_of_a_node_that_does_not_return_in_time(tmp_path: Path) -> None:
-    """RA17: what only the lost node had reaches the others when it is back, and its copy is deleted (R3, R6, R84)."""
+    """What only the lost node had reaches the others when it is back, and its copy is deleted."""
     with cluster(tmp_path) as nodes:
         nodes.trio(*QUICK)
         a, b, c = (nodes[f"node{number}"] for number in (1, 2, 3))
@@ -400,7 +395,7 @@ def test_a_replacement_takes_the_place_of_a_node_that_does_not_return_in_time(tm
 
 @acceptance
 def test_watchers_have_databases_and_do_not_vote(tmp_path: Path) -> None:
-    """RA4, RA19: five nodes, three of which vote (R2, R9, R26, R72 to R74)."""
+    """Five nodes, three of which vote."""
     with cluster(tmp_path) as nodes:
         nodes.trio(*QUICK)
         first = nodes["node1"]
@@ -435,10 +430,7 @@ def owned(node: ClusterNode) -> list[int]:
 
 @acceptance
 def test_any_two_of_five_voters_may_die(tmp_path: Path) -> None:
-    """Further nodes join as the second one did, get their share of the keyed tables, and the sixth does not vote.
-
-    R1, R24, R25, R27, R72, R73, R75, Q3, Q4, and RA8 for five copies.
-    """
+    """Further nodes join as the second one did, get their share of the keyed tables, and the sixth does not vote."""
     with cluster(tmp_path) as nodes:
         nodes.trio(*QUICK)
         for number in (4, 5, 6):
@@ -502,7 +494,7 @@ def test_databases_go_on_after_the_recovery_of_the_cluster(tmp_path: Path) -> No
 @acceptance
 @pytest.mark.durability
 def test_nothing_acknowledged_is_lost_in_a_minute_of_kills_and_pauses(tmp_path: Path) -> None:
-    """RA21, with three writers."""
+    """Three clients write meanwhile."""
     chance = random.Random(7)
     with cluster(tmp_path) as nodes:
         nodes.trio(*QUICK)

@@ -62,7 +62,7 @@ def replace(folder: Path, old: str, new: str) -> None:
 
 
 @pytest.mark.acceptance
-def test_fa1_one_pip_command_makes_a_folder_run_and_uninstalling_explains_the_section(tmp_path: Path) -> None:
+def test_one_pip_command_makes_a_folder_run_and_uninstalling_explains_the_section(tmp_path: Path) -> None:
     """A fresh environment, the framework and one starter; then the starter is gone."""
     home, folder = tmp_path / "venv", tmp_path / "app"
     subprocess.run([sys.executable, "-m", "venv", str(home)], check=True)
@@ -94,9 +94,7 @@ def test_fa1_one_pip_command_makes_a_folder_run_and_uninstalling_explains_the_se
 
 
 @pytest.mark.acceptance
-def test_fa2_wrong_letters_in_keys_sections_and_variables_are_refused_together(
-    folder: Path, golden: GoldenFiles
-) -> None:
+def test_wrong_letters_in_keys_sections_and_variables_are_refused_together(folder: Path, golden: GoldenFiles) -> None:
     """One report, each with its place and the right spelling."""
     replace(folder, "source:", "sorce:")
     replace(folder, "schemas:", "shemas:")
@@ -107,7 +105,7 @@ def test_fa2_wrong_letters_in_keys_sections_and_variables_are_refused_together(
 
 
 @pytest.mark.acceptance
-def test_fa2_wrong_letters_in_the_model_are_refused_together(folder: Path, golden: GoldenFiles) -> None:
+def test_wrong_letters_in_the_model_are_refused_together(folder: Path, golden: GoldenFiles) -> None:
     """A measure's column, an aggregation, a level's column: file, line, column, and what was meant."""
     replace(folder, "{sum: amount}", "{sum: amuont}")
     replace(folder, '{count: "*"}', '{cuont: "*"}')
@@ -118,7 +116,7 @@ def test_fa2_wrong_letters_in_the_model_are_refused_together(folder: Path, golde
 
 
 @pytest.mark.acceptance
-def test_fa2_wrong_letters_in_a_query_are_refused_together(folder: Path) -> None:
+def test_wrong_letters_in_a_query_are_refused_together(folder: Path) -> None:
     """Each error names the request's field and what was meant."""
     with running(folder) as node:
         answer = node.query("sales", measures=["revenu"], levels=["regoin"], order=[{"by": "revenue"}])
@@ -156,7 +154,7 @@ app = Application(name="wrong", sources=[NeedsMailer, NeedsClock, UtcClock, Loca
 
 
 @pytest.mark.acceptance
-def test_fa3_what_is_missing_ambiguous_or_cyclic_is_one_report(tmp_path: Path, golden: GoldenFiles) -> None:
+def test_what_is_missing_ambiguous_or_cyclic_is_one_report(tmp_path: Path, golden: GoldenFiles) -> None:
     """All of them, before anything is created; tests/boot shows the candidates that a condition ruled out."""
     tmp_path.joinpath("service.py").write_text(SERVICE)
     failed = af(tmp_path, "run", "service:app")
@@ -177,7 +175,7 @@ app = Application(name="own", sources=[my_database])
 
 
 @pytest.mark.acceptance
-def test_fa4_the_users_component_replaces_the_starters(tmp_path: Path) -> None:
+def test_the_users_component_replaces_the_starters(tmp_path: Path) -> None:
     """The conditions report says so, and where the user's is defined."""
     tmp_path.joinpath("service.py").write_text(OWN_DATABASE)
     report = af(tmp_path, "conditions", "service:app")
@@ -186,7 +184,7 @@ def test_fa4_the_users_component_replaces_the_starters(tmp_path: Path) -> None:
 
 
 @pytest.mark.acceptance
-def test_fa5_explain_shows_every_source_of_a_value_the_winner_first(folder: Path, golden: GoldenFiles) -> None:
+def test_explain_shows_every_source_of_a_value_the_winner_first(folder: Path, golden: GoldenFiles) -> None:
     """Defaults, files, profiles, documents, imports, environment, command line: in the stated order."""
     folder.joinpath("config").mkdir()
     folder.joinpath("application.yml").write_text(
@@ -243,7 +241,7 @@ app = Application(name="slow", sources=[work, router])
 
 
 @pytest.mark.processes
-def test_fa6_sigterm_refuses_readiness_first_and_lets_requests_finish(tmp_path: Path) -> None:
+def test_sigterm_refuses_readiness_first_and_lets_requests_finish(tmp_path: Path) -> None:
     """The request in flight is answered."""
     tmp_path.joinpath("service.py").write_text(SLOW)
     with running(tmp_path, "service:app", "--app.lifecycle.drain-delay=30s") as node, ThreadPoolExecutor() as pool:
@@ -260,7 +258,7 @@ def test_fa6_sigterm_refuses_readiness_first_and_lets_requests_finish(tmp_path: 
 
 
 @pytest.mark.acceptance  # tests/boot has the same without a server
-def test_fa6_after_its_last_request_a_node_closes_everything_and_exits_with_0(tmp_path: Path) -> None:
+def test_after_its_last_request_a_node_closes_everything_and_exits_with_0(tmp_path: Path) -> None:
     """The finalizer that raises is named."""
     tmp_path.joinpath("service.py").write_text(SLOW)
     with running(tmp_path, "service:app") as node, ThreadPoolExecutor() as pool:
@@ -276,7 +274,7 @@ def test_fa6_after_its_last_request_a_node_closes_everything_and_exits_with_0(tm
 
 
 @pytest.mark.acceptance
-def test_fa6_a_port_in_use_is_a_description_with_its_owner(folder: Path) -> None:
+def test_a_port_in_use_is_a_description_with_its_owner(folder: Path) -> None:
     """The port, who has it, what to do; exit code 1."""
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
@@ -287,7 +285,7 @@ def test_fa6_a_port_in_use_is_a_description_with_its_owner(folder: Path) -> None
     assert "Traceback" not in failed.err
 
 
-def test_fa7_two_nodes_in_one_process_share_nothing(tmp_path: Path) -> None:
+def test_two_nodes_in_one_process_share_nothing(tmp_path: Path) -> None:
     """Two whole nodes answer side by side, on one loop, with cubes, metrics and configuration of their own."""
 
     async def story() -> None:
@@ -310,7 +308,7 @@ CANARY = "canary-7f3a-secret"
 
 
 @pytest.mark.acceptance
-def test_fa9_a_secret_is_never_shown(folder: Path) -> None:
+def test_a_secret_is_never_shown(folder: Path) -> None:
     """Not in any endpoint, log, error text or report, wherever it came from."""
     folder.joinpath("service.py").write_text(
         "from app_framework import Application, ConfigProperties, Field, SecretStr, component\n\n"
@@ -352,7 +350,7 @@ open(sys.argv[2], "w").write("ready")
 
 
 @pytest.mark.acceptance
-def test_fa10_the_sample_node_starts_and_help_answers_within_three_times_their_budgets(tmp_path: Path) -> None:
+def test_the_sample_node_starts_and_help_answers_within_three_times_their_budgets(tmp_path: Path) -> None:
     """The figures themselves are in benchmarks/results.md; here is a deadline, not a measurement."""
     tmp_path.joinpath("bare.py").write_text(BARE)
     data, ready = SAMPLE / "data" / "nycflights13", tmp_path / "ready"

@@ -7,13 +7,14 @@ import re
 import shutil
 import signal
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from pathlib import Path
 
 import pytest
 
 from app_framework.cluster.store.snapshot import read_snapshot
 from tests.acceptance.cluster import Cluster, ClusterNode, cluster, until
+from tests.acceptance.damaged_state import damage
 from tests.acceptance.documents import create, put
 from tests.acceptance.processes import af
 
@@ -23,22 +24,6 @@ HEALTH = "--management.endpoint.health.show-details=always"
 SOON = "--cluster.join-timeout=1s"
 RULES = [f"/tables/rules/entries/e{number}" for number in range(12)]
 NAME = "/databases/Shop/compare-exchange/names/ada"
-DAMAGES: dict[str, Callable[[bytes], bytes | None]] = {
-    "truncated": lambda content: content[: len(content) // 2],
-    "garbage": lambda content: os.urandom(len(content)),
-    "empty": lambda content: b"",
-    "missing": lambda content: None,
-}
-
-
-def damage(files: Iterable[Path], kind: str) -> None:
-    found = list(files)
-    assert found
-    for file in found:
-        content = DAMAGES[kind](file.read_bytes())
-        file.unlink()
-        if content is not None:
-            file.write_bytes(content)
 
 
 def write_rules(node: ClusterNode, value: str) -> None:

@@ -1,4 +1,4 @@
-"""Membership on real processes: JA1 to JA14, QA1, QA9, SA9. The first is part of the default suite."""
+"""Membership on real processes: joining, elections, failures and leaving."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ acceptance = pytest.mark.acceptance
 # nats-py leaves a half-made connection to a server that is being killed to the garbage collector.
 pytestmark = pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
 
-J6 = {
+JETTRA_CONFIG = {
     "Host": "0.0.0.0",
     "Port": 0,
     "DataDir": "data",
@@ -37,7 +37,7 @@ def document_ids(node: ClusterNode) -> list[str]:
 
 
 @pytest.mark.processes
-def test_ja2_two_processes_and_the_servers_of_a_dead_one(tmp_path: Path) -> None:
+def test_two_processes_and_the_servers_of_a_dead_one(tmp_path: Path) -> None:
     """The family's pass in the default suite: form, kill -9 one, no orphan."""
     with cluster(tmp_path) as nodes:
         first = nodes.start("node1").ready()
@@ -52,7 +52,7 @@ def test_ja2_two_processes_and_the_servers_of_a_dead_one(tmp_path: Path) -> None
 
 
 @acceptance
-def test_ja2_ja4_three_processes_a_dead_leader_and_its_return(tmp_path: Path) -> None:
+def test_three_processes_a_dead_leader_and_its_return(tmp_path: Path) -> None:
     """Form, kill -9 the leader, no orphan, one new leader, come back."""
     with cluster(tmp_path) as nodes:
         nodes.trio()
@@ -79,9 +79,9 @@ def assert_plain(events: list[str]) -> None:
 
 
 @acceptance
-def test_ja1_the_config_json_of_the_tutorial_starts_a_leader(tmp_path: Path) -> None:
+def test_the_config_json_of_the_tutorial_starts_a_leader(tmp_path: Path) -> None:
     """Host 0.0.0.0 without security binds loopback, and the node says so."""
-    (tmp_path / "config.json").write_text(json.dumps(J6))
+    (tmp_path / "config.json").write_text(json.dumps(JETTRA_CONFIG))
     ready = tmp_path / "ready.json"
     with (tmp_path / "log").open("wb") as log:
         process = subprocess.Popen(
@@ -108,7 +108,7 @@ def test_ja1_the_config_json_of_the_tutorial_starts_a_leader(tmp_path: Path) -> 
 
 
 @acceptance
-def test_ja2_three_nodes_are_registered_with_curl_as_the_tutorial_writes_it(tmp_path: Path) -> None:
+def test_three_nodes_are_registered_with_curl_as_the_tutorial_writes_it(tmp_path: Path) -> None:
     """No content type, no credentials; the same three documents on every node and exactly one LEADER."""
     with cluster(tmp_path) as nodes:
         for name in ("node1", "node2", "node3"):
@@ -129,7 +129,7 @@ def test_ja2_three_nodes_are_registered_with_curl_as_the_tutorial_writes_it(tmp_
 
 
 @acceptance
-def test_ja3_ja11_ja13_a_follower_forwards_or_names_the_leader_and_bad_bodies_are_refused(tmp_path: Path) -> None:
+def test_a_follower_forwards_or_names_the_leader_and_bad_bodies_are_refused(tmp_path: Path) -> None:
     """Registering twice is one document; what cannot be read is a 400 that says what is missing."""
     with cluster(tmp_path) as nodes:
         nodes.trio()
@@ -150,7 +150,7 @@ def test_ja3_ja11_ja13_a_follower_forwards_or_names_the_leader_and_bad_bodies_ar
 
 @acceptance
 @pytest.mark.parametrize("death", ["node", "machine"])
-def test_ja4_twenty_deaths_of_the_leader_lose_nothing_that_was_acknowledged(tmp_path: Path, death: str) -> None:
+def test_twenty_deaths_of_the_leader_lose_nothing_that_was_acknowledged(tmp_path: Path, death: str) -> None:
     """Ten of each kind: always one new leader in a later term, and every write that was acknowledged is there."""
     with cluster(tmp_path) as nodes:
         nodes.trio()
@@ -182,7 +182,7 @@ def leader_dies_and_comes_back(nodes: Cluster, death: str, number: int) -> None:
 
 
 @acceptance
-def test_ja5_without_a_majority_nothing_is_decided_and_it_goes_on_by_itself(tmp_path: Path) -> None:
+def test_without_a_majority_nothing_is_decided_and_it_goes_on_by_itself(tmp_path: Path) -> None:
     """503 NO_QUORUM quickly; the documents can still be read; one node back is enough."""
     with cluster(tmp_path) as nodes:
         nodes.trio()
@@ -202,7 +202,7 @@ def test_ja5_without_a_majority_nothing_is_decided_and_it_goes_on_by_itself(tmp_
 
 
 @acceptance
-def test_ja6_a_leader_that_is_paused_with_its_servers_decides_nothing_when_it_wakes_up(tmp_path: Path) -> None:
+def test_a_leader_that_is_paused_with_its_servers_decides_nothing_when_it_wakes_up(tmp_path: Path) -> None:
     """The others have gone on in a later term; it follows them."""
     with cluster(tmp_path) as nodes:
         nodes.trio()
@@ -227,7 +227,7 @@ def test_ja6_a_leader_that_is_paused_with_its_servers_decides_nothing_when_it_wa
 
 
 @acceptance
-def test_ja7_a_deregistered_node_is_passive_and_two_go_on(tmp_path: Path) -> None:
+def test_a_deregistered_node_is_passive_and_two_go_on(tmp_path: Path) -> None:
     """Its document is gone everywhere, its own operations are refused, and the rest tolerates what it says."""
     with cluster(tmp_path) as nodes:
         nodes.trio()
@@ -250,7 +250,7 @@ def test_ja7_a_deregistered_node_is_passive_and_two_go_on(tmp_path: Path) -> Non
 
 
 @acceptance
-def test_ja8_stop_by_url_and_by_id_ends_the_process_with_zero(tmp_path: Path) -> None:
+def test_stop_by_url_and_by_id_ends_the_process_with_zero(tmp_path: Path) -> None:
     """INACTIVE on all others; an unknown id is a 404."""
     with cluster(tmp_path) as nodes:
         nodes.trio()
@@ -268,7 +268,7 @@ def test_ja8_stop_by_url_and_by_id_ends_the_process_with_zero(tmp_path: Path) ->
 
 
 @acceptance
-def test_ja9_all_are_killed_and_come_back(tmp_path: Path) -> None:
+def test_all_are_killed_and_come_back(tmp_path: Path) -> None:
     """Members and term survive; the term only grows."""
     with cluster(tmp_path) as nodes:
         nodes.trio()
@@ -286,7 +286,7 @@ def test_ja9_all_are_killed_and_come_back(tmp_path: Path) -> None:
 
 
 @acceptance
-def test_ja12_shell_client_api_and_page_show_the_same(tmp_path: Path) -> None:
+def test_shell_client_api_and_page_show_the_same(tmp_path: Path) -> None:
     """`connect` from any node; state, term and peers."""
     from app_framework.client import connect
 
@@ -308,7 +308,7 @@ def test_ja12_shell_client_api_and_page_show_the_same(tmp_path: Path) -> None:
 
 
 @acceptance
-def test_ja14_the_scripts_of_the_original(tmp_path: Path) -> None:
+def test_the_scripts_of_the_original(tmp_path: Path) -> None:
     """Start 3, register, a follower's own write is 503, a killed follower is INACTIVE within ten seconds."""
     with cluster(tmp_path) as nodes:
         nodes.trio()
@@ -320,8 +320,8 @@ def test_ja14_the_scripts_of_the_original(tmp_path: Path) -> None:
 
 
 @acceptance
-def test_qa1_three_daemons_with_the_flags_of_the_original_are_a_stable_cluster(tmp_path: Path) -> None:
-    """`-a`, `-l`, `--root`, `--peer`, `--license-file`, as the tutorial writes them (Q1 to Q8, Q10, Q12, Q14, Q15)."""
+def test_three_daemons_with_the_flags_of_the_original_are_a_stable_cluster(tmp_path: Path) -> None:
+    """`-a`, `-l`, `--root`, `--peer`, `--license-file`, as the tutorial writes them."""
     with cluster(tmp_path) as nodes:
         processes = []
         ports = free_ports(3)
@@ -364,7 +364,7 @@ def test_qa1_three_daemons_with_the_flags_of_the_original_are_a_stable_cluster(t
 
 
 @acceptance
-def test_qa9_the_same_node_id_twice_ends_the_second_and_leaves_the_cluster(tmp_path: Path) -> None:
+def test_the_same_node_id_twice_ends_the_second_and_leaves_the_cluster(tmp_path: Path) -> None:
     """Its words name the member that has the name."""
     with cluster(tmp_path) as nodes:
         first = nodes.start("node1").ready()
@@ -379,7 +379,7 @@ def test_qa9_the_same_node_id_twice_ends_the_second_and_leaves_the_cluster(tmp_p
 
 
 @acceptance
-def test_sa9_a_node_that_knows_one_address_sees_all_and_a_wrong_cluster_is_refused(tmp_path: Path) -> None:
+def test_a_node_that_knows_one_address_sees_all_and_a_wrong_cluster_is_refused(tmp_path: Path) -> None:
     """No multicast: one host and port are enough."""
     with cluster(tmp_path) as nodes:
         first = nodes.start("a", "--cluster.id=Sales").ready()

@@ -80,7 +80,7 @@ def test_the_founder_dies_at_every_step(tmp_path: Path, step: str, kind: str) ->
 
 
 @pytest.mark.acceptance
-def test_ja10_a_node_that_comes_late_has_all_fifty_thousand_entries(tmp_path: Path) -> None:
+def test_a_node_that_comes_late_has_all_fifty_thousand_entries(tmp_path: Path) -> None:
     """The same count and the same contents; the log holds the newest write of each entry and no more."""
     with cluster(tmp_path) as nodes:
         nodes.trio()

@@ -11,7 +11,7 @@ import pytest
 
 from tests.acceptance.cluster import ClusterNode, cluster, until
 from tests.acceptance.processes import af
-from tests.acceptance.test_sample_cluster import start
+from tests.acceptance.sample_nodes import start
 
 pytestmark = pytest.mark.acceptance
 

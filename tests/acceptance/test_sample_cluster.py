@@ -6,23 +6,13 @@ from pathlib import Path
 
 import pytest
 
-from tests.acceptance.cluster import Cluster, ClusterNode, cluster, until
+from tests.acceptance.cluster import ClusterNode, cluster, until
 from tests.acceptance.processes import af
+from tests.acceptance.sample_nodes import start
 
 pytestmark = pytest.mark.acceptance
-
-ROOT = Path(__file__).resolve().parents[2]
 FLIGHTS = {"ewr": 120_835, "jfk": 111_279, "lga": 104_662}
 ALL = [336_776, 4_043]
-SAMPLE = ("sample_app.main:app", "--profile", "three-nodes")
-
-
-def start(nodes: Cluster, name: str, *arguments: str) -> ClusterNode:
-    """Start a node of the sample in a folder of its own."""
-    folder = nodes.folder / name
-    folder.mkdir()
-    (folder / "sample_app").symlink_to(ROOT / "sample_app")
-    return nodes.start(name, *SAMPLE, *arguments, environ={"AIRPORT": name.upper()}).ready()
 
 
 def ask(node: ClusterNode, cube: str, *measures: str, **more: object) -> dict[str, object]:
@@ -33,7 +23,7 @@ def ask(node: ClusterNode, cube: str, *measures: str, **more: object) -> dict[st
 
 
 def test_three_nodes_of_the_sample_answer_as_one_and_say_what_is_missing(tmp_path: Path) -> None:
-    """AA6: every node answers for all airports; one that was killed is missed by name until it is back."""
+    """Every node answers for all airports; one that was killed is missed by name until it is back."""
     with cluster(tmp_path) as nodes:
         first = start(nodes, "ewr")
         for name in ("jfk", "lga"):

@@ -16,9 +16,9 @@ from tests.acceptance.cluster import AF, ClusterNode, until
 from tests.acceptance.former_releases import former_af as former_af
 from tests.acceptance.processes import af
 from tests.login.fake_provider import LOGOUT, FakeProvider, fake_provider
-from tests.login.test_end_of_access import ANA, allow_program
-from tests.login.test_openid_connect import GROUPS, ME, is_logged_in, log_in, new_browser
-from tests.login.test_sessions import MODEL
+from tests.login.openid_login import GROUPS, ME, is_logged_in, log_in, new_browser
+from tests.login.own_users import MODEL
+from tests.login.program_access import ANA, allow_program
 
 pytestmark = pytest.mark.acceptance
 ENDED_WITHIN_S = 5.0

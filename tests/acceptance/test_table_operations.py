@@ -63,7 +63,6 @@ def keys_of(nodes: Cluster, owner: str, count: int, prefix: str = "k") -> list[s
 
 
 def test_the_shell_session_of_the_tutorial_works_through_two_nodes(nodes: Cluster) -> None:
-    """QA1 (Q12, Q14, Q15)."""
     sessions = (("n2", ("put entry thisismyentry", "get entry", "exit")), ("n3", ("get entry",)))
     for node, lines in sessions:
         arguments = (word for line in lines for word in ("-c", line))
@@ -74,7 +73,7 @@ def test_the_shell_session_of_the_tutorial_works_through_two_nodes(nodes: Cluste
 
 
 def test_a_table_in_memory_has_transactions_and_survives_the_death_of_an_owner(nodes: Cluster) -> None:
-    """Without settings, its keys are spread over all nodes, whatever their number (S7 to S9)."""
+    """Without settings, its keys are spread over all nodes, whatever their number."""
     first, victim, last = nodes.alive
     assert first.post("/tables", {"name": "quotes", "storage": "memory"}).status_code == 201
 
@@ -103,7 +102,7 @@ def test_a_table_in_memory_has_transactions_and_survives_the_death_of_an_owner(n
 
 @needs_chromium
 def test_tuples_are_sent_in_the_browser(nodes: Cluster) -> None:
-    """S2, S11, S13: the Studio of one node writes what another one reads, with all digits."""
+    """The Studio of one node writes what another one reads, with all digits."""
     expect.set_options(timeout=30_000)
     with sync_playwright() as playwright, playwright.chromium.launch(executable_path=PATH, args=FLAGS) as browser:
         page = browser.new_page()
@@ -123,7 +122,7 @@ def test_tuples_are_sent_in_the_browser(nodes: Cluster) -> None:
 
 
 def test_a_transaction_changes_entries_of_one_partition_and_refuses_others(nodes: Cluster) -> None:
-    """SA11: readers see both changes or none."""
+    """Readers see both changes or none."""
     partition = crc32(b"pair") % 64
     other = next(f"pair{n}" for n in range(10_000) if crc32(f"pair{n}".encode()) % 64 == partition)
 
@@ -155,7 +154,6 @@ def test_a_transaction_changes_entries_of_one_partition_and_refuses_others(nodes
 
 
 def test_every_partition_has_one_owner_and_every_node_says_the_same(nodes: Cluster) -> None:
-    """QA13."""
     for node in nodes.alive:
         status = node.view()
         assert (status["nodeId"], status["state"] in ("LEADER", "FOLLOWER")) == (node.name, True)
@@ -171,7 +169,6 @@ def test_every_partition_has_one_owner_and_every_node_says_the_same(nodes: Clust
 
 
 def test_an_entry_expires_on_all_nodes_and_does_not_return_with_another_clock(nodes: Cluster) -> None:
-    """QA7."""
     kept, *expiring = keys_of(nodes, "n2", 4, "e")
     with connect(nodes["n1"].url) as client:
         entries = client.tables["entries"]
@@ -193,7 +190,7 @@ def test_an_entry_expires_on_all_nodes_and_does_not_return_with_another_clock(no
 
 
 def test_a_client_goes_on_when_the_owner_that_it_knows_stands_still(nodes: Cluster) -> None:
-    """QA8: it waits for this node once, and the former owner answers with new values only."""
+    """It waits for this node once, and the former owner answers with new values only."""
     keys = keys_of(nodes, "n3", 10, "s")
     with connect(nodes["n1"].url) as client:
         entries = client.tables["entries"]
@@ -215,7 +212,6 @@ def test_a_client_goes_on_when_the_owner_that_it_knows_stands_still(nodes: Clust
 
 
 def test_tagged_entries_of_all_nodes_are_listed_or_the_list_says_that_it_is_partial(nodes: Cluster) -> None:
-    """QA11."""
     with connect(nodes["n1"].url) as client:
         of_partition: dict[int, list[str]] = {}
         for number in range(1_000):
@@ -243,7 +239,6 @@ def test_tagged_entries_of_all_nodes_are_listed_or_the_list_says_that_it_is_part
 
 
 def test_a_purge_fails_without_all_nodes_and_empties_the_table_with_them(nodes: Cluster) -> None:
-    """QA12."""
     if not nodes["n2"].ended:
         nodes["n2"].kill_machine()
     nodes["n1"].put(f"{ENTRIES}/purged", {"value": 1}, timeout=20)

@@ -107,7 +107,7 @@ def is_stable(node: ClusterNode) -> bool:
 
 @pytest.mark.durability
 def test_histories_are_linearizable_while_nodes_die_and_stand_still(nodes: Cluster) -> None:
-    """SA4, QA6: every read returns the last acknowledged write, whichever node is asked."""
+    """Every read returns the last acknowledged write, whichever node is asked."""
     clients = [TableClient(f"c{number}", list(nodes.alive)) for number in range(CLIENTS)]
     for client in clients:
         client.thread.start()
@@ -148,7 +148,7 @@ def test_histories_are_linearizable_while_nodes_die_and_stand_still(nodes: Clust
 
 @pytest.mark.durability
 def test_every_entry_is_readable_soon_after_the_death_of_a_node(nodes: Cluster) -> None:
-    """QA4, SA3, Q11: and no existing key is reported as missing."""
+    """And no existing key is reported as missing."""
     a, victim, c = nodes.alive
     for number in range(60):
         assert a.put(f"/tables/entries/entries/e{number}", {"value": number}).is_success
@@ -167,7 +167,7 @@ def test_every_entry_is_readable_soon_after_the_death_of_a_node(nodes: Cluster) 
 
 
 def test_a_fourth_node_gets_its_share_while_clients_read(nodes: Cluster) -> None:
-    """QA2, QA5, SA10, Q8, Q9, Q13: clients need no change, and no existing key is ever missing."""
+    """Clients need no change, and no existing key is ever missing."""
     chance = random.Random(3)
     written = {f"u{number}": number for number in range(200)}
     for key, value in written.items():
@@ -191,7 +191,7 @@ def test_a_fourth_node_gets_its_share_while_clients_read(nodes: Cluster) -> None
 
 
 def test_keys_without_a_copy_are_unavailable_until_their_node_is_back(nodes: Cluster) -> None:
-    """QA3, Q11: and not missing. All other keys go on."""
+    """And not missing. All other keys go on."""
     first, victim = nodes.alive[0], nodes.alive[2]
     assert first.post("/tables", {"name": "single", "copies": 1}).status_code == 201
     until(lambda: first.get("/tables/single/partitions").json()["state"] == "stable", "in place", nodes.describe)
@@ -215,7 +215,7 @@ def test_keys_without_a_copy_are_unavailable_until_their_node_is_back(nodes: Clu
 
 @pytest.mark.durability
 def test_counters_are_exact_although_a_node_is_killed(nodes: Cluster) -> None:
-    """QA6: the client repeats what was unclear, and it counts once."""
+    """The client repeats what was unclear, and it counts once."""
     counted: list[int] = []
 
     def count(client: Client) -> None:
@@ -252,10 +252,7 @@ def _adds(client: Client) -> bool:
 
 
 def test_two_nodes_serve_the_streams_of_a_table_and_one_survives(tmp_path: Path) -> None:
-    """SA1 to SA5, SA8: the unit test and the high-availability test of the StreamBase sample, with a witness.
-
-    S1 to S6, and S9 to S12.
-    """
+    """The unit test and the high-availability test of the StreamBase sample, with a witness."""
     with cluster(tmp_path) as nodes:
         a = nodes.start("a").ready()
         b = nodes.start("b", "--peer", a.url).ready()
@@ -350,7 +347,7 @@ def test_a_price_survives_the_end_of_a_node():
 
 
 def test_a_project_tests_its_table_on_one_node_and_on_two(tmp_path: Path) -> None:
-    """S14 to S17: pytest runs the business logic, and a cluster of test configurations."""
+    """Pytest runs the business logic, and a cluster of test configurations."""
     for name, text in PROJECT.items():
         (tmp_path / name).write_text(text)
     command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider"]
@@ -361,7 +358,7 @@ def test_a_project_tests_its_table_on_one_node_and_on_two(tmp_path: Path) -> Non
 
 @pytest.mark.durability
 def test_both_sides_of_a_split_accept_changes_of_an_available_table(nodes: Cluster) -> None:
-    """SA6, SA7, QA10: a consistent table refuses on the side without a majority."""
+    """A consistent table refuses on the side without a majority."""
     mine, *theirs = nodes.alive
     assert mine.post("/tables", {"name": "carts", "copies": 3, "onSplit": "available"}).status_code == 201
     copies = {node.name for node in nodes.alive}

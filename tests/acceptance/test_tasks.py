@@ -1,4 +1,4 @@
-"""Tasks that send documents to other systems, while the nodes that do them are killed (RA3, RA18)."""
+"""Tasks that send documents to other systems, while the nodes that do them are killed."""
 
 from __future__ import annotations
 

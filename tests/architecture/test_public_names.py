@@ -8,15 +8,8 @@ from types import ModuleType
 
 import pytest
 
+from tests.architecture.documented_packages import DOCUMENTED
 from tests.architecture.source_tree import PACKAGE, modules
-
-DOCUMENTED = [
-    module.name
-    for module in modules()
-    if module.path.name == "__init__.py"
-    and module.name.count(".") <= 1
-    and hasattr(importlib.import_module(module.name), "__all__")
-]
 
 
 @pytest.fixture(params=DOCUMENTED)

@@ -19,12 +19,8 @@ from app_framework.distribution.protocol.subjects import token
 from app_framework.olap import CubeQuery
 from app_framework.testing import DistributionTestHelper
 from app_framework.testing.virtual_time import until
-from tests.distribution.test_yaml import CUBES, RUNNER
-
-WORLD = """\
-  data-cubes: {sales: {application: shops}}
-  query-cubes: {world: {applications: {shops: {distributing-levels: [region]}}}}
-"""
+from tests.backup.scenarios import WORLD
+from tests.distribution.configured_node import CUBES, RUNNER
 
 
 @asynccontextmanager

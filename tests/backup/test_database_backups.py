@@ -10,12 +10,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from click.testing import CliRunner, Result
 
-from app_framework.cli.program import program
 from app_framework.tables.file import TableFile
 from app_framework.tables.operations import REQUEST_MARK
 from app_framework.tables.partition import Row
+from tests.backup.scenarios import af, done
 from tests.documents.http.document_nodes import DocumentCluster, DocumentNode, document_nodes, until
 
 PHOTO, LETTER = b"photo" * 200_000, b"letter" * 100_000
@@ -27,18 +26,6 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DocumentCluster]
     folder = tmp_path_factory.mktemp("nodes")
     with document_nodes(folder, *MEMBERS, properties={"app.data-dir": str(folder / "data")}) as found:
         yield found
-
-
-def af(node: DocumentNode, *arguments: str) -> Result:
-    """Run a command of `af` for a node."""
-    return CliRunner().invoke(program, arguments, env={"AF_URL": node.url})
-
-
-def done(node: DocumentNode, *arguments: str) -> str:
-    """Run a command that succeeds, and return what it prints."""
-    result = af(node, *arguments)
-    assert result.exit_code == 0, result.stderr
-    return result.stdout
 
 
 def put(node: DocumentNode, path: str, document: dict[str, Any]) -> None:

@@ -10,15 +10,12 @@ from typing import Any
 
 import httpx
 import pytest
-from click.testing import CliRunner
 
-from app_framework.cli.program import program
 from app_framework.documents.autoconfigure import DocumentsAutoConfiguration
 from app_framework.testing import ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
-from tests.backup.test_cube_backups import WORLD
-from tests.backup.test_database_backups import af, done
-from tests.distribution.test_yaml import CUBES, ROOMS
+from tests.backup.scenarios import WORLD, af, done, run
+from tests.distribution.configured_node import CUBES, ROOMS
 from tests.documents.http.document_nodes import DocumentCluster, DocumentNode, document_nodes, until
 
 COLUMNS = {
@@ -244,10 +241,3 @@ def test_cubes_are_restored_with_their_branches_and_masks(tmp_path: Path) -> Non
         assert restored.count("restored from") == 2, restored
         until(lambda: totals(http) == [[[1]], [[7]], [[3]]], "the restored masks hold")
         assert http.get("/tables/prices/entries/tea").json()["value"] == {"price": 1}
-
-
-def run(*arguments: str) -> str:
-    """Run a command of `af` that succeeds, and return what it prints."""
-    result = CliRunner().invoke(program, arguments)
-    assert result.exit_code == 0, result.output
-    return result.stdout

@@ -6,8 +6,7 @@ import pytest
 
 from app_framework import Application
 from app_framework.testing import DistributionTestHelper
-from tests.backup.test_everything import run
-from tests.backup.test_recovery import back_up, node
+from tests.backup.scenarios import back_up, node, run
 
 pytestmark = pytest.mark.slow
 

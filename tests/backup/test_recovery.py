@@ -7,8 +7,6 @@ import json
 import shutil
 import subprocess
 import sys
-from collections.abc import Iterator
-from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -23,22 +21,12 @@ from app_framework.backup.node import NodeBackups
 from app_framework.boot import Started, component, on_event
 from app_framework.cli.program import program
 from app_framework.documents.databases import DocumentDatabases
-from app_framework.testing import ContextRunner, DistributionTestHelper
+from app_framework.testing import DistributionTestHelper
 from tests.acceptance.trouble import free_port
-from tests.backup.test_everything import run
+from tests.backup.scenarios import SHOP, back_up, configure, node, run
 from tests.documents.http.document_nodes import until
 
 pytestmark = pytest.mark.slow
-
-SHOP = {
-    "documents.databases": {"Shop": {}},
-    "tables": {"prices": {"partitions": 2}, "carts": {"on-split": "available"}},
-    "database.tables": {"sales": {"columns": {"city": "varchar", "amount": "integer"}}},
-    "schemas.Shop": {
-        "base": "sales",
-        "cubes": {"sales": {"dimensions": {"City": ["city"]}, "measures": {"amount": {"sum": "amount"}}}},
-    },
-}
 CLUSTER = SHOP | {
     "documents.databases": {"Shop": {"replication-factor": 3}},
     "database.path": "shop.duckdb",
@@ -60,27 +48,8 @@ def read(http: Any, cube: str = "sales") -> list[object]:
     return [*(http.get(path).json().get("value") for path in PATHS), rows[0][0] if rows else None]
 
 
-def configure(folder: Path, address: Path | None = None, **more: object) -> ContextRunner:
-    own = {"server.port": 0, "app.data-dir": str(folder), "database.path": f"{folder}.duckdb"}
-    restore = {"backup.restore-from": str(address)} if address else {}
-    return ContextRunner.of(Application("shop")).properties(SHOP | own | restore | {"server.enabled": True} | more)
-
-
-@contextmanager
-def node(folder: Path, address: Path | None = None, **more: object) -> Iterator[httpx.Client]:
-    with (
-        configure(folder, address, **more).run() as context,
-        httpx.Client(base_url=context.addresses["http"], timeout=60) as http,
-    ):
-        yield http
-
-
 def refusal(folder: Path, address: Path | None = None, **more: object) -> str:
     return " ".join(configure(folder, address, **more).fails().to_text().split())
-
-
-def back_up(http: httpx.Client, address: Path) -> None:
-    run("backup", "--to", str(address), "--url", str(http.base_url), "--incremental")
 
 
 @pytest.fixture(scope="module")

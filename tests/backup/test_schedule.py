@@ -180,7 +180,7 @@ def test_what_is_deleted_while_its_backup_is_tried_again_is_not_overdue(
 
 
 def test_without_a_majority_the_schedule_pauses_and_says_so(tmp_path: Path) -> None:
-    """R23: it goes on by itself."""
+    """It goes on by itself."""
 
     async def main() -> None:
         async with scheduled(tmp_path, "b") as (nodes, schedules):

@@ -25,7 +25,7 @@ from benchmarks.sections import SECTIONS, Comparison, Section
 from benchmarks.suite import engine_suite
 from benchmarks.totals import subtotals_and_distinct
 from benchmarks.wire import KeepAlive
-from tests.benchmarks.test_harness import FILES, squeeze
+from tests.benchmarks.published_texts import FILES, squeeze
 
 QUIET: Callable[[str], None] = lambda _: None  # noqa: E731
 ROWS = 4_000

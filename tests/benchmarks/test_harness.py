@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -18,20 +17,14 @@ from benchmarks.processes import python, served
 from benchmarks.report import Page, format_rows, select_headlines
 from benchmarks.sections import HEADLINES, ON_REQUEST, SECTIONS, Comparison, Section
 from benchmarks.trials import Bound, Figure
+from tests.benchmarks.published_texts import FILES, squeeze
 
 QUIET: Callable[[str], None] = lambda _: None  # noqa: E731
-FILES = python("-m", "http.server", "{port}", "--bind", "127.0.0.1", "--protocol", "HTTP/1.1")
-"""A server that starts at once."""
 
 
 def line(ours: Sequence[float], theirs: Sequence[float], target: Target) -> Line:
     case = Case("case", "A case", lambda: 0.0, {"the reference": lambda: 0.0}, target)
     return Line(case, Samples(ours), "the reference", Samples(theirs), target)
-
-
-def squeeze(text: str) -> str:
-    """Return a page without the spaces that align its tables."""
-    return re.sub(" +", " ", text)
 
 
 def test_every_round_takes_every_side_once() -> None:

@@ -19,7 +19,7 @@ from benchmarks.processes import ROOT
 from benchmarks.report import FIGURE_HEADS, format_rows, render_table
 from benchmarks.sections import Experiment, Section
 from benchmarks.trials import Bound, Figure, Tell
-from tests.benchmarks.test_harness import squeeze
+from tests.benchmarks.published_texts import squeeze
 
 DEADLINE_S = 180.0
 

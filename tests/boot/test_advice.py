@@ -31,7 +31,7 @@ from app_framework.boot.starters import StarterError
 from app_framework.olap import Manager
 from app_framework.testing import ContextRunner
 from tests.boot.config.conftest import MODELS, ConfigFolder
-from tests.boot.test_starters import ACME, Site, site
+from tests.boot.installed_starters import ACME, Site, site
 
 __all__ = ["site"]
 

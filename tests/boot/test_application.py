@@ -1,4 +1,4 @@
-"""An application as a process: signals, exit codes, the ready file, what it prints (FA6)."""
+"""An application as a process: signals, exit codes, the ready file, what it prints."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ if __name__ == "__main__":
 
 
 @pytest.mark.slow
-def test_fa6_sigterm_closes_everything_in_reverse_and_exits_with_0(tmp_path: Path) -> None:
+def test_sigterm_closes_everything_in_reverse_and_exits_with_0(tmp_path: Path) -> None:
     """One finalizer hangs, one raises; the rest run, both are named, the exit code is 0."""
     running = Process(tmp_path, PROGRAM, "--app.lifecycle.stop-timeout=300ms")
     facts = running.wait_ready()

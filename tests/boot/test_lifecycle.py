@@ -1,4 +1,4 @@
-"""Start in the order of needs, stop in reverse, every finalizer, every bound (FA6)."""
+"""Start in the order of needs, stop in reverse, every finalizer, every bound."""
 
 from __future__ import annotations
 
@@ -145,7 +145,7 @@ class Witness:
         self.story.append(f"{what} {self.availability.liveness.state} {self.availability.readiness.state}")
 
 
-def test_fa6_components_start_in_the_order_of_needs_and_all_stop_in_reverse_even_when_one_raises(
+def test_components_start_in_the_order_of_needs_and_all_stop_in_reverse_even_when_one_raises(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     """A finalizer that raises is logged by name, and the ones after it run."""

@@ -1,63 +1,17 @@
-"""Starters are found by entry point; a broken one is loud (FA8)."""
+"""Starters are found by entry point; a broken one is loud."""
 
 from __future__ import annotations
 
-import importlib.metadata
 import os
-import sys
-from pathlib import Path
 
 import pytest
 
 from app_framework.boot import StarterError, auto_configuration
 from app_framework.boot.analyzers import starter_failure
 from app_framework.boot.graph.ordering import AutoConfigurationCycleError, order_auto_configurations
-from app_framework.boot.starters import Installed, auto_configuration_of, discover_starters
+from app_framework.boot.starters import auto_configuration_of
 from app_framework.testing import ContextRunner, GoldenFiles
-
-
-class Site:
-    """A folder of installed distributions, as pip would lay it out."""
-
-    def __init__(self, root: Path) -> None:
-        self.root = root
-
-    def install(self, name: str, *points: str, version: str = "1.0", requires: str = "") -> None:
-        """Install a distribution that announces auto-configurations."""
-        folder = self.root / f"{name.replace('-', '_')}-{version}.dist-info"
-        folder.mkdir(parents=True)
-        requirement = f"Requires-Dist: {requires}\n" if requires else ""
-        folder.joinpath("METADATA").write_text(
-            f"Metadata-Version: 2.1\nName: {name}\nVersion: {version}\nSummary: The {name}\n{requirement}\n"
-        )
-        lines = "\n".join(points)
-        folder.joinpath("entry_points.txt").write_text(f"[app_framework.auto_configuration]\n{lines}\n")
-
-    def module(self, name: str, text: str) -> None:
-        """Install a module."""
-        self.root.joinpath(f"{name}.py").write_text(text)
-
-    def discover(self) -> Installed:
-        """Return what the framework finds there."""
-        return discover_starters(importlib.metadata.distributions(path=[str(self.root)]))
-
-
-@pytest.fixture
-def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Site:
-    """Return an empty folder of distributions that can be imported from."""
-    monkeypatch.syspath_prepend(str(tmp_path))
-    for name in ("acme_starter", "broken_starter", "zeta_starter"):
-        monkeypatch.delitem(sys.modules, name, raising=False)
-    return Site(tmp_path)
-
-
-ACME = """
-from app_framework import auto_configuration
-
-@auto_configuration()
-class AcmeAutoConfiguration:
-    "The starter of Acme."
-"""
+from tests.boot.installed_starters import ACME, Site, site as site
 
 
 def test_a_starter_is_found_by_its_entry_point(site: Site) -> None:
@@ -78,7 +32,7 @@ def test_a_class_that_two_distributions_announce_counts_once(site: Site) -> None
     assert auto.distributions == ("acme-app-framework-starter", "acme-app-framework-starter-all")
 
 
-def test_fa8_every_broken_starter_is_named_with_the_fix(site: Site, golden: GoldenFiles) -> None:
+def test_every_broken_starter_is_named_with_the_fix(site: Site, golden: GoldenFiles) -> None:
     """A module that fails to import, one for another framework version, two with one id, one that is no starter."""
     site.module("acme_starter", ACME)
     site.module("broken_starter", "import no_such_library")

@@ -19,7 +19,7 @@ from app_framework.cli.foreground import run_in_foreground
 from app_framework.database import Database, ModelError
 from app_framework.database.files.formats import FORMATS, format_of
 from app_framework.database.properties import DatabaseProperties
-from tests.cli.commands.test_open import opened as opened
+from tests.cli.commands.opened_files import opened as opened
 from tests.cli.conftest import Af
 from tests.examples import sample
 

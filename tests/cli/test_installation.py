@@ -17,7 +17,7 @@ from app_framework import __version__
 from app_framework._internal import installation
 from app_framework._internal.installation import install_command
 from app_framework.cli.project import write_project
-from tests.cli.commands.test_run import DEADLINE_S, node
+from tests.cli.commands.running_node import DEADLINE_S, node
 from tests.cli.conftest import ROOT
 from tests.new_environment import NewEnvironment
 

@@ -36,7 +36,7 @@ HEAVY = {
 
 @pytest.mark.slow
 @pytest.mark.parametrize("words", ["--help", "--version", "run --help", "config --help"])
-def test_fa10_help_imports_nothing_heavy(words: str) -> None:
+def test_help_imports_nothing_heavy(words: str) -> None:
     """In a process of its own, and by what is loaded rather than by the clock: `make bench` has the figure."""
     script = (
         "import sys; from app_framework.cli import main\n"

@@ -95,7 +95,7 @@ def client_of(network: Network, tmp_path: Path) -> Iterator[Connect]:
 
 
 def test_the_members_are_what_the_node_says(client_of: Connect, nodes: list[Node]) -> None:
-    """`get_federated_nodes`, the view and the document of every node are one truth (JA12)."""
+    """`get_federated_nodes`, the view and the document of every node are one truth."""
     expected = nodes[0].http.get("/api/cluster").json()["nodes"]
     for url in URLS:
         client = client_of(url)

@@ -31,7 +31,7 @@ from app_framework.errors import ServiceUnavailableError, UserError
 from app_framework.olap import CubeQuery, Manager
 from app_framework.tables import KeyedTables
 from app_framework.testing import Client, ContextRunner, CubeTester, DistributionTestHelper
-from tests.client.test_contract import CUBE, DAY, ONE, THREE, WIDE
+from tests.client.typed_rows import CUBE, DAY, ONE, THREE, WIDE
 
 SECURED = ONE | {
     "server": {"enabled": False},

@@ -32,35 +32,9 @@ from app_framework.client import (
 )
 from app_framework.errors import UserError
 from app_framework.testing import ContextRunner, DistributionTestHelper
+from tests.client.typed_rows import DAY, NOON, ONE, THREE, WIDE
 
 pytestmark = pytest.mark.slow
-
-COLUMNS = {
-    "id": "bigint",
-    "region": "text",
-    "day": "date",
-    "seen": "timestamptz",
-    "amount": "decimal(20,2)",
-    "weight": "double",
-}
-CUBE = {
-    "dimensions": {"Region": ["region"], "Day": ["day"], "Seen": ["seen"], "Amount": ["amount"]},
-    "measures": {"revenue": {"sum": "amount"}, "orders": {"count": "*"}, "load": {"sum": "weight"}},
-}
-ONE = {
-    "app": {"name": "a"},
-    "tables": {"carts": {"partitions": 4, "purge": True}, "notes": {"partitions": 2, "on-split": "available"}},
-    "database": {"tables": {"sales": {"columns": COLUMNS, "key": "id"}}},
-    "schemas": {"Shop": {"base": "sales", "cubes": {"sales": CUBE}}},
-}
-THREE = ONE | {
-    "schemas": {"Shop": {"base": "sales", "cubes": {"part": CUBE}}},
-    "distribution": {
-        "data-cubes": {"part": {"application": "shop"}},
-        "query-cubes": {"sales": {"applications": {"shop": {"distributing-levels": ["region"]}}}},
-    },
-}
-DAY, NOON, WIDE = date(2026, 1, 2), datetime(2026, 1, 2, 12, 0, 0, 500, UTC), Decimal("12345678901234567.89")
 
 
 class Sale(BaseModel):

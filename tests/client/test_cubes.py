@@ -23,7 +23,7 @@ from app_framework.olap.cellset import CellColumn, CellSet
 from app_framework.testing import ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
 from app_framework.web.content.encoding import dump_answer
-from tests.olap.http.test_routes import MODEL, ROWS
+from tests.olap.http.shop import MODEL, ROWS
 
 
 @pytest.fixture(scope="module")

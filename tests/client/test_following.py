@@ -21,7 +21,7 @@ from app_framework.client import Client, ProblemError, UnavailableProblemError, 
 from app_framework.client.topology import NodeTopology, TopologyCache
 from app_framework.messaging.server import free_port
 from app_framework.testing import ContextRunner
-from tests.olap.http.test_streams import AUTO, MODEL, post, sell
+from tests.olap.http.streamed_shop import AUTO, MODEL, post, sell
 
 PATIENCE_S = 30.0
 

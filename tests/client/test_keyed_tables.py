@@ -76,7 +76,7 @@ def test_the_shell_prints_exact_numbers_and_bytes_and_says_what_is_missing(nodes
 
 @pytest.mark.slow
 def test_a_request_goes_straight_to_the_owner(client: Client) -> None:
-    """Q13: the client learns by itself where partitions are."""
+    """The client learns by itself where partitions are."""
     entries = client.tables["entries"]
     for number in range(20):
         entries.put(f"k{number}", number)
@@ -113,7 +113,7 @@ def test_a_change_whose_answer_was_lost_is_made_once(nodes: DocumentCluster) -> 
 def test_an_owner_that_does_not_answer_is_asked_once_and_the_others_go_on(
     nodes: DocumentCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """QA8: every node forwards requests, so no other one has to wait."""
+    """Every node forwards requests, so no other one has to wait."""
     monkeypatch.setattr(node_choice, "PROBE_AFTER_S", 600.0)  # the node answers probes, and would be asked again
 
     class DeafTransport(httpx.HTTPTransport):
@@ -139,7 +139,6 @@ def test_an_owner_that_does_not_answer_is_asked_once_and_the_others_go_on(
 
 @pytest.mark.slow
 def test_operations_return_what_was_there(client: Client) -> None:
-    """QA6."""
     entries = client.tables["entries"]
     entries.put("price", 7)
     assert entries.update("price", 8) == 7
@@ -196,8 +195,6 @@ def test_the_shell_lists_and_restores_what_both_sides_of_a_split_have_changed(
     af: Af,  # noqa: F811
     nodes: DocumentCluster,
 ) -> None:
-    """SA6."""
-
     def run(*lines: str) -> list[str]:
         done = af("shell", "--url", nodes["a"].url, *(word for line in ("use carts", *lines) for word in ("-c", line)))
         assert done.exit_code == 0, done.stderr

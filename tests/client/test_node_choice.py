@@ -74,7 +74,7 @@ def test_what_is_known_of_a_node_stays_when_others_come_and_go() -> None:
 
 
 def test_work_is_distributed_by_its_name() -> None:
-    """R82: a subscription always begins at the same node, unless that has failed."""
+    """A subscription always begins at the same node, unless that has failed."""
     choice = NodeChoice((A, B, C), members=2)
     firsts = {key: choice.order(is_read=True, key=key)[0] for key in ("s0", "s1", "s2", "s3", "s4")}
     assert set(firsts.values()) == {A, B}

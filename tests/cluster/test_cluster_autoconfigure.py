@@ -76,7 +76,7 @@ def test_a_section_that_is_switched_off_is_not_there_either(tmp_path: Path, off:
         assert context.all(ClusterNode) == []
 
 
-def test_ja1_a_section_makes_a_cluster_of_one_that_leads_and_is_ready(tmp_path: Path) -> None:
+def test_a_section_makes_a_cluster_of_one_that_leads_and_is_ready(tmp_path: Path) -> None:
     """Without a port, without a server: in memory."""
     with runner(tmp_path, IN_MEMORY).run() as context:
         view = context[ClusterNode].view()

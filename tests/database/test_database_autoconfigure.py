@@ -104,7 +104,7 @@ def test_the_health_watches_the_disks_of_all_data(tmp_path: Path) -> None:
 
 
 def test_every_mistake_of_the_model_is_shown_with_its_line(tmp_path: Path) -> None:
-    """Near names, colliding rows and all (FA2)."""
+    """Near names, colliding rows and all."""
     write(tmp_path / "data" / "orders.csv", "id,at\n1,a\n1,b\n")
     write(
         tmp_path / "application.yml",

@@ -1,4 +1,4 @@
-"""AA4 to AA7, AA13: whatever happens to nodes and network, an answer is that of its versions, or there is none.
+"""Whatever happens to nodes and network, an answer is that of its versions, or there is none.
 
 What every node held in each of its versions is written down beside it, so that every answer can be added up anew.
 """
@@ -232,7 +232,7 @@ class BadDay:
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", seeds(0, 33, 44, 259))
 def test_an_answer_is_that_of_its_versions_or_there_is_none(seed: int, spare_engines: EnginePool) -> None:
-    """AA6, AA13: nothing is counted twice, nothing is left out without a word; in the end all of it is there.
+    """Nothing is counted twice, nothing is left out without a word; in the end all of it is there.
 
     With seed 259, a question comes between the first word of a node and what it has. With 33 and 44, one comes
     while two nodes have the same region.
@@ -310,7 +310,7 @@ class ReplicatedDay(BadDay):
 
 @pytest.mark.parametrize("seed", seeds(0))
 def test_replicas_stand_in_for_each_other_or_there_is_no_answer(seed: int, spare_engines: EnginePool) -> None:
-    """AA5, AA9: every member is counted once, whoever dies, hangs or is masked meanwhile."""
+    """Every member is counted once, whoever dies, hangs or is masked meanwhile."""
     with DistributionTestHelper(seed=seed, engines=spare_engines) as distribution:
         ReplicatedDay(distribution, seed).run(STEPS)
 
@@ -469,7 +469,7 @@ def is_complete(masking: asyncio.Task[MaskReport]) -> bool:
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", seeds(0, 34_980_704))
 def test_rows_that_move_are_in_every_answer_or_there_is_none(seed: int, spare_engines: EnginePool) -> None:
-    """AA6, AA9: in whichever order rows are copied, masked and deleted, and whoever dies meanwhile.
+    """In whichever order rows are copied, masked and deleted, and whoever dies meanwhile.
 
     With the second seed, a node dies before its newest members could be fetched.
     """

@@ -1,4 +1,4 @@
-"""A world is right or refuses, whatever happens to its nodes and network in which order (AA5, AA6, AA7, AA13)."""
+"""A world is right or refuses, whatever happens to its nodes and network in which order."""
 
 from __future__ import annotations
 

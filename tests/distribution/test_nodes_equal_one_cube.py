@@ -1,4 +1,4 @@
-"""AA1: the same rows in one cube and split over several nodes give the same answer, whatever is asked of whatever."""
+"""The same rows in one cube and split over several nodes give the same answer, whatever is asked of whatever."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def engines() -> Iterator[EnginePool]:
 @pytest.mark.slow
 @settings(max_examples=examples(5, soak=CASES // 3), suppress_health_check=[HealthCheck.too_slow])
 @given(case=distributed_cubes())
-def test_aa1_a_world_equals_its_parts(engines: EnginePool, case: DistributedCase) -> None:
+def test_a_world_equals_its_parts(engines: EnginePool, case: DistributedCase) -> None:
     """Integers and decimals exactly, floating numbers to nine digits; what one refuses the other refuses."""
     with DistributionTestHelper(engines=engines) as distribution:
         case.check(distribution)

@@ -1,4 +1,4 @@
-"""A11: a query cube is a cube like any other to whoever asks it."""
+"""A query cube is a cube like any other to whoever asks it."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def world(distribution: DistributionTestHelper, a: DataNode) -> QueryNode:
 
 
 def test_it_has_what_every_door_needs(world: QueryNode) -> None:
-    """A11: the role is kept, as mypy and the interpreter see it."""
+    """The role is kept, as mypy and the interpreter see it."""
     queryable: Queryable = world.cube
     assert queryable.name == "world"
     assert queryable.check(EVERYTHING) == ()
@@ -74,7 +74,7 @@ def test_answers_count_documents_in_conflict_once(
 
 
 def test_everything_wrong_is_told_at_once(world: QueryNode) -> None:
-    """FA2: with near matches, and nobody is asked for it."""
+    """With near matches, and nobody is asked for it."""
     problems = world.cube.check(CubeQuery(measures=["revenue.sun"], levels=["religion"], branch="other", version=3))
     assert [problem.field for problem in problems] == ["branch", "version", "measures[0]", "levels[0]"]
     assert problems[2].near[0] == "revenue.sum"
@@ -86,7 +86,7 @@ def test_everything_wrong_is_told_at_once(world: QueryNode) -> None:
 def test_versions_are_those_that_a_question_would_read(
     distribution: DistributionTestHelper, a: DataNode, world: QueryNode
 ) -> None:
-    """AA13: so that an answer that is kept can be known to be true; a node that is away is no reason to use one."""
+    """So that an answer that is kept can be known to be true; a node that is away is no reason to use one."""
     cube = world.cube
     assert world._node.living.wait(cube.query(EVERYTHING)).versions == cube.versions(EVERYTHING) == cube.versions()
     bari = CubeQuery(measures=["count"], where={"region": "Bari"})
@@ -102,7 +102,7 @@ def test_versions_are_those_that_a_question_would_read(
 def test_the_fingerprint_changes_with_what_can_be_asked_and_with_who_answers(
     distribution: DistributionTestHelper, a: DataNode, world: QueryNode
 ) -> None:
-    """A11: and with nothing else."""
+    """And with nothing else."""
     before = world.cube.fingerprint
     a.add("sales", [{"region": "Narvik", "revenue": 1}])
     assert world.cube.fingerprint == before
@@ -113,7 +113,7 @@ def test_the_fingerprint_changes_with_what_can_be_asked_and_with_who_answers(
 
 
 def test_explain_tells_what_each_node_did(world: QueryNode) -> None:
-    """A15: members, rows, bytes, milliseconds and round trips; the plan and the statement that merges."""
+    """Members, rows, bytes, milliseconds and round trips; the plan and the statement that merges."""
     told = world._node.living.wait(world.cube.explain(BY_REGION))
     assert json.loads(json.dumps(told, default=str)) is not None
     nodes: Any = told["nodes"]
@@ -127,7 +127,7 @@ def test_explain_tells_what_each_node_did(world: QueryNode) -> None:
 
 
 def test_the_trace_of_a_question_is_that_of_its_parts(monkeypatch: pytest.MonkeyPatch, world: QueryNode) -> None:
-    """A15: what data nodes do and log for it can be found by it."""
+    """What data nodes do and log for it can be found by it."""
     answer, traces = PartialExecutor.answer, []
 
     async def traced(answerer: PartialExecutor, question: PartialQuery) -> PartialAnswer:
@@ -144,7 +144,7 @@ def test_the_trace_of_a_question_is_that_of_its_parts(monkeypatch: pytest.Monkey
 
 
 def test_answers_come_in_every_form(world: QueryNode) -> None:
-    """A11: as values, as Arrow, in batches, and as rows behind a cell."""
+    """As values, as Arrow, in batches, and as rows behind a cell."""
     process, cube = world._node.living, world.cube
     rows = process.wait(cube.query(BY_REGION)).rows
     assert process.wait(cube.query_arrow(BY_REGION)).rows == rows
@@ -160,7 +160,7 @@ def test_answers_come_in_every_form(world: QueryNode) -> None:
 def test_measures_of_its_own_are_over_those_of_its_applications(
     distribution: DistributionTestHelper, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """A9: of several applications, which know some levels both and some alone; a wrong one is told once."""
+    """Of several applications, which know some levels both and some alone; a wrong one is told once."""
     distribution.data_node("a", {"sales": OSLO})
     distribution.data_node("b", {"costs": [{"region": "Oslo", "cost": 2, "kind": "rent"}]}, application="money")
     margin = {"margin": {"formula": '"revenue.sum" - "cost.sum"'}, "wrong": {"formula": '"revenue.sun" + 1'}}
@@ -177,7 +177,7 @@ def test_measures_of_its_own_are_over_those_of_its_applications(
 def test_what_an_application_does_not_know_repeats_or_not(
     distribution: DistributionTestHelper, replication: str, rent: list[int | None]
 ) -> None:
-    """AA2: a total counts it once in any case."""
+    """A total counts it once in any case."""
     distribution.data_node("a", {"sales": OSLO})
     distribution.data_node("b", {"costs": [{"kind": "rent", "cost": 2}]}, application="money")
     world = distribution.query_node("world", {"app": ["region"], "money": []}, replication=replication)  # type: ignore[arg-type]
@@ -187,7 +187,7 @@ def test_what_an_application_does_not_know_repeats_or_not(
 
 @pytest.mark.slow
 def test_a_slicing_hierarchy_is_read_at_the_first_member_of_all(distribution: DistributionTestHelper) -> None:
-    """A9: not at the first one of each node; and that of the branch, or of the versions, that are read."""
+    """Not at the first one of each node; and that of the branch, or of the versions, that are read."""
     dimensions = {"Day": {"levels": ["day"], "slicing": True}}
     rows = [{"region": "Oslo", "day": 2, "revenue": 3}, {"region": "Oslo", "day": 3, "revenue": 50}]
     more = [{"region": "Bari", "day": 1, "revenue": 7}, {"region": "Bari", "day": 2, "revenue": 1}]
@@ -208,7 +208,7 @@ def test_a_slicing_hierarchy_is_read_at_the_first_member_of_all(distribution: Di
 
 
 def test_who_follows_a_question_is_told_of_commits_on_other_nodes(a: DataNode, world: QueryNode) -> None:
-    """A11: once they are let in, each version with the nodes that it is of."""
+    """Once they are let in, each version with the nodes that it is of."""
     told: list[AnswerMessage | FailureMessage] = []
 
     async def begin() -> ContinuousQueries:
@@ -252,7 +252,7 @@ async def open_world(tester: CubeTester) -> AsyncIterator[QueryCube]:
 
 
 def test_another_thread_may_wait_for_an_answer() -> None:
-    """A11: while the loop goes on; in the loop's own thread that would be for ever, so it is refused."""
+    """While the loop goes on; in the loop's own thread that would be for ever, so it is refused."""
     answers: list[object] = []
 
     async def ask(tester: CubeTester) -> None:
@@ -270,7 +270,7 @@ def test_another_thread_may_wait_for_an_answer() -> None:
 
 
 def test_a_commit_to_two_cubes_of_a_node_is_seen_whole_or_not_at_all() -> None:
-    """AA13: as long as one of them has not told what it changed, there is no answer to what needs both."""
+    """As long as one of them has not told what it changed, there is no answer to what needs both."""
     tables = [Table("sales", columns={"revenue": "bigint"}), Table("costs", columns={"cost": "bigint"})]
     both = CubeQuery(measures=["revenue.sum", "cost.sum"], timeout=5)
 
@@ -320,7 +320,7 @@ def test_a_commit_to_two_cubes_of_a_node_is_seen_whole_or_not_at_all() -> None:
 
 
 def test_nodes_that_decide_each_for_itself_agree_on_who_left() -> None:
-    """A17: a data cube that left while the query cube was away says so when it is asked; one that died does not."""
+    """A data cube that left while the query cube was away says so when it is asked; one that died does not."""
 
     async def scenario(tester: CubeTester) -> None:
         network, stores = MemoryNetwork(), [LocalConsensusStore(None), LocalConsensusStore(None)]

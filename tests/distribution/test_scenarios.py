@@ -1,4 +1,4 @@
-"""AA2 to AA10 and AA13, each as it is written down, through the helper that users have."""
+"""The main scenarios of distributed cubes, written with the test helper that users have."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def two_applications(distribution: DistributionTestHelper, replication: str | No
     return distribution.query_node("world", {"sales": [], "costs": []}, **options)  # type: ignore[arg-type]
 
 
-def test_aa2_the_topology_of_a_world_is_the_union_of_its_applications(distribution: DistributionTestHelper) -> None:
+def test_the_topology_of_a_world_is_the_union_of_its_applications(distribution: DistributionTestHelper) -> None:
     world = two_applications(distribution, None)
     assert world.members("product") == ("rum", "tea")
     assert world.query(BOTH, ["region"], {"year": 2024}).table == {"north": (4, 10), "south": (5, 20)}
@@ -56,7 +56,7 @@ NOWHERE, IN_EACH_REGION = {"north": None, "south": None}, {"north": 10, "south":
         ("never", AT_NO_PRODUCT, IN_2023_ONLY, NOWHERE),
     ],
 )
-def test_aa2_where_the_numbers_of_an_application_stand_that_lacks_a_hierarchy(
+def test_where_the_numbers_of_an_application_stand_that_lacks_a_hierarchy(
     distribution: DistributionTestHelper,
     replication: str | None,
     by_product: dict[str, object],
@@ -86,7 +86,7 @@ def concealing(distribution: DistributionTestHelper) -> DataNode:
     return node
 
 
-def test_aa3_what_is_concealed_is_not_there(distribution: DistributionTestHelper, concealing: DataNode) -> None:
+def test_what_is_concealed_is_not_there(distribution: DistributionTestHelper, concealing: DataNode) -> None:
     """Its members were never sent, and no near match names it."""
     world = distribution.query_node("world", REGIONS)
     assert "product" not in str(world.discovery())
@@ -100,7 +100,7 @@ def test_aa3_what_is_concealed_is_not_there(distribution: DistributionTestHelper
     assert concealing.query(["revenue.avg"], ["product"], branch="secret").table == {"rum": 5.0, "tea": 3.0}
 
 
-def test_aa4_a_member_is_on_one_node(distribution: DistributionTestHelper) -> None:
+def test_a_member_is_on_one_node(distribution: DistributionTestHelper) -> None:
     """The second node is refused loudly, with member and both nodes; the first keeps answering."""
     distribution.data_node("a", {"sales": NORTH})
     world = distribution.query_node("world", REGIONS)
@@ -112,7 +112,7 @@ def test_aa4_a_member_is_on_one_node(distribution: DistributionTestHelper) -> No
     assert world.query(["count"]).value == 2
 
 
-def test_aa5_exactly_one_replica_serves_each_member(distribution: DistributionTestHelper) -> None:
+def test_exactly_one_replica_serves_each_member(distribution: DistributionTestHelper) -> None:
     """The lower number first; killing it moves its members to the other within the running query."""
     first = distribution.data_node("first", {"sales": [*NORTH, *SOUTH]}, priority=1)
     distribution.data_node("second", {"sales": NORTH}, priority=2)
@@ -127,7 +127,7 @@ def test_aa5_exactly_one_replica_serves_each_member(distribution: DistributionTe
     assert set(running.result().versions) == {"second", "third"}
 
 
-def test_aa6_a_dead_node_is_named_and_never_a_number(distribution: DistributionTestHelper) -> None:
+def test_a_dead_node_is_named_and_never_a_number(distribution: DistributionTestHelper) -> None:
     """Also after the query node was restarted, until the node is back, or left; partial says what is missing."""
     a = distribution.data_node("a", {"sales": NORTH})
     b = distribution.data_node("b", {"sales": SOUTH})
@@ -153,7 +153,7 @@ def test_aa6_a_dead_node_is_named_and_never_a_number(distribution: DistributionT
 
 
 @pytest.mark.parametrize("times", sample(1, [10, 100]))
-def test_aa7_who_comes_and_goes_leaves_nothing_behind(distribution: DistributionTestHelper, times: int) -> None:
+def test_who_comes_and_goes_leaves_nothing_behind(distribution: DistributionTestHelper, times: int) -> None:
     """A late node is part of the answers within two seconds; after many cycles as many tasks run as before."""
     world = distribution.query_node("world", REGIONS)
     before = distribution.now
@@ -168,7 +168,7 @@ def test_aa7_who_comes_and_goes_leaves_nothing_behind(distribution: Distribution
     assert distribution.tasks == tasks
 
 
-def test_aa8_a_branch_is_there_where_it_was_made(distribution: DistributionTestHelper) -> None:
+def test_a_branch_is_there_where_it_was_made(distribution: DistributionTestHelper) -> None:
     """The query cube has the branches of all; a node without the branch answers from its master."""
 
     def positions(book: str, **quantities: int) -> list[dict[str, object]]:
@@ -186,7 +186,7 @@ def test_aa8_a_branch_is_there_where_it_was_made(distribution: DistributionTestH
     assert world.query(["quantity.sum"]).value == 34
 
 
-def test_aa9_rows_may_go_once_everybody_has_acknowledged(distribution: DistributionTestHelper) -> None:
+def test_rows_may_go_once_everybody_has_acknowledged(distribution: DistributionTestHelper) -> None:
     """No query in between misses a member that a replica has; masks survive; roll-over is one call."""
     old = distribution.data_node("old", {"sales": NORTH}, priority=1)
     distribution.data_node("new", {"sales": NORTH}, priority=2)
@@ -205,7 +205,7 @@ def test_aa9_rows_may_go_once_everybody_has_acknowledged(distribution: Distribut
         assert world.plan(["count"]).members("new") == {"region": ("Turku",)}
 
 
-def test_aa10_other_measures_are_refused_with_the_difference(distribution: DistributionTestHelper) -> None:
+def test_other_measures_are_refused_with_the_difference(distribution: DistributionTestHelper) -> None:
     distribution.data_node("a", {"sales": NORTH}, measures={"top": {"max": "revenue"}})
     distribution.query_node("world", REGIONS)
     with pytest.raises(JoinRefusedError) as refused:
@@ -214,7 +214,7 @@ def test_aa10_other_measures_are_refused_with_the_difference(distribution: Distr
     assert all(word in text for word in ("'top'", "max(revenue)", "min(revenue)", "'more'", "a/sales", "b/sales"))
 
 
-def test_aa13_a_commit_is_seen_whole_or_not_at_all(distribution: DistributionTestHelper) -> None:
+def test_a_commit_is_seen_whole_or_not_at_all(distribution: DistributionTestHelper) -> None:
     """Two rows come in one commit; whether it was announced by then or not, a question sees both or neither."""
     a = distribution.data_node("a", {"sales": NORTH})
     b = distribution.data_node("b", {"sales": SOUTH})

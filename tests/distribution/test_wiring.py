@@ -34,7 +34,7 @@ from app_framework.olap import CubeDefinition, CubeQuery, Manager
 from app_framework.olap.execution.deletion import delete_where
 from app_framework.testing import ContextRunner
 from app_framework.testing.virtual_time import until
-from tests.distribution.test_yaml import ROOMS, RUNNER
+from tests.distribution.configured_node import ROOMS, RUNNER
 
 BY_REGION = CubeQuery(measures=["revenue"], levels=["region"])
 WHOLE = [("north", 1), ("south", 2)]
@@ -70,7 +70,7 @@ async def node(
 
 
 def test_a_pure_query_node_has_a_manager_and_no_database(tmp_path: Path) -> None:
-    """It holds no rows, and answers for nodes that do; a catalog may name its cube (A11, A14)."""
+    """It holds no rows, and answers for nodes that do; a catalog may name its cube."""
 
     async def scenario() -> None:
         network = MemoryNetwork()
@@ -99,7 +99,7 @@ async def is_told(world: QueryCube, expected: object) -> bool:
 
 @pytest.mark.slow
 def test_a_node_that_is_gone_is_missed_and_named(tmp_path: Path) -> None:
-    """Its health says so, and is no reason to restart the node; a part is to be had, and says what is missing (AA6)."""
+    """Its health says so, and is no reason to restart the node; a part is to be had, and says what is missing."""
 
     async def scenario() -> None:
         network = MemoryNetwork()
@@ -126,7 +126,7 @@ def test_a_node_that_is_gone_is_missed_and_named(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_a_query_node_that_starts_again_misses_whom_it_missed(tmp_path: Path) -> None:
-    """Without a cluster that stands in a file of its own; a leave is heard of all the same (AA6, AA7)."""
+    """Without a cluster that stands in a file of its own; a leave is heard of all the same."""
 
     async def scenario() -> None:
         network = MemoryNetwork()
@@ -149,7 +149,7 @@ def test_a_query_node_that_starts_again_misses_whom_it_missed(tmp_path: Path) ->
 
 
 def test_cubes_of_code_take_part_like_those_of_the_yaml(tmp_path: Path) -> None:
-    """They are beans of the application (A4); what they are is asked of the injected component."""
+    """They are beans of the application; what they are is asked of the injected component."""
 
     @bean
     def sales() -> CubeDefinition:
@@ -180,7 +180,7 @@ def test_cubes_of_code_take_part_like_those_of_the_yaml(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_cubes_of_another_cluster_are_not_seen(tmp_path: Path) -> None:
-    """The cluster of a cube is a namespace; the node's own, unless it names one (A5)."""
+    """The cluster of a cube is a namespace; the node's own, unless it names one."""
     text = """
 distribution:
   data-cubes: {sales: {application: shops, cluster: north}}

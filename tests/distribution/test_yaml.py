@@ -7,21 +7,11 @@ from pathlib import Path
 import pytest
 
 from app_framework.boot import component
-from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.database.errors import ModelError
 from app_framework.distribution import Distribution
-from app_framework.distribution.autoconfigure import DistributionAutoConfiguration
 from app_framework.messaging.autoconfigure import MessagingAutoConfiguration
-from app_framework.olap.autoconfigure import OlapAutoConfiguration
 from app_framework.testing import ContextRunner, GoldenFiles
-
-ROOMS = [DatabaseAutoConfiguration, MessagingAutoConfiguration, OlapAutoConfiguration, DistributionAutoConfiguration]
-RUNNER = ContextRunner(auto=ROOMS)
-CUBES = """\
-database: {tables: {sales: {columns: {region: varchar, revenue: int}}}}
-schemas: {S: {base: sales, cubes: {sales: {dimensions: {Region: [region]}, measures: {revenue: {sum: revenue}}}}}}
-distribution:
-"""
+from tests.distribution.configured_node import CUBES, ROOMS, RUNNER
 
 
 def told(folder: Path, distribution: str, runner: ContextRunner = RUNNER) -> list[str]:
@@ -61,7 +51,7 @@ def test_a_data_cube_is_a_cube_of_this_node(tmp_path: Path) -> None:
 
 
 def test_what_is_concealed_is_there(tmp_path: Path) -> None:
-    """Names are looked up in the cube, and every mistake of all data cubes is told (A8)."""
+    """Names are looked up in the cube, and every mistake of all data cubes is told."""
     text = "  data-cubes: {sales: {application: a, concealed-hierarchies: [Regoin], concealed-measures: [revenu]}}\n"
     assert told(tmp_path, text) == [
         "The configuration has 2 problems:",

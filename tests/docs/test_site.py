@@ -11,7 +11,7 @@ import pytest
 from playwright.sync_api import Browser
 
 from docs.exports import list_exports, list_featured, list_packages
-from tests.architecture.test_public_names import DOCUMENTED
+from tests.architecture.documented_packages import DOCUMENTED
 from tests.chromium import chromium, needs_chromium  # noqa: F401
 from tests.docs.page import ROOT
 

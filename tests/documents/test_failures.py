@@ -24,7 +24,7 @@ from app_framework.tables import owned_tables
 from app_framework.tables.file import TableFile
 from app_framework.tables.keyed_tables import KeyedTables
 from app_framework.testing.virtual_time import run_virtually, until
-from tests.documents.placement.test_records import ADA, Nodes, body, virtually
+from tests.documents.nodes import ADA, Nodes, body, virtually
 from tests.tables.hive import do, hive, value
 
 

@@ -12,7 +12,7 @@ from app_framework.documents.tasks.subscriptions import Subscriptions
 from app_framework.documents.transactions.cluster_transactions import ClusterTransactions
 from app_framework.documents.transactions.compare_exchange import CompareExchange
 from app_framework.testing.virtual_time import until
-from tests.documents.placement.test_records import Nodes, virtually
+from tests.documents.nodes import Nodes, virtually
 
 HOOK = {"webhook": {"url": "http://billing/orders"}}
 

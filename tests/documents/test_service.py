@@ -13,7 +13,7 @@ from tests.examples import sample
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", sample(3, [4, 6, 9, 0, 1, 2, 3, 5, 7, 8]))
 def test_databases_survive_bad_days(tmp_path: Path, seed: int) -> None:
-    """RA21: nodes crash, are cut off, lose disks, leave and return; in the end every database has its replicas."""
+    """Nodes crash, are cut off, lose disks, leave and return; in the end every database has its replicas."""
     assert not ServiceSimulation(seed, tmp_path).run()
 
 
@@ -40,7 +40,6 @@ def test_databases_survive_disks_that_return_to_earlier_states(tmp_path: Path, s
 @pytest.mark.soak
 @pytest.mark.parametrize("first", range(1_000, 3_000, 100))
 def test_databases_survive_thousands_of_bad_days(tmp_path: Path, first: int, choose_seeds) -> None:
-    """RA21."""
     for seed in choose_seeds(first, first + 100):
         folder = tmp_path / str(seed)
         folder.mkdir()

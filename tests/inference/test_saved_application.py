@@ -16,7 +16,7 @@ from app_framework.inference.saved_application import ApplicationExistsError, de
 from app_framework.testing import ContextRunner
 from tests.examples import sample
 from tests.inference.conftest import open_files, write
-from tests.inference.test_several_files import FLIGHTS
+from tests.inference.sample_files import FLIGHTS
 from tests.studio.shop import AUTO
 
 NAMES = (

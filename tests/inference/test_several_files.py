@@ -9,8 +9,7 @@ import pytest
 from app_framework.database.files.errors import FileRefusedError
 from app_framework.inference import InferredApplication, tables_of_files
 from tests.inference.conftest import Infer, open_files, write
-
-FLIGHTS = Path(__file__).parents[2] / "sample_app" / "data" / "nycflights13"
+from tests.inference.sample_files import FLIGHTS
 
 
 def references(application: InferredApplication) -> set[str]:

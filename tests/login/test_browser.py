@@ -8,9 +8,9 @@ import pytest
 from playwright.sync_api import Page, expect, sync_playwright
 
 from tests.chromium import FLAGS, PATH, needs_chromium
-from tests.login import test_company
-from tests.login.test_company import issuer as issuer
-from tests.login.test_sessions import runner
+from tests.login import company
+from tests.login.company import issuer as issuer
+from tests.login.own_users import runner
 from tests.studio.actions.accessibility import complaints
 
 pytestmark = [pytest.mark.browser, needs_chromium]
@@ -53,7 +53,7 @@ def test_a_page_keeps_its_layout_while_its_user_logs_in_again(tmp_path: Path) ->
 @pytest.mark.filterwarnings("ignore:get_jwt_config:DeprecationWarning")
 def test_a_link_keeps_its_view_through_the_login(tmp_path: Path, issuer: str) -> None:
     with (
-        test_company.runner(tmp_path, issuer).run() as node,
+        company.runner(tmp_path, issuer).run() as node,
         sync_playwright() as playwright,
         playwright.chromium.launch(executable_path=PATH, args=FLAGS) as browser,
     ):

@@ -7,7 +7,6 @@ import json
 import re
 import socket
 import time
-import warnings
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -20,35 +19,13 @@ from joserfc.jwk import KeySet, RSAKey
 
 from app_framework.boot import ApplicationContext
 from app_framework.client.saved_login import ProgramLogin
-from app_framework.login.autoconfigure import CompanyLoginAutoConfiguration
 from app_framework.login.company import CompanyLogin
 from app_framework.login.session import encoded
-from app_framework.testing import ContextRunner
 from tests.examples import sample
-from tests.login.test_sessions import AUTO, BROWSER, MODEL
+from tests.login.company import API, issuer as issuer, runner
+from tests.login.own_users import BROWSER
 
 pytestmark = pytest.mark.filterwarnings("ignore:get_jwt_config:DeprecationWarning")  # of the provider for tests
-API = "https://shop.example/api"
-
-
-def runner(folder: Path, issuer: str) -> ContextRunner:
-    model = MODEL.replace("security:\n", f"""security:
-  roles: {{reader: [sales], admin: [platform]}}
-  oidc: {{issuer: "{issuer}", client-id: shop, client-secret: a-secret, audience: "{API}", name-claim: sub}}
-""")  # fmt: skip
-    auto = [CompanyLoginAutoConfiguration, *AUTO]
-    return ContextRunner(auto).yaml(model).properties({"server.port": 0, "app.data-dir": str(folder)})
-
-
-@pytest.fixture(scope="module")
-def issuer() -> Iterator[str]:
-    with warnings.catch_warnings(record=True):  # Authlib overrides all filters to show its deprecations
-        import oidc_provider_mock
-    with oidc_provider_mock.run_server_in_thread() as server:
-        url = f"http://localhost:{server.server_port}"
-        for name, groups in {"carl": ["sales"], "zoe": []}.items():
-            httpx.put(f"{url}/users/{name}", json={"groups": groups}).raise_for_status()
-        yield url
 
 
 @pytest.fixture(scope="module")

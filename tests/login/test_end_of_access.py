@@ -5,9 +5,8 @@ from __future__ import annotations
 import asyncio
 import re
 import time
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Iterator
 from contextlib import ExitStack, contextmanager
-from hashlib import sha256
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -27,17 +26,17 @@ from app_framework.client.saved_login import ProgramLogin
 from app_framework.documents.autoconfigure import DocumentsAutoConfiguration
 from app_framework.errors import ServiceUnavailableError
 from app_framework.login.browser_sessions import BrowserSessions
-from app_framework.login.session import Session, encoded
+from app_framework.login.session import Session
 from app_framework.login.session_records import SessionDetails, SessionRecord
 from app_framework.security import Authenticator, Principal, UnauthenticatedError, login_watch
 from app_framework.sql_endpoint.autoconfigure import SqlEndpointAutoConfiguration
 from app_framework.testing import ContextRunner
 from app_framework.testing.virtual_time import until
-from tests.login import test_sessions
+from tests.login import own_users
 from tests.login.fake_provider import LOGOUT, Behaviour, FakeProvider, fake_provider
-from tests.login.test_openid_connect import GROUPS, is_logged_in, log_in, new_browser, runner
+from tests.login.openid_login import GROUPS, is_logged_in, log_in, new_browser, runner
+from tests.login.program_access import ANA, allow_program
 
-ANA = {"name": "ana", "password": "ana-pass-1234"}
 SETTINGS = {
     "security.roles.writer": ["workers"],
     "sql-endpoint.port": 0,
@@ -134,13 +133,6 @@ def connections_that_end(node: ApplicationContext, token: str) -> Iterator[psyco
             return False
 
         asyncio.run(until(is_closed))
-
-
-def allow_program(browser: httpx.Client) -> Callable[[], httpx.Response]:
-    """Allow `af login` in a browser, and return the exchange of its code."""
-    page = browser.post("/login/cli", data={"challenge": encoded(sha256(b"secret").digest())})
-    form = {"code": re.findall(r'data-testid="code">([^<]+)<', page.text)[0], "secret": "secret"}
-    return lambda: browser.post("/login/token", data=form)
 
 
 def test_connections_end_when_their_token_expires(
@@ -252,7 +244,7 @@ class Directory(Authenticator):
 @pytest.mark.slow
 def test_access_ends_with_a_change_in_the_directory_of_the_application(tmp_path: Path) -> None:
     """But not while the directory is away."""
-    started = ContextRunner([*test_sessions.AUTO, SqlEndpointAutoConfiguration]).yaml(test_sessions.MODEL)
+    started = ContextRunner([*own_users.AUTO, SqlEndpointAutoConfiguration]).yaml(own_users.MODEL)
     started = started.properties({"server.port": 0, "app.data-dir": str(tmp_path), **SETTINGS})
     with started.sources(router, Directory).run() as node, new_browser(node.addresses["http"]) as browser:
         directory = node[Directory]
@@ -272,7 +264,7 @@ def test_access_ends_with_a_change_in_the_directory_of_the_application(tmp_path:
 @pytest.mark.parametrize("change", [{"password": "a new password"}, {"groups": "interns"}], ids=["password", "groups"])
 def test_a_changed_user_ends_the_sessions_for_good(tmp_path: Path, change: dict[str, str]) -> None:
     """Also one that release 0.2 began, and also if the change is undone. Other users stay logged in."""
-    with test_sessions.runner(tmp_path).run() as node, new_browser(node.addresses["http"]) as browser:
+    with own_users.runner(tmp_path).run() as node, new_browser(node.addresses["http"]) as browser:
         sessions, forms = node[BrowserSessions], (ANA, {"name": "ben", "password": "ben-pass-1234"})
         cookies = [browser.post("/login", data=form, follow_redirects=False).cookies[sessions.cookie] for form in forms]
         old = Session("ana", time.time() + 600, ("reader",))
@@ -280,7 +272,7 @@ def test_a_changed_user_ends_the_sessions_for_good(tmp_path: Path, change: dict[
         cookies.append(asyncio.run(sessions.key()).seal("session", old.to_document()))
     changed = {f"security.users.ana.{name}": value for name, value in change.items()}
     for properties, expected in (({}, [200, 200, 200]), (changed, [401, 200, 401]), ({}, [401, 200, 401])):
-        with test_sessions.runner(tmp_path, **properties).run() as node, new_browser(node.addresses["http"]) as client:
+        with own_users.runner(tmp_path, **properties).run() as node, new_browser(node.addresses["http"]) as client:
             sent = [{"cookie": f"{sessions.cookie}={cookie}", "accept": "*/*"} for cookie in cookies]
             assert [client.get("/cubes", headers=each).status_code for each in sent] == expected
 

@@ -6,7 +6,6 @@ import html
 import json
 import re
 import time
-import uuid
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -16,36 +15,13 @@ import httpx
 import pytest
 from hypothesis import given, settings, strategies as st
 
-from app_framework.login.autoconfigure import CompanyLoginAutoConfiguration
 from app_framework.login.claims import GOOGLE, ClaimMapping
 from app_framework.login.session import encoded
 from app_framework.login.tokens import ProviderToken, signing_keys
 from app_framework.security import UnauthenticatedError
 from app_framework.security.properties import OidcProperties, SecurityProperties
-from app_framework.testing import ContextRunner
 from tests.login.fake_provider import API, LOGOUT, Behaviour, FakeProvider, fake_provider, key_named
-from tests.login.test_sessions import AUTO, BROWSER, MODEL
-
-ME = "/login/sessions?format=json"
-GROUPS = [str(uuid.UUID(int=number * 7919**9)) for number in range(199)] + ["sales"]
-
-
-def runner(folder: Path, provider: FakeProvider, *auto: type, **oidc: object) -> ContextRunner:
-    node = ContextRunner([CompanyLoginAutoConfiguration, *AUTO, *auto]).yaml(MODEL)
-    return node.properties({"server.port": 0, "app.data-dir": str(folder), **provider.settings(**oidc)})
-
-
-def new_browser(url: str) -> httpx.Client:
-    """Return a client like a browser. It uses plain HTTP, so it saves the time to load certificates."""
-    return httpx.Client(base_url=url, headers=BROWSER, follow_redirects=True, verify=False, timeout=30)
-
-
-def log_in(browser: httpx.Client) -> httpx.Response:
-    return browser.get("/login/company", params={"next": ME})
-
-
-def is_logged_in(browser: httpx.Client) -> bool:
-    return browser.get("/cubes", headers={"accept": "*/*"}).status_code != 401
+from tests.login.openid_login import GROUPS, ME, is_logged_in, log_in, new_browser, runner
 
 
 @pytest.fixture(scope="module")

@@ -18,7 +18,7 @@ from app_framework.boot import ApplicationContext
 from app_framework.cli.program import program
 from app_framework.client import ProblemError, connect
 from app_framework.testing import ContextRunner
-from tests.login.test_sessions import AUTO, BROWSER, runner
+from tests.login.own_users import AUTO, BROWSER, runner
 
 
 @pytest.fixture(scope="module")

@@ -24,7 +24,7 @@ from app_framework.testing import ContextRunner
 from tests.acceptance.cluster import until
 from tests.chromium import chromium as chromium, needs_chromium, window
 from tests.login.fake_provider import FakeProvider, fake_provider
-from tests.login.test_openid_connect import GROUPS, new_browser
+from tests.login.openid_login import GROUPS, new_browser
 from tests.studio.actions.views import choose, save
 from tests.studio.pivot_page import Pivot
 from tests.studio.shop import AUTO, MODEL, ROWS

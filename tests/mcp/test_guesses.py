@@ -9,7 +9,7 @@ import pytest
 
 from app_framework.boot import ApplicationContext
 from app_framework.testing import ContextRunner
-from tests.mcp.test_mcp import AUTO, ask
+from tests.mcp.shop import AUTO, ask
 
 MODEL = """
 server: {port: 0}

@@ -10,7 +10,7 @@ import pytest
 from app_framework.boot import ApplicationContext
 from app_framework.database import Database, Insert
 from app_framework.testing import ContextRunner
-from tests.mcp.test_mcp import AUTO, ask
+from tests.mcp.shop import AUTO, ask
 from tests.olap.books import ACCOUNTS, LEVELS, MODEL, POSTINGS, accounts, postings
 
 pytestmark = pytest.mark.slow

@@ -6,9 +6,8 @@ import asyncio
 import os
 import shutil
 from collections.abc import Awaitable, Callable, Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
 from functools import cache
-from importlib import import_module
 from pathlib import Path
 
 import pytest
@@ -18,6 +17,7 @@ from app_framework.messaging.credentials import NatsCredentials
 from app_framework.messaging.direct import DirectStreams
 from app_framework.messaging.memory import MemoryNetwork
 from app_framework.messaging.messenger import Messenger, MessengerLimits
+from app_framework.messaging.nats_bus import NatsBus
 from app_framework.messaging.server import NatsServer
 from app_framework.messaging.server_binary import find_binary
 from app_framework.messaging.server_config import NatsServerSettings
@@ -25,8 +25,6 @@ from tests.tools import SERVER_FOLDERS
 
 PATIENCE_S = 120.0
 """The time after which a conversation counts as stuck."""
-SERVED = sorted(path.stem[len("test_") : -len("_bus")] for path in Path(__file__).parent.glob("test_*_bus.py"))
-"""The kinds of buses that need a server. The tests of each are in `test_KIND_bus.py`, beside its `shared_wire`."""
 
 Talk = Callable[[Messenger, Messenger], Awaitable[None]]
 BusTalk = Callable[[Bus, Bus], Awaitable[None]]
@@ -82,6 +80,29 @@ def start_server(folder: Path, name: str, credentials: NatsCredentials | None = 
     return server
 
 
+@contextmanager
+def run_server(folder: Path, program: Path) -> Iterator[NatsServer]:
+    server = NatsServer(NatsServerSettings("wire", folder, NatsCredentials.generate()), program)
+    asyncio.run(server.start())
+    try:
+        yield server
+    finally:
+        asyncio.run(server.stop())
+
+
+@contextmanager
+def serve_nats(folder: Path, program: Path) -> Iterator[Wire]:
+    with run_server(folder, program) as server:
+        yield Wire(lambda name: NatsBus.connect(server.connection(), name=name))
+
+
+SERVED = {
+    "nats": lambda folder: serve_nats(folder, find_binary()),
+    "old_nats": lambda folder: serve_nats(folder, find_old_binary()),
+}
+"""The kinds of buses that need a server, each with the function that runs it."""
+
+
 @pytest.fixture(scope="session")
 def shared_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NatsServer]:
     """One server for all tests that do not break it."""
@@ -97,8 +118,7 @@ def served(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[[str],
 
         @cache
         def started(kind: str) -> Wire:
-            module = import_module(f"tests.messaging.test_{kind}_bus")
-            return stack.enter_context(module.shared_wire(tmp_path_factory.mktemp(kind)))
+            return stack.enter_context(SERVED[kind](tmp_path_factory.mktemp(kind)))
 
         yield started
 

@@ -17,10 +17,6 @@ import pytest
 from app_framework import component
 from app_framework._internal.installation import install_command
 from app_framework.boot import ApplicationContext, Metrics, Status, bean
-from app_framework.messaging.autoconfigure import (
-    MessagingAutoConfiguration,
-    NatsAutoConfiguration,
-)
 from app_framework.messaging.connection import NatsConnection, NatsSource, server_info
 from app_framework.messaging.credentials import NatsCredentials
 from app_framework.messaging.errors import DisconnectedError, NatsServerError, NatsServerTooOldError
@@ -38,28 +34,10 @@ from app_framework.messaging.server_config import NatsServerSettings
 from app_framework.messaging.service import Call
 from app_framework.security.autoconfigure import SecurityAutoConfiguration
 from app_framework.security.tls import TlsFiles
-from app_framework.testing import ContextRunner
 from app_framework.testing.virtual_time import until
 from tests.acceptance.trouble import nats_server
 from tests.certificates import Certificates
-
-RUNNER = ContextRunner(auto=[NatsAutoConfiguration, MessagingAutoConfiguration])
-
-
-def on_nats(tmp_path: Path, more: str = "") -> ContextRunner:
-    return RUNNER.properties({"app.data-dir": str(tmp_path)}).yaml(f"messaging: {{type: nats}}\n{more}")
-
-
-async def answer(messenger: Messenger) -> bytes:
-    """Serve and ask, through the node's own messenger."""
-
-    async def shout(call: Call) -> bytes:
-        return call.data.upper()
-
-    service = await messenger.serve("shout", shout)
-    reply = await messenger.request("shout", b"hello", timeout_s=30)
-    await service.unsubscribe()
-    return reply.data
+from tests.messaging.applications import RUNNER, answer, on_nats
 
 
 @asynccontextmanager

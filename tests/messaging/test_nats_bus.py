@@ -6,7 +6,7 @@ import asyncio
 import os
 import signal
 from collections.abc import Awaitable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -21,18 +21,8 @@ from app_framework.messaging.nats_bus import NatsBus
 from app_framework.messaging.nats_client import NatsClient
 from app_framework.messaging.server import NatsServer, free_port
 from app_framework.testing.virtual_time import until
-from tests.messaging.conftest import Wire, start_server
+from tests.messaging.conftest import start_server
 from tests.messaging.standstill import stand_still
-
-
-@contextmanager
-def shared_wire(folder: Path) -> Iterator[Wire]:
-    """Run the server on which the tests of all buses try this one."""
-    server = start_server(folder, "wire")
-    try:
-        yield Wire(lambda name: NatsBus.connect(server.connection(), name=name))
-    finally:
-        asyncio.run(server.stop())
 
 
 async def echo(call: Call) -> bytes:

@@ -33,15 +33,10 @@ from app_framework.messaging.server_binary import (
 )
 from app_framework.messaging.server_config import NatsServerSettings, configuration, is_address
 from app_framework.testing.golden import GoldenFiles
+from tests.messaging.servers import CREDENTIALS, server_in
 from tests.messaging.standstill import stand_still
 
-CREDENTIALS = NatsCredentials.derive(b"the key of these tests")
 OTHERS = NatsCredentials.derive(b"the key of somebody else")
-
-
-def server_in(directory: Path, name: str = "a", **settings: object) -> NatsServer:
-    values = {"credentials": CREDENTIALS, **settings}
-    return NatsServer(NatsServerSettings(name, directory / name, **values), find_binary())  # type: ignore[arg-type]
 
 
 async def client_of(connection: NatsConnection) -> Client:
@@ -125,7 +120,7 @@ def test_a_parent_killed_with_9_leaves_no_orphan_and_no_lock(tmp_path: Path) -> 
     program = (
         "import asyncio, sys\n"
         "from pathlib import Path\n"
-        "from tests.messaging.test_nats_server import server_in\n"
+        "from tests.messaging.servers import server_in\n"
         "async def story():\n"
         "    server = server_in(Path(sys.argv[1]))\n"
         "    await server.start()\n"

@@ -1,4 +1,4 @@
-"""Spans within the trace that messages carry (A12)."""
+"""Spans within the trace that messages carry."""
 
 from __future__ import annotations
 

@@ -12,17 +12,8 @@ import pytest
 from app_framework.database import Insert
 from app_framework.olap import CubeQuery, QueryError
 from app_framework.testing import CubeTester, DistributionTestHelper
+from tests.olap.fiscal_calendar import FIRST, TABLE, WEEKS
 
-FIRST = date(2023, 1, 29)
-"""The first day of a retail year with 53 weeks, which is followed by years with 52."""
-WEEKS = [
-    (year, min(week // 13, 3) + 1, min(week // 13, 3) * 3 + sum(week - min(week // 13, 3) * 13 >= n for n in (0, 4, 9)))
-    for year, count in ((2023, 53), (2024, 52), (2025, 52))
-    for week in range(count)
-]
-TABLE = [
-    dict(zip(("d", "y", "q", "p"), (FIRST + timedelta(n), *WEEKS[n // 7]), strict=True)) for n in range(7 * len(WEEKS))
-]
 SALES = [{"day": FIRST + timedelta(n), "shop": "NS"[n % 2], "y": WEEKS[n // 7][0]} for n in range(3, 780, 3)]
 """A sale on every third day, up to 16 March 2025."""
 TABLES: dict[str, Any] = {"sales": SALES, "days": TABLE}

@@ -17,25 +17,7 @@ from app_framework.olap.autoconfigure import OlapAutoConfiguration
 from app_framework.olap.health import CubesHealth
 from app_framework.testing import ContextRunner, GoldenFiles
 from app_framework.testing.virtual_time import until
-
-RUNNER = ContextRunner(auto=[OlapAutoConfiguration, DatabaseAutoConfiguration])
-SALES = """
-database:
-  tables:
-    lines: {columns: {flag: varchar, quantity: "decimal(15,2)", shipped: date}}
-schemas:
-  Sales:
-    base: lines
-    cubes:
-      sales:
-        dimensions:
-          Flag: [flag]
-          Date: {hierarchies: {Calendar: {levels: {year: "year(shipped)"}, caption: By year}}}
-        measures:
-          lines: {count: "*"}
-          quantity: {sum: quantity, format: "0.00"}
-          mean: {formula: quantity / lines}
-"""
+from tests.olap.configured_cube import RUNNER, SALES
 
 
 def test_a_yaml_file_is_enough() -> None:
@@ -118,7 +100,7 @@ MISTAKES: Mapping[str, str] = {
 
 
 def test_every_mistake_of_the_cubes_is_shown_with_its_line(tmp_path: Path, golden: GoldenFiles) -> None:
-    """All of them together, in the order of the file, each with what was probably meant (FA2)."""
+    """All of them together, in the order of the file, each with what was probably meant."""
     text = SALES + "catalogs: {Mine: {cubes: 3}}\n"
     for right, wrong in MISTAKES.items():
         assert right in text

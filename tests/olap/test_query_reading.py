@@ -115,7 +115,7 @@ def test_an_endless_time_zone_is_a_problem_like_others(flights: Cube) -> None:
 
 
 def test_names_and_values_are_checked_against_the_cube_all_at_once(flights: Cube) -> None:
-    """With the code of each, its field, and what was probably meant (FA2)."""
+    """With the code of each, its field, and what was probably meant."""
     with pytest.raises(QueryError) as caught:
         flights.plan(CubeQuery.parse({
             "measures": ["flightz", "planes"], "levels": ["orgin", "month"],
@@ -141,7 +141,7 @@ def test_names_and_values_are_checked_against_the_cube_all_at_once(flights: Cube
 
 
 def test_wrong_shapes_and_wrong_names_are_told_together(flights: Cube) -> None:
-    """A question that cannot be read in full is still held against the cube (FA2)."""
+    """A question that cannot be read in full is still held against the cube."""
     with pytest.raises(QueryError) as caught:
         Manager([Catalog("All", [flights])]).read("flights", {
             "measures": [1, "flightz", "planes", "planes"], "levels": ["month", "month", "orgin"], "limit": -1,

@@ -17,6 +17,7 @@ from app_framework.database import Database, Insert, ModelError, Table
 from app_framework.olap import Cube, CubeDefinition, CubeQuery, Drillthrough, QueryError
 from app_framework.testing import DistributionTestHelper
 from app_framework.verify.proof import prove
+from tests.olap.set_clock import SetClock
 
 UNITS: dict[str, relativedelta] = {
     "day": relativedelta(days=1),
@@ -40,19 +41,6 @@ SPELLINGS: dict[str, dict[str, str]] = {
     "fiscal": {"fy": "year(sold + 92)"},
     "zoned": {"z": "moment"},
 }
-
-
-class SetClock:
-    """A clock that a test sets."""
-
-    def __init__(self, moment: datetime) -> None:
-        self.moment = moment
-
-    def now(self) -> datetime:
-        return self.moment
-
-    def monotonic_s(self) -> float:
-        return 0.0
 
 
 def truncated(day: date, unit: str) -> date:

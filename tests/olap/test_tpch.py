@@ -12,7 +12,7 @@ import pytest
 from app_framework.database import Database
 from app_framework.olap import CubeQuery, Manager
 from app_framework.testing import verify
-from tests.olap.test_olap_autoconfigure import RUNNER
+from tests.olap.configured_cube import RUNNER
 
 GENERATOR = Path(sys.executable).with_name("tpchgen-cli")
 SCALE_FACTOR = "0.01"

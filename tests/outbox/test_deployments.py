@@ -10,11 +10,12 @@ from click.testing import CliRunner
 from pydantic import BaseModel, Field, create_model
 from sqlalchemy import make_url
 
-from app_framework import Application, component, on_profile, on_property
+from app_framework import Application, on_profile, on_property
 from app_framework.cli.program import program
-from app_framework.messaging import MemoryNetwork, Messages, message, on_message
+from app_framework.messaging import MemoryNetwork, Messages, message
 from app_framework.outbox import targets
 from app_framework.testing import Client, MessageTester, fresh_database
+from tests.outbox.deployments import ONLY_STORES, OrderPaid, make_listener
 from tests.outbox.order_feed import FEED
 from tests.outbox.shop import (
     Invoices,
@@ -30,25 +31,9 @@ from tests.outbox.shop import (
 
 pytestmark = pytest.mark.slow
 
-ONLY_STORES = {"messaging.durable.deliver": []}
-
-
-@message("orders.paid", key="customer")
-class OrderPaid(OrderPlaced): ...
-
 
 class Region(Enum):
     EU = "eu"
-
-
-def make_listener(heard: list, *conditions: object, kind: object = OrderPlaced, **options: object) -> type:
-    @component(*conditions)
-    class Journal:
-        @on_message(**{"durable": "journal", **options})
-        async def note(self, event: kind) -> None:
-            heard.append(event.number)
-
-    return Journal
 
 
 def test_a_worker_runs_only_the_listeners_that_it_names(sqlite: str) -> None:

@@ -7,8 +7,8 @@ import pytest
 from app_framework import ApplicationContext, component, on_profile
 from app_framework.messaging import Messages, on_message
 from app_framework.testing import Client, MessageTester
+from tests.outbox.deployments import ONLY_STORES, OrderPaid, make_listener
 from tests.outbox.shop import OrderPlaced, make_runner, query, read_health, wait_until
-from tests.outbox.test_deployments import ONLY_STORES, OrderPaid, make_listener
 
 pytestmark = pytest.mark.slow
 

@@ -19,7 +19,7 @@ from app_framework.messaging import on_message
 from app_framework.sql import transactional
 from app_framework.testing import Client
 from tests.outbox.shop import OrderPlaced, Orders, create_tables, invoices, list_billed, make_runner, query, wait_until
-from tests.sql.following.test_following import Source, await_agreement, started
+from tests.sql.following.followed_source import Source, await_agreement, started
 from tests.sql.replication import ReplicatedPostgres, run_replicated_postgres
 
 pytestmark = [pytest.mark.acceptance, pytest.mark.usefixtures("quick_beats")]

@@ -11,7 +11,7 @@ import pytest
 from app_framework.testing.application.sql import PostgresServer
 from tests.cli.conftest import write_distribution
 from tests.outbox.shop import create_tables, query
-from tests.outbox.test_crashes import DELIVERING, STORING, Shops, shops  # noqa: F401
+from tests.outbox.shop_processes import DELIVERING, STORING, Shops, shops  # noqa: F401
 from tests.sql.pgbouncer import run_pgbouncer
 
 pytestmark = [pytest.mark.acceptance, pytest.mark.durability]

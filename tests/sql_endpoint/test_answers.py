@@ -18,7 +18,7 @@ from app_framework.sql_endpoint.catalogue.catalog import SqlCatalog
 from app_framework.sql_endpoint.translation.cube_statements import CubeStatements
 from app_framework.web.access import AccessCheck
 from tests.examples import sample
-from tests.olap.planner.test_measure_pairs import (
+from tests.olap.planner.measure_pairs import (
     AGGREGATIONS,
     COLUMNS,
     DIMENSIONS,

@@ -15,20 +15,12 @@ from click.testing import CliRunner
 from app_framework.boot import ApplicationContext
 from app_framework.cli.program import program
 from app_framework.client import Client, ProblemError
-from app_framework.database.autoconfigure import DatabaseAutoConfiguration
-from app_framework.olap.autoconfigure import OlapAutoConfiguration
-from app_framework.security.autoconfigure import SecurityAutoConfiguration
-from app_framework.sql_endpoint.autoconfigure import SqlEndpointAutoConfiguration
 from app_framework.sql_endpoint.protocol import server
 from app_framework.testing import ContextRunner
-from app_framework.web.autoconfigure import WebAutoConfiguration
 from app_framework.web.serving.server import bind
-from tests.mcp.test_mcp import MODEL, ROWS, RULES
+from tests.mcp.shop import MODEL, ROWS, RULES
+from tests.sql_endpoint.starters import AUTO
 
-AUTO = [
-    *(WebAutoConfiguration, OlapAutoConfiguration, DatabaseAutoConfiguration, SecurityAutoConfiguration),
-    SqlEndpointAutoConfiguration,
-]
 SALES, BOARD = "a-token-of-an-assistant-0123456789", "another-token-of-somebody-0123456789"
 BY_REGION = "SELECT region, MEASURE(revenue), count(DISTINCT city) AS cities FROM sales GROUP BY region ORDER BY 1"
 

@@ -17,7 +17,7 @@ from app_framework.boot.config.shape import shape_of_models
 from docs.generate import _every_starter
 from tests.acceptance.trouble import free_port
 from tests.login.fake_provider import fake_provider
-from tests.login.test_openid_connect import log_in, new_browser
+from tests.login.openid_login import log_in, new_browser
 from tests.starters import settings_probe
 from tests.starters.installation import ROOT, Installation, Installer
 from tests.starters.settings_probe import CUBE, SAMPLES

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.examples import sample
-from tests.storage.test_kept_files import STEMS, shop  # noqa: F401
+from tests.storage.shop import STEMS, shop  # noqa: F401
 
 CASES = [("365d", 0, True, True), (0, "-365d", False, False), ("365d", 0, True, False), ("365d", 0, False, True)]
 """The error of the clock before and after the restore, whether writes follow the snapshot at once, and whether the

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from app_framework.boot import ApplicationContext, Clock
 from app_framework.testing import ContextRunner
-from tests.olap.test_relative_dates import SetClock
+from tests.olap.set_clock import SetClock
 from tests.studio.shop import AUTO
 
 MONDAY = datetime(2026, 2, 9, 8, tzinfo=UTC)

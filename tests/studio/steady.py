@@ -11,8 +11,8 @@ from app_framework.boot import Clock
 from app_framework.distribution.autoconfigure import DistributionAutoConfiguration
 from app_framework.messaging.autoconfigure import MessagingAutoConfiguration
 from app_framework.testing import ContextRunner
-from tests.olap.test_fiscal_periods import TABLE
-from tests.olap.test_relative_dates import SetClock
+from tests.olap.fiscal_calendar import TABLE
+from tests.olap.set_clock import SetClock
 from tests.studio.shop import AUTO
 
 FIRST, LAST = date(2023, 2, 10), date(2025, 6, 10)

@@ -17,7 +17,7 @@ from playwright.sync_api import Browser, expect
 from app_framework.inference.autoconfigure import InferenceConfiguration
 from app_framework.testing import ContextRunner
 from tests.chromium import needs_chromium, window
-from tests.cli.commands.test_run import node
+from tests.cli.commands.running_node import node
 from tests.studio.actions.accessibility import RULES
 from tests.studio.pivot_page import Pivot
 from tests.studio.shop import AUTO

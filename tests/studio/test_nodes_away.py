@@ -19,8 +19,7 @@ from app_framework.messaging.memory import MemoryNetwork
 from app_framework.studio.autoconfigure import StudioAutoConfiguration
 from app_framework.testing import ContextRunner
 from tests.chromium import FLAGS, PATH, needs_chromium
-from tests.distribution.http.test_partial_answers import DATA_NODE, QUERY_NODE
-from tests.distribution.http.test_routes import AUTO
+from tests.distribution.http.nodes import AUTO, DATA_NODE, QUERY_NODE
 
 pytestmark = [pytest.mark.browser, needs_chromium]
 

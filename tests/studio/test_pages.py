@@ -16,7 +16,7 @@ from app_framework.studio.autoconfigure import StudioAutoConfiguration
 from app_framework.studio.views import SharedViews
 from app_framework.testing import Client, ContextRunner
 from app_framework.web.pages import CONTENT_SECURITY_POLICY
-from tests.documents.http.test_access import ROLES, USERS
+from tests.documents.http.users import ROLES, USERS
 from tests.studio.shop import AUTO, MODEL, ROWS
 
 

@@ -10,7 +10,7 @@ from playwright.sync_api import Page, expect
 
 from app_framework.boot import Clock
 from tests.chromium import needs_chromium
-from tests.olap.test_relative_dates import SetClock
+from tests.olap.set_clock import SetClock
 from tests.studio.actions.views import choose, save, shop
 from tests.studio.pivot_page import Pivot
 

@@ -6,9 +6,9 @@ from datetime import UTC, datetime, timedelta
 
 from app_framework import Clock
 from app_framework.testing import Client, ContextRunner
+from tests.tables.declared_table import YAML
 
 BEGIN = datetime(2031, 5, 6, tzinfo=UTC)
-YAML = "{server: {enabled: false}, documents: {databases: {Shop: {}}}, tables: {carts: {partitions: 1}}}"
 
 
 class ManualClock:

@@ -3,7 +3,7 @@
 import pytest
 
 from app_framework.testing import Client, ContextRunner
-from tests.tables.test_application_clock import YAML
+from tests.tables.declared_table import YAML
 
 
 @pytest.mark.slow

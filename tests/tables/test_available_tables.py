@@ -27,7 +27,7 @@ async def has_healed(nodes: Hive, conflicts: int) -> None:
 
 
 def test_both_sides_of_a_split_accept_a_change_and_one_node_wins_afterwards(tmp_path: Path) -> None:
-    """SA6, C2: the values that lose are reported and kept."""
+    """The values that lose are reported and kept."""
 
     async def main() -> None:
         async with hive(tmp_path, "ab", **AVAILABLE) as nodes:
@@ -93,7 +93,7 @@ def test_conflicts_are_merged_by_a_strategy(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_a_consistent_table_refuses_on_the_side_without_a_majority_and_recovers(tmp_path: Path) -> None:
-    """SA7, QA10: the minority refuses within five seconds, and nothing is lost."""
+    """The minority refuses within five seconds, and nothing is lost."""
 
     async def main() -> None:
         async with hive(tmp_path, "abc", copies=3, partitions=4) as nodes:

@@ -110,7 +110,7 @@ def test_the_log_is_cleaned_after_updates_but_not_after_new_entries(tmp_path: Pa
 
 
 def test_a_node_with_an_older_copy_of_its_file_copies_the_entries_again(tmp_path: Path) -> None:
-    """O7: it lacks changes that it has acknowledged."""
+    """It lacks changes that it has acknowledged."""
 
     async def main() -> None:
         async with hive(tmp_path, "abc", copies=3, partitions=2, storage="disk") as nodes:

@@ -1,4 +1,4 @@
-"""The rules of keyed tables, O1 to O14. Each has a story that ends badly with a replica that breaks the rule.
+"""The rules of keyed tables. Each has a story that ends badly with a replica that breaks the rule.
 
 Every story runs twice: it passes with the replicas of the product, and its checks fail with the broken ones.
 """
@@ -431,24 +431,24 @@ class AnswersForTheOwner(PartitionReplica):
         return [ClientReply(request, "ok", work(self.rows, self.state.end)[1])]
 
 
-RULES: Mapping[str, tuple[Story, type[PartitionReplica]]] = {
-    "O1": (a_follower_ignores_a_former_owner, FollowsFormerOwners),
-    "O2": (a_former_owner_takes_back_its_last_changes, KeepsItsLastChanges),
-    "O3": (an_owner_waits_for_a_replica_whose_admission_is_requested, WaitsForActiveReplicasOnly),
-    "O4": (an_admission_outlives_a_crash, ForgetsAdmissions),
-    "O5": (only_a_living_owner_removes_a_replica, IsRemovedByTheSupervisor),
-    "O6": (a_replica_is_admitted_when_it_has_everything, AdmitsAnyReplica),
-    "O6 after a return": (a_replica_that_left_and_returns_copies_again, TrustsFormerReports),
-    "O7": (a_new_file_begins_as_a_copy, SameFileForEver),
-    "O8": (a_transaction_arrives_whole, SendsHalfATransaction),
-    "O9": (a_removal_is_remembered_until_every_replica_has_it, ForgetsRemovalsAtOnce),
-    "O10": (a_new_owner_knows_what_is_forgotten, IgnoresWhatIsForgotten),
-    "O11": (a_copy_ends_while_rows_are_removed, CountsTheProgressOfACopy),
-    "O12": (a_read_waits_for_the_other_replicas, AnswersAtOnce),
-    "O13": (an_owner_answers_under_a_lease, HasNoLease),
-    "O13 with clocks": (a_lease_is_counted_on_the_clock_of_its_owner, TakesAnyTimeForItsOwn),
-    "O14": (only_the_owner_answers, AnswersForTheOwner),
-}
+RULES: list[tuple[Story, type[PartitionReplica]]] = [
+    (a_follower_ignores_a_former_owner, FollowsFormerOwners),
+    (a_former_owner_takes_back_its_last_changes, KeepsItsLastChanges),
+    (an_owner_waits_for_a_replica_whose_admission_is_requested, WaitsForActiveReplicasOnly),
+    (an_admission_outlives_a_crash, ForgetsAdmissions),
+    (only_a_living_owner_removes_a_replica, IsRemovedByTheSupervisor),
+    (a_replica_is_admitted_when_it_has_everything, AdmitsAnyReplica),
+    (a_replica_that_left_and_returns_copies_again, TrustsFormerReports),
+    (a_new_file_begins_as_a_copy, SameFileForEver),
+    (a_transaction_arrives_whole, SendsHalfATransaction),
+    (a_removal_is_remembered_until_every_replica_has_it, ForgetsRemovalsAtOnce),
+    (a_new_owner_knows_what_is_forgotten, IgnoresWhatIsForgotten),
+    (a_copy_ends_while_rows_are_removed, CountsTheProgressOfACopy),
+    (a_read_waits_for_the_other_replicas, AnswersAtOnce),
+    (an_owner_answers_under_a_lease, HasNoLease),
+    (a_lease_is_counted_on_the_clock_of_its_owner, TakesAnyTimeForItsOwn),
+    (only_the_owner_answers, AnswersForTheOwner),
+]
 
 
 @pytest.fixture(autouse=True)
@@ -458,9 +458,10 @@ def small_pages() -> Iterator[None]:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("rule", RULES)
-def test_a_story_ends_well_with_a_rule_and_badly_without_it(tmp_path: Path, rule: str) -> None:
-    story, broken = RULES[rule]
+@pytest.mark.parametrize(("story", "broken"), RULES, ids=[story.__name__ for story, _ in RULES])
+def test_a_story_ends_well_with_a_rule_and_badly_without_it(
+    tmp_path: Path, story: Story, broken: type[PartitionReplica]
+) -> None:
     (tmp_path / "with").mkdir()
     story(tmp_path / "with", PartitionReplica)
     (tmp_path / "without").mkdir()
@@ -543,9 +544,10 @@ SIMULATIONS = {
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("rule", RULES)
-def test_the_simulation_notices_within_a_thousand_seeds_that_a_rule_is_missing(tmp_path: Path, rule: str) -> None:
-    broken = RULES[rule][1]
+@pytest.mark.parametrize("broken", [broken for _, broken in RULES])
+def test_the_simulation_notices_within_a_thousand_seeds_that_a_rule_is_missing(
+    tmp_path: Path, broken: type[PartitionReplica]
+) -> None:
     kind = SIMULATIONS.get(broken, TableSimulation)
     with (
         mock.patch.object(replicas, "PartitionReplica", broken),

@@ -29,8 +29,6 @@ POLICIES = [
 @pytest.mark.slow
 @pytest.mark.parametrize("settings", POLICIES)
 def test_a_purge_removes_all_entries_and_later_ones_stay(tmp_path: Path, settings: dict[str, Any]) -> None:
-    """QA12."""
-
     async def main() -> None:
         async with hive(tmp_path, "abc", partitions=4, purgeable=PURGEABLE, **settings) as nodes:
             a, b, c = nodes.nodes.values()
@@ -60,7 +58,7 @@ def test_a_purge_needs_the_permission_of_the_configuration(tmp_path: Path) -> No
 
 
 def test_a_purge_fails_while_a_node_is_away_and_removes_nothing(tmp_path: Path) -> None:
-    """QA12: it is not a success on some nodes."""
+    """It is not a success on some nodes."""
 
     async def main() -> None:
         async with hive(tmp_path, "abc", partitions=8, purgeable=PURGEABLE) as nodes:

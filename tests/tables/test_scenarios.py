@@ -24,7 +24,7 @@ async def ask(nodes: Hive, node: str, stream: str, **fields: object) -> object:
 
 
 def test_tuples_on_messenger_subjects_update_read_and_delete(tmp_path: Path) -> None:
-    """SA1, SA8, S2 to S6, S11: the answer names the node that took the tuple, for keys of either node."""
+    """The answer names the node that took the tuple, for keys of either node."""
 
     async def main() -> None:
         async with hive(tmp_path, "ab") as nodes:
@@ -51,8 +51,6 @@ def test_tuples_on_messenger_subjects_update_read_and_delete(tmp_path: Path) -> 
 
 
 def test_each_node_lists_its_own_entries_and_the_cluster_all(tmp_path: Path) -> None:
-    """SA2, S12."""
-
     async def main() -> None:
         async with hive(tmp_path, "ab") as nodes:
             a, b = nodes.nodes.values()
@@ -72,8 +70,6 @@ def test_each_node_lists_its_own_entries_and_the_cluster_all(tmp_path: Path) -> 
 
 @pytest.mark.slow
 def test_a_list_of_the_cluster_is_complete_or_names_what_is_missing_while_owners_change(tmp_path: Path) -> None:
-    """QA11."""
-
     async def main() -> None:
         async with hive(tmp_path, partitions=16) as nodes:
             a, b, c = nodes.nodes.values()
@@ -98,7 +94,6 @@ def test_a_list_of_the_cluster_is_complete_or_names_what_is_missing_while_owners
 
 
 def test_a_million_entries_are_spread_evenly_over_three_nodes() -> None:
-    """QA2."""
     record = TableRecord.founded("entries", "t", ("a", "f"), TableSettings(), ["a", "b", "c"])
     owners = [each.nodes[0] for each in record.partitions]
     shares = Counter(owners[crc32(b"user/%d" % number) % 64] for number in range(1_000_000))
@@ -106,8 +101,6 @@ def test_a_million_entries_are_spread_evenly_over_three_nodes() -> None:
 
 
 def test_a_node_that_dies_while_it_waits_for_an_answer_leaves_nothing_behind(tmp_path: Path) -> None:
-    """SA12."""
-
     async def main() -> None:
         async with hive(tmp_path, "ab", copies=1, partitions=2) as nodes:
             a, b = nodes.nodes.values()
@@ -126,7 +119,7 @@ def test_a_node_that_dies_while_it_waits_for_an_answer_leaves_nothing_behind(tmp
 
 
 def test_a_node_with_outdated_knowledge_finds_the_owner(tmp_path: Path) -> None:
-    """QA8: the former owner refuses, and the newer record is followed."""
+    """The former owner refuses, and the newer record is followed."""
 
     async def main() -> None:
         async with hive(tmp_path, "abc") as nodes:
@@ -143,8 +136,6 @@ def test_a_node_with_outdated_knowledge_finds_the_owner(tmp_path: Path) -> None:
 
 
 def test_settings_of_a_joiner_do_not_change_an_existing_table(tmp_path: Path) -> None:
-    """QA9."""
-
     async def main() -> None:
         async with hive(tmp_path, "ab", copies=2, partitions=8) as nodes:
             await do(nodes.nodes["a"], "put", "k", value=1)
@@ -158,8 +149,6 @@ def test_settings_of_a_joiner_do_not_change_an_existing_table(tmp_path: Path) ->
 
 @pytest.mark.slow
 def test_the_summary_has_every_partition_once_with_its_copies(tmp_path: Path) -> None:
-    """QA13."""
-
     async def main() -> None:
         async with hive(tmp_path, "abc") as nodes:
             a, _, c = nodes.nodes.values()

@@ -25,7 +25,7 @@ from tests.tables.simulation import QUIET_S, TableSimulation
 
 
 def test_an_entry_that_one_node_takes_is_read_on_another(tmp_path: Path) -> None:
-    """QA1, Q12 to Q15, S4, S5: and the keys are spread evenly within seconds."""
+    """And the keys are spread evenly within seconds."""
 
     async def main() -> None:
         async with hive(tmp_path, partitions=64) as nodes:
@@ -42,7 +42,7 @@ def test_an_entry_that_one_node_takes_is_read_on_another(tmp_path: Path) -> None
 
 @pytest.mark.slow
 def test_the_death_of_a_node_loses_nothing(tmp_path: Path) -> None:
-    """QA4, SA3: all keys are readable within five seconds, and a key is never reported as missing."""
+    """All keys are readable within five seconds, and a key is never reported as missing."""
 
     async def main() -> None:
         async with hive(tmp_path) as nodes:
@@ -179,8 +179,6 @@ def test_operations_outlast_an_owner_that_does_not_answer(tmp_path: Path) -> Non
 
 
 def test_without_copies_the_keys_of_a_dead_node_are_unavailable_and_not_missing(tmp_path: Path) -> None:
-    """QA3, Q11."""
-
     async def main() -> None:
         async with hive(tmp_path, copies=1, partitions=8) as nodes:
             a = nodes.nodes["a"]
@@ -298,8 +296,6 @@ def test_a_change_with_an_id_outlasts_an_election_that_ends_in_its_last_second(t
 
 @pytest.mark.slow
 def test_a_node_that_is_added_gets_its_share_without_a_failed_read(tmp_path: Path) -> None:
-    """QA5, SA10."""
-
     async def main() -> None:
         async with hive(tmp_path, "ab") as nodes:
             a = nodes.nodes["a"]
@@ -319,8 +315,6 @@ def test_a_node_that_is_added_gets_its_share_without_a_failed_read(tmp_path: Pat
 
 
 def test_operations_return_what_they_replaced_and_refuse_what_does_not_fit(tmp_path: Path) -> None:
-    """QA6, QA7."""
-
     async def main() -> None:
         async with hive(tmp_path, "ab", partitions=4) as nodes:
             a, b = nodes.nodes.values()
@@ -344,7 +338,7 @@ def test_operations_return_what_they_replaced_and_refuse_what_does_not_fit(tmp_p
 
 
 def test_a_transaction_covers_one_partition(tmp_path: Path) -> None:
-    """SA11: two entries of one partition change together, and others are refused by name."""
+    """Two entries of one partition change together, and others are refused by name."""
 
     async def main() -> None:
         async with hive(tmp_path, "a", partitions=4) as nodes:

@@ -66,7 +66,7 @@ def test_true_is_not_one_where_a_value_is_expected(
 
 
 def test_a_request_that_is_sent_again_is_done_once(tmp_path: Path) -> None:
-    """QA6: also after the owner of the partition has died."""
+    """Also after the owner of the partition has died."""
 
     async def main() -> None:
         async with hive(tmp_path, "abc", partitions=2) as nodes:
@@ -109,7 +109,7 @@ def test_values_fit_into_typed_columns_exactly(tmp_path: Path) -> None:
 
 
 def test_expired_entries_that_nobody_reads_are_removed(tmp_path: Path) -> None:
-    """QA7: also in lists, and an update without an expiry lasts for ever."""
+    """Also in lists, and an update without an expiry lasts for ever."""
 
     async def main() -> None:
         async with hive(tmp_path, "ab", partitions=4) as nodes:
@@ -133,7 +133,7 @@ def test_expired_entries_that_nobody_reads_are_removed(tmp_path: Path) -> None:
 
 
 def test_a_refused_operation_removes_an_expired_entry_for_good(tmp_path: Path) -> None:
-    """QA7: a node with another clock cannot bring it back."""
+    """A node with another clock cannot bring it back."""
 
     async def main() -> None:
         async with hive(tmp_path, "a", partitions=1) as nodes:
@@ -154,8 +154,6 @@ def test_a_refused_operation_removes_an_expired_entry_for_good(tmp_path: Path) -
 
 
 def test_entries_are_found_by_tag_on_all_nodes_and_a_missing_node_is_named(tmp_path: Path) -> None:
-    """QA11."""
-
     async def main() -> None:
         async with hive(tmp_path, "abc", copies=1) as nodes:
             a = nodes.nodes["a"]

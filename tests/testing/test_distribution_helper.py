@@ -66,7 +66,7 @@ def test_world_equals_its_parts(distribution: DistributionTestHelper) -> None:
 
 
 def test_an_answer_says_what_each_node_answered_from(a: DataNode, b: DataNode, world: QueryNode) -> None:
-    """AA13: versions of every node that was read, and of no other."""
+    """Versions of every node that was read, and of no other."""
     assert world.query(["revenue.sum"]).versions == {"a": a.version, "b": b.version}
     assert world.query(["revenue.sum"], where={"region": "Bari"}).versions == {"b": b.version}
 
@@ -90,7 +90,7 @@ def test_a_plan_names_nodes_and_members(world: QueryNode) -> None:
 def test_a_commit_is_seen_after_it_was_announced(
     distribution: DistributionTestHelper, a: DataNode, world: QueryNode
 ) -> None:
-    """AA13: never half of it."""
+    """Never half of it."""
     done = distribution.commit(a, "sales", [{"region": "Narvik", "product": "tea", "revenue": 100}])
     answer = world.query(["revenue.sum"], where={"region": "Narvik"})
     assert (answer.value, answer.versions) == (100, {"a": done.version})
@@ -99,7 +99,7 @@ def test_a_commit_is_seen_after_it_was_announced(
 
 
 def test_a_node_that_comes_later_is_part_of_the_answers(distribution: DistributionTestHelper, world: QueryNode) -> None:
-    """AA7: without restarting anything."""
+    """Without restarting anything."""
     assert world.query(["count"]).value == 5
     distribution.data_node("c", {"sales": [{"region": "Faro", "product": "tea", "revenue": 1}]})
     assert world.query(["count"]).value == 6
@@ -107,7 +107,7 @@ def test_a_node_that_comes_later_is_part_of_the_answers(distribution: Distributi
 
 
 def test_a_node_leaves_and_comes_back(distribution: DistributionTestHelper, b: DataNode, world: QueryNode) -> None:
-    """A16, A17: both hold at once, and over a restart."""
+    """Both hold at once, and over a restart."""
     b.stop_distribution()
     assert world.query(["count"]).value == 3
     distribution.restart(b)
@@ -117,7 +117,7 @@ def test_a_node_leaves_and_comes_back(distribution: DistributionTestHelper, b: D
 
 
 def test_a_node_dies_while_it_is_asked(distribution: DistributionTestHelper, a: DataNode, world: QueryNode) -> None:
-    """AA6: the question is under way when the node is killed, and never becomes a number."""
+    """The question is under way when the node is killed, and never becomes a number."""
     distribution.hold(a)
     running = world.begin(["revenue.sum"])
     assert not running.done
@@ -172,7 +172,7 @@ def test_the_rest_is_answered_where_a_part_is_enough(
 def test_a_query_node_that_starts_again_knows_who_must_answer(
     distribution: DistributionTestHelper, a: DataNode, world: QueryNode
 ) -> None:
-    """AA6: a crash does not make the set smaller, and neither does another."""
+    """A crash does not make the set smaller, and neither does another."""
     distribution.kill(a)
     distribution.restart(world)
     with pytest.raises(ServiceUnavailableError):
@@ -213,7 +213,7 @@ def test_a_cut_network_refuses_until_it_is_whole(
 
 
 def test_a_replica_takes_over_within_the_question(distribution: DistributionTestHelper) -> None:
-    """AA5: the node with the lower number is asked; when it dies, the other one is."""
+    """The node with the lower number is asked; when it dies, the other one is."""
     first = distribution.data_node("first", {"sales": NORTH}, priority=1)
     distribution.data_node("second", {"sales": NORTH}, priority=2)
     world = distribution.query_node("world", REGIONS, data_overlap=True)
@@ -227,7 +227,7 @@ def test_a_replica_takes_over_within_the_question(distribution: DistributionTest
 
 
 def test_masked_members_are_asked_of_the_replica(distribution: DistributionTestHelper) -> None:
-    """AA9: everybody has said so before rows may be dropped."""
+    """Everybody has said so before rows may be dropped."""
     first = distribution.data_node("first", {"sales": NORTH}, priority=1)
     distribution.data_node("second", {"sales": NORTH}, priority=2)
     world = distribution.query_node("world", REGIONS, data_overlap=True)
@@ -240,7 +240,7 @@ def test_masked_members_are_asked_of_the_replica(distribution: DistributionTestH
 
 
 def test_whoever_is_not_let_in_says_why(distribution: DistributionTestHelper, world: QueryNode) -> None:
-    """AA4, AA10: loud by default; a test that is about it asks for the sentence."""
+    """Loud by default; a test that is about it asks for the sentence."""
     with pytest.raises(JoinRefusedError, match="Oslo"):
         distribution.data_node("c", {"sales": NORTH})
     other = distribution.data_node("d", {"sales": SOUTH}, check=False)
@@ -251,7 +251,7 @@ def test_whoever_is_not_let_in_says_why(distribution: DistributionTestHelper, wo
 def test_a_branch_of_one_node_is_a_branch_of_the_world(
     distribution: DistributionTestHelper, a: DataNode, world: QueryNode
 ) -> None:
-    """AA8: the others answer from master."""
+    """The others answer from master."""
     a.create_branch("what-if")
     a.add("sales", [{"region": "Oslo", "product": "tea", "revenue": 100}], branch="what-if")
     expected = distribution.oracle(branch="what-if").query(["revenue.sum"], ["region"])
@@ -282,8 +282,8 @@ def test_a_query_cube_may_stand_beside_data(distribution: DistributionTestHelper
 
 
 @pytest.mark.slow
-def test_aa12_the_same_seed_does_the_same(spare_engines: EnginePool) -> None:
-    """AA12: message by message, delays and losses included."""
+def test_the_same_seed_does_the_same(spare_engines: EnginePool) -> None:
+    """Message by message, delays and losses included."""
 
     def run(seed: int) -> str:
         with DistributionTestHelper(seed=seed, engines=spare_engines) as distribution:
@@ -302,8 +302,8 @@ def test_aa12_the_same_seed_does_the_same(spare_engines: EnginePool) -> None:
     assert run(1) != run(2)
 
 
-def test_aa12_there_is_one_thread_and_no_socket(monkeypatch: pytest.MonkeyPatch) -> None:
-    """AA12: nothing is opened, slept or begun that a virtual clock cannot see."""
+def test_there_is_one_thread_and_no_socket(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Nothing is opened, slept or begun that a virtual clock cannot see."""
     this_thread, monotonic = threading.get_ident(), time.monotonic
 
     def refuse(*_: object, **__: object) -> None:
@@ -339,8 +339,8 @@ def test_hours_go_by_at_once(distribution: DistributionTestHelper, world: QueryN
 
 
 @pytest.mark.slow
-def test_aa12_a_failed_test_shows_seed_and_transcript(pytester: pytest.Pytester) -> None:
-    """AA12: what is needed to see it again."""
+def test_a_failed_test_shows_seed_and_transcript(pytester: pytest.Pytester) -> None:
+    """What is needed to see it again."""
     pytester.makepyfile(
         """
         def test_numbers(distribution):
@@ -362,7 +362,7 @@ def test_a_wrong_expectation_reads_well(world: QueryNode) -> None:
 
 
 def test_what_a_node_conceals_is_its_own(distribution: DistributionTestHelper) -> None:
-    """AA3: the world does not know it, the node does."""
+    """The world does not know it, the node does."""
     a = distribution.data_node("a", {"sales": NORTH}, concealed_hierarchies=["product"], concealed_measures=["count"])
     world = distribution.query_node("world", REGIONS)
     assert a.query(["count"], ["product"]).table == {"rum": 1, "tea": 2}
@@ -373,7 +373,7 @@ def test_what_a_node_conceals_is_its_own(distribution: DistributionTestHelper) -
 
 
 def test_applications_meet_in_one_world(distribution: DistributionTestHelper) -> None:
-    """AA2: a formula over the measures of two; each has an oracle of its own."""
+    """A formula over the measures of two; each has an oracle of its own."""
     distribution.data_node("a", {"sales": NORTH}, application="sales")
     costs = [{"region": "Oslo", "cost": 2}, {"region": "Turku", "cost": 4}]
     model = {"dimensions": {"region": ["region"]}, "measures": {"costs": {"count": "*"}}}

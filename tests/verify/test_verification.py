@@ -16,7 +16,7 @@ from app_framework.testing import CubeTester, WrongAnswerError, verify
 from app_framework.verify import verification
 from app_framework.verify.aggregations import AGGREGATIONS
 from tests.examples import sample
-from tests.olap.calendars.test_laws_of_pairs import write_model
+from tests.olap.calendars.written_model import write_model
 from tests.verify.conftest import SHOP
 from tests.verify.mistakes import AGAINST_LAWS, AGAINST_PAIRS, MISTAKES, OF_DATES
 

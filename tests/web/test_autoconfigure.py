@@ -28,7 +28,7 @@ def test_the_auto_configuration_is_light_to_import() -> None:
     assert subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout == "[]\n"
 
 
-def test_fa4_the_users_own_server_replaces_ours(listening: ContextRunner) -> None:
+def test_the_users_own_server_replaces_ours(listening: ContextRunner) -> None:
     """The conditions report says so, and where it was defined."""
 
     @bean
@@ -57,7 +57,7 @@ def test_a_public_address_is_not_used_without_security(
     ("setting", "value"),
     [("port", 70000), ("max-body-size", "many"), ("request-timeout", "soon"), ("shutdown", "maybe"), ("prot", 1)],
 )
-def test_fa2_wrong_settings_are_refused_with_their_place(web: ContextRunner, setting: str, value: object) -> None:
+def test_wrong_settings_are_refused_with_their_place(web: ContextRunner, setting: str, value: object) -> None:
     """A mistake in the section `server` never half-starts a node."""
     failure = web.yaml(f"server:\n  {setting}: {value}\n").fails()
     assert "<inline>:2:" in failure.description

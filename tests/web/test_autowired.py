@@ -149,7 +149,7 @@ def test_a_component_of_the_request_is_made_once_and_closed_with_the_answer(web:
     assert journal == ["visit", "handled", "open", "row", "close", "visit", "handled"]
 
 
-def test_fa3_handlers_without_their_components_are_reported_before_anything_is_created(web: ContextRunner) -> None:
+def test_handlers_without_their_components_are_reported_before_anything_is_created(web: ContextRunner) -> None:
     """Each with its handler and where that is written, together with what else is wrong."""
 
     class Restless:
@@ -172,7 +172,7 @@ def test_what_handlers_ask_for_can_be_read_from_routers() -> None:
     assert found["converse"] is Greeter
 
 
-def test_fa7_one_router_serves_two_applications_in_one_loop(web: ContextRunner) -> None:
+def test_one_router_serves_two_applications_in_one_loop(web: ContextRunner) -> None:
     """Each answers with its own component, also when requests overlap."""
     only = APIRouter()
     only.add_api_route("/greet/{name}", greet)

@@ -19,7 +19,7 @@ from app_framework.studio.autoconfigure import StudioAutoConfiguration
 from app_framework.testing import ContextRunner
 from app_framework.web import WebApp
 from app_framework.web.autoconfigure import WebAutoConfiguration
-from tests.olap.http.test_routes import MODEL, ROWS
+from tests.olap.http.shop import MODEL, ROWS
 
 PROPERTIES = {"server.port": 0, "management.endpoint.health.probes.add-additional-paths": True}
 VARYING = {"date", "x-request-id"}

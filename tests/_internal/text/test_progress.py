@@ -11,18 +11,7 @@ import pytest
 
 from app_framework._internal.text import progress
 from app_framework.boot.management.logs import _ConsoleHandler
-
-
-class Terminal(io.StringIO):
-    """A terminal that remembers everything."""
-
-    def isatty(self) -> bool:
-        return True
-
-    @property
-    def screen(self) -> list[str]:
-        """The lines that a person sees."""
-        return [line.rpartition("\r\x1b[K")[2] for line in self.getvalue().split("\n")]
+from tests._internal.text.terminal import Terminal
 
 
 def terminal_of(monkeypatch: pytest.MonkeyPatch) -> Terminal:

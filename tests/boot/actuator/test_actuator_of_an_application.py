@@ -168,7 +168,7 @@ def test_an_indicator_can_be_switched_off() -> None:
     ],
 )
 def test_a_wrong_name_stops_the_start_with_its_place_and_the_right_one(yaml: str, place: str, message: str) -> None:
-    """FA2, also for names that only the assembled application knows."""
+    """This holds also for names that only the assembled application knows."""
     failure = ContextRunner().sources(StockHealth).yaml(yaml).fails()
     assert f"{place}: {message}" in failure.description
 
@@ -355,7 +355,7 @@ def test_everything_an_endpoint_answers_is_json() -> None:
 
 
 def test_two_applications_do_not_share_their_meters_or_their_watch() -> None:
-    """FA7: on one loop, at the same time."""
+    """On one loop, at the same time."""
 
     async def story(check: Callable[[Any, Any], None]) -> None:
         async with ALL.start() as one, ALL.properties({"app.name": "other"}).start() as other:

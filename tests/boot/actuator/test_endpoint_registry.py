@@ -117,7 +117,7 @@ def test_a_write_is_done_or_refused_by_access() -> None:
 
 
 def test_no_answer_holds_a_known_secret() -> None:
-    """FA9: whatever an endpoint does."""
+    """Whatever an endpoint does."""
     assert read(registry(secrets=("canary-1",)), "note").body == {"text": "it is ******", "of": None}
 
 

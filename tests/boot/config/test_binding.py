@@ -3,22 +3,17 @@
 from __future__ import annotations
 
 from datetime import timedelta
-from enum import Enum
 from pathlib import Path
-from typing import Annotated, Any, Literal
+from typing import Annotated, Any
 
 import pytest
-from pydantic import field_validator, model_validator
+from pydantic import model_validator
 
 from app_framework._internal.installation import install_command
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.boot.config.errors import ConfigurationError, advise, describe
 from app_framework.boot.config.properties import (
-    ConfigGlob,
-    ConfigPath,
     ConfigProperties,
-    DataSize,
-    Duration,
     Field,
     SecretStr,
 )
@@ -32,6 +27,7 @@ from tests.boot.config.conftest import (
     SecurityProperties,
     ServerProperties,
 )
+from tests.boot.config.models import EverythingProperties
 
 
 def test_properties_are_typed_and_frozen(folder: ConfigFolder) -> None:
@@ -120,41 +116,6 @@ def test_the_data_folder_follows_the_name(folder: ConfigFolder) -> None:
     assert folder.load(inline="app.name: shop").bind(AppProperties).data_dir == folder.path / ".app/shop"
 
 
-class Colour(Enum):
-    RED = "red"
-    GREEN = "green"
-
-
-class EverythingProperties(ConfigProperties, prefix="everything"):
-    count: int = 0
-    ratio: float = 0
-    on: bool = False
-    name: str = ""
-    colour: Colour = Colour.RED
-    mode: Literal["fast", "exact"] = "fast"
-    wait: Duration = Field(default="1s")
-    size: DataSize = Field(default="1KB")
-    size_or_auto: DataSize | Literal["auto"] = "auto"
-    path: ConfigPath | None = None
-    glob: ConfigGlob | None = None
-    many: list[int] = Field(default=[], max_length=2)
-    map_: dict[str, int] = Field(default={})
-    one_or_many: int | list[int] = 0
-    secret: SecretStr | None = Field(default=None, min_length=8)
-    api_key: str | None = Field(default=None, max_length=3)
-    port: int = Field(default=1, gt=0, le=65535)
-    even: int = 0
-    word: str = Field(default="a", pattern="^[a-z]+$")
-    cell: str | None = Field(default=None, pattern="^[A-Z]+[0-9]+$", description="Column and row of a cell: `B3`.")
-
-    @field_validator("even")
-    @classmethod
-    def _check_even(cls, value: int) -> int:
-        if value % 2:
-            raise ValueError("must be even")
-        return value
-
-
 EVERYTHING_WRONG = """\
 everything:
   count: many
@@ -189,7 +150,7 @@ def test_every_kind_of_wrong_value_has_its_sentence(folder: ConfigFolder, golden
 
 
 def test_several_mistakes_of_several_sources_are_one_report(folder: ConfigFolder, golden: GoldenFiles) -> None:
-    """In the order of the files, with did-you-mean and advice (FA2)."""
+    """In the order of the files, with did-you-mean and advice."""
     folder.write(
         "application.yml",
         """\
@@ -315,7 +276,7 @@ def test_a_rule_over_several_fields_points_at_the_section(folder: ConfigFolder) 
 
 
 def test_a_validator_that_shows_a_secret_is_silenced(folder: ConfigFolder) -> None:
-    """The message of another's code is masked as well (FA9)."""
+    """The message of another's code is masked as well."""
     assert folder.problems(models=[LeakingProperties], inline="leaking: {password: hunter2}") == [
         "<inline>:1:1: leaking cannot log in with ******"
     ]

@@ -2,23 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Annotated
-
-from app_framework.boot.config.properties import ConfigProperties, Deprecated, Field
+from app_framework.boot.config.properties import ConfigProperties
 from tests.boot.config.conftest import ConfigFolder
-
-
-class EntryProperties(ConfigProperties):
-    size: int | None = None
-    length: Annotated[int | None, Deprecated("size")] = None
-
-
-class OldProperties(ConfigProperties, prefix="old"):
-    port: Annotated[int | None, Deprecated("old.web.port", since="0.2", reason="there are two ports now")] = None
-    host: Annotated[str | None, Deprecated("new.host", level="error", since="0.3")] = None
-    gone: Annotated[str | None, Deprecated()] = None
-    web: dict[str, int] = Field(default={})
-    entries: dict[str, EntryProperties] = Field(default={})
+from tests.boot.config.models import OldProperties
 
 
 class NewProperties(ConfigProperties, prefix="new"):

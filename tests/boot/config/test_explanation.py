@@ -1,4 +1,4 @@
-"""Looking at an environment: why a key has its value, where things are written, what is secret (FA5, FA9)."""
+"""Looking at an environment: why a key has its value, where things are written, what is secret."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ def table(settings: tuple[Setting, ...]) -> str:
 
 
 def test_explain_shows_every_source_the_winner_first(folder: ConfigFolder, golden: GoldenFiles) -> None:
-    """The default of the model comes last (FA5)."""
+    """The default of the model comes last."""
     folder.write("application.yml", "server:\n  port: 1\n---\nserver.port: ${PORT:2}\n")
     folder.write("config/application.yml", "server: {port: '${PORT:3}'}")
     environment = folder.load(
@@ -143,7 +143,7 @@ vault:
 
 
 def test_secrets_are_masked_by_type_by_name_and_by_descent(folder: ConfigFolder) -> None:
-    """No way of looking at the environment shows one (FA9)."""
+    """No way of looking at the environment shows one."""
     environment = folder.load(models=[VaultProperties], inline=VAULT, environ={"APP_VAULT_HIDDEN": "hunter2"})
     assert environment.problems == ()
     shown = [repr(environment), repr(environment.sources), str(environment.effective(defaults=True))]
@@ -182,7 +182,7 @@ def test_no_repr_shows_a_value(folder: ConfigFolder) -> None:
 
 
 def test_two_environments_do_not_see_each_other(folder: ConfigFolder) -> None:
-    """Nothing is global (FA7)."""
+    """Nothing is global."""
     one = folder.load(inline="server: {port: 1}")
     two = folder.load(inline="server: {port: 2}", profiles=["x"])
     assert (one.get("server.port"), two.get("server.port")) == (1, 2)

@@ -1,4 +1,4 @@
-"""Keys in files: spellings of fields, the user's own keys of maps, and what nobody knows (FA1, FA2)."""
+"""Keys in files: spellings of fields, the user's own keys of maps, and what nobody knows."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from pydantic import model_validator
 from app_framework._internal.installation import install_command
 from app_framework.boot.config.properties import ConfigProperties, Field
 from tests.boot.config.conftest import ConfigFolder
+from tests.boot.config.models import HealthProperties, ManagementProperties, RecursiveProperties
 
 
 @pytest.mark.parametrize("key", ["connect-timeout", "connect_timeout", "connectTimeout"])
@@ -95,7 +96,7 @@ def test_every_place_of_an_unknown_key_is_told(folder: ConfigFolder) -> None:
 
 
 def test_a_section_of_an_uninstalled_starter_names_the_distribution(folder: ConfigFolder) -> None:
-    """With the command that installs it (FA1)."""
+    """With the command that installs it."""
     (problem,) = folder.load(inline="cluster: {id: c}").problems
     assert str(problem) == (
         "<inline>:1:1: section 'cluster' has no owner; it belongs to app-framework-starter-cluster, "
@@ -129,14 +130,6 @@ def test_nothing_is_known_before_models_are_claimed(folder: ConfigFolder) -> Non
     )
     assert environment.problems == ()
     assert (environment.get("any.thing"), environment.get("app.name")) == (1, "y")
-
-
-class ManagementProperties(ConfigProperties, prefix="management"):
-    enabled: bool = True
-
-
-class HealthProperties(ConfigProperties, prefix="management.endpoint.health"):
-    show: Literal["always", "never"] = "never"
 
 
 def test_models_may_share_a_section(folder: ConfigFolder) -> None:
@@ -192,11 +185,6 @@ short:
     assert [str(problem) for problem in environment.problems] == [
         "<inline>:4:19: unknown key 'fromat' in 'short.measures.odd'. Did you mean: format"
     ]
-
-
-class RecursiveProperties(ConfigProperties, prefix="recursive"):
-    children: dict[str, RecursiveProperties] = Field(default={})
-    some_size: int = 0
 
 
 def test_a_model_may_hold_itself(folder: ConfigFolder) -> None:

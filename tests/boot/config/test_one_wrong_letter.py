@@ -1,4 +1,4 @@
-"""One wrong letter anywhere in the names of a configuration is refused, placed, and put right (FA2)."""
+"""One wrong letter anywhere in the names of a configuration is refused, placed, and put right."""
 
 from __future__ import annotations
 

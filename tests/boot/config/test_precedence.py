@@ -1,4 +1,4 @@
-"""Which source wins, in the stated order from low to high (FA5)."""
+"""Which source wins, in the stated order from low to high."""
 
 from __future__ import annotations
 

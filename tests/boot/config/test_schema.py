@@ -8,9 +8,13 @@ from typing import Any
 from app_framework._internal.installation import install_command
 from app_framework.boot.config.schema import json_schema
 from tests.boot.config.conftest import MODELS
-from tests.boot.config.test_binding import EverythingProperties
-from tests.boot.config.test_deprecation import OldProperties
-from tests.boot.config.test_keys import HealthProperties, ManagementProperties, RecursiveProperties
+from tests.boot.config.models import (
+    EverythingProperties,
+    HealthProperties,
+    ManagementProperties,
+    OldProperties,
+    RecursiveProperties,
+)
 
 PLACEHOLDER = {"type": "string", "pattern": r"^.*\$\{.*\}.*$"}
 

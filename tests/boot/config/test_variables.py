@@ -1,4 +1,4 @@
-"""Environment variables find their property, however they are spelled; a slip of the pen is noticed (FA2)."""
+"""Environment variables find their property, however they are spelled; a slip of the pen is noticed."""
 
 from __future__ import annotations
 

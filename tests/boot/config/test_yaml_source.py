@@ -188,7 +188,7 @@ def test_a_syntax_error_shows_its_lines_with_a_caret() -> None:
     ],
 )
 def test_a_syntax_error_never_shows_a_secret(text: str) -> None:
-    """Not in the message and not in the lines around it (FA9)."""
+    """Not in the message and not in the lines around it."""
     (problem,) = read(text).problems
     assert "hunter2" not in f"{problem} {problem.snippet} {problem.action}"
 

@@ -111,7 +111,7 @@ class MyMessenger(Messenger):
     """The user's own."""
 
 
-def test_fa4_the_users_own_component_replaces_the_starters_and_the_report_says_where_it_is() -> None:
+def test_the_users_own_component_replaces_the_starters_and_the_report_says_where_it_is() -> None:
     """The starter steps back, and the reason names the user's file and line."""
     with ContextRunner(auto=[MessagingAutoConfiguration], sources=[MyMessenger]).run() as context:
         assert type(context[Messenger]) is MyMessenger

@@ -1,4 +1,4 @@
-"""Injection by type: what a constructor asks for is what it gets (FA3)."""
+"""Injection by type: what a constructor asks for is what it gets."""
 
 from __future__ import annotations
 
@@ -206,7 +206,7 @@ class NatsAutoConfiguration:
         return Messenger()
 
 
-def test_fa3_one_report_lists_everything_that_is_missing_ambiguous_or_cyclic(golden: GoldenFiles) -> None:
+def test_one_report_lists_everything_that_is_missing_ambiguous_or_cyclic(golden: GoldenFiles) -> None:
     """Nothing is created, and what a condition ruled out is listed with its sentence and the deciding place."""
     created: list[str] = []
 
@@ -356,7 +356,7 @@ def test_a_factory_that_raises_is_named_with_the_place_and_the_cause() -> None:
     assert "test_wiring.py" in failure.description.splitlines()[-1]
 
 
-def test_fa7_two_applications_in_one_process_do_not_share_components() -> None:
+def test_two_applications_in_one_process_do_not_share_components() -> None:
     """The same recipe run twice gives two worlds."""
     runner = _local(UtcClock, NeedsClock)
     with runner.run() as first, runner.run() as second:

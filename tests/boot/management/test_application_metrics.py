@@ -23,7 +23,7 @@ def values(metrics: Metrics, name: str) -> dict[tuple[str, ...], float]:
 
 
 def test_two_applications_never_share_a_number() -> None:
-    """FA7: the same name in one process, twice."""
+    """The same name in one process, twice."""
     one, other = Metrics(), Metrics()
     one.counter("orders").add(3)
     other.counter("orders").add(5)

@@ -99,7 +99,7 @@ def test_down_and_out_of_service_answer_503() -> None:
 
 
 def test_an_exception_counts_as_down_with_its_class_and_message_but_no_secret() -> None:
-    """FA9: the error's text may hold what the driver was given."""
+    """The error's text may hold what the driver was given."""
     failing = Failing(ConnectionError("refused for canary-secret at nats://me:pw12345@host"))
     report = check(HealthService({"x": failing}, redactor=Redactor(["canary-secret"])), "x")
     assert report is not None

@@ -199,7 +199,7 @@ def test_logstash_writes_flat_json(capsys: pytest.CaptureFixture[str]) -> None:
 def test_a_secret_is_masked_in_messages_exceptions_and_extras(
     console: object, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """FA9, whoever logs it and however."""
+    """A secret is hidden, whoever logs it and in whichever form."""
     system = LoggingSystem(OWNER, console=console, redactor=Redactor(['can"ary-secret']))  # type: ignore[arg-type]
     system.start()
     try:
@@ -262,7 +262,7 @@ def test_asking_for_a_logger_does_not_create_it(shop: LoggingSystem) -> None:
 
 
 def test_two_applications_in_one_process_get_their_own_records(capsys: pytest.CaptureFixture[str]) -> None:
-    """FA7: levels, secrets and formats do not cross; a record of nobody goes to the first."""
+    """Levels, secrets and formats do not cross; a record of nobody goes to the first."""
     bank = LogOwner("bank")
     first = LoggingSystem(OWNER, redactor=Redactor(["shop-secret"]))
     second = LoggingSystem(bank, levels={"orders": 10}, redactor=Redactor(["bank-secret"]))

@@ -65,7 +65,7 @@ def test_a_value_becomes_what_json_can_hold() -> None:
 
 
 def test_the_secrets_of_an_environment_are_those_that_are_used_and_those_that_are_covered() -> None:
-    """FA9: a weaker source's password is still a password; ``token-ttl: 10`` is none that could be masked."""
+    """A weaker source's password is still a password; ``token-ttl: 10`` is none that could be masked."""
     environment = (
         ContextRunner(sources=[KeyProperties])
         .yaml("""{key: {url: "http://${HOST}/?key=${API_KEY}&x=1", password: yaml-canary, token-ttl: 10}}""")

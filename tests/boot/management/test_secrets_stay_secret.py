@@ -1,4 +1,4 @@
-"""FA9: a canary secret from YAML, a variable and a placeholder is nowhere to be seen."""
+"""A canary secret from YAML, a variable and a placeholder is nowhere to be seen."""
 
 from __future__ import annotations
 
@@ -100,7 +100,7 @@ async def everything(registry: EndpointRegistry) -> list[EndpointResponse]:
     return answers
 
 
-def test_fa9_no_endpoint_and_no_log_line_shows_a_secret(capsys: pytest.CaptureFixture[str]) -> None:
+def test_no_endpoint_and_no_log_line_shows_a_secret(capsys: pytest.CaptureFixture[str]) -> None:
     """With every value shown that can be shown, and a driver that puts its password into its errors."""
 
     async def story() -> list[EndpointResponse]:
@@ -117,7 +117,7 @@ def test_fa9_no_endpoint_and_no_log_line_shows_a_secret(capsys: pytest.CaptureFi
 
 
 @pytest.mark.parametrize("format", ["ecs", "logstash"])
-def test_fa9_structured_logs_show_no_secret(format: str, capsys: pytest.CaptureFixture[str]) -> None:  # noqa: A002
+def test_structured_logs_show_no_secret(format: str, capsys: pytest.CaptureFixture[str]) -> None:  # noqa: A002
     """Nor in the fields of an exception."""
     runner = RUNNER.properties({"logging.structured.format.console": format})
 
@@ -143,7 +143,7 @@ class Broken:
         raise ValueError(f"cannot use {properties.yaml.get_secret_value()}")
 
 
-def test_fa9_the_words_for_a_failure_hold_no_secret() -> None:
+def test_the_words_for_a_failure_hold_no_secret() -> None:
     """What a constructor puts into its error is masked with the rest."""
     runner = RUNNER.sources(Broken)
     words = redacted_failure(runner.fails(), runner.prepare().environment).to_text()
@@ -151,7 +151,7 @@ def test_fa9_the_words_for_a_failure_hold_no_secret() -> None:
     assert leaks(words) == []
 
 
-def test_fa9_a_refused_value_is_not_quoted_when_it_is_secret() -> None:
+def test_a_refused_value_is_not_quoted_when_it_is_secret() -> None:
     """Nor when its key is misspelt."""
     wrong = RUNNER.properties({"vault.yalm": "canary-yaml-4711"}).fails()
     assert "Did you mean: yaml" in wrong.description

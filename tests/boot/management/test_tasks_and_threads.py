@@ -9,7 +9,7 @@ from app_framework.boot.management.tasks import describe_tasks, describe_threads
 
 
 def test_a_waiting_task_shows_where_it_waits_and_none_of_its_values() -> None:
-    """From the coroutine of the task down to what it awaits; FA9 holds because locals are never read."""
+    """From the coroutine of the task down to what it awaits. Locals are never read, so no secret shows."""
 
     async def inner(secret: str) -> None:
         await asyncio.Event().wait()

@@ -171,7 +171,7 @@ def test_recovery_without_a_folder_or_an_answer_does_nothing(af: Af, folder: Pat
 
 
 def test_the_shell_is_told_what_to_do_on_standard_input(af: Af, url: str) -> None:
-    """As the tutorials do it, from `connect` to `exit`; what follows `exit` is not run (J24, J25)."""
+    """As the tutorials do it, from `connect` to `exit`; what follows `exit` is not run."""
     lines = (
         f"connect {url}\n\n# a comment\nfederated nodes\ncluster register {SECOND}\ncluster status\nexit\nnonsense\n"
     )
@@ -185,7 +185,7 @@ def test_the_shell_is_told_what_to_do_on_standard_input(af: Af, url: str) -> Non
 
 
 def test_the_shell_shows_what_the_node_and_the_client_show(af: Af, url: str, cluster: FakeCluster) -> None:
-    """`federated nodes` is `GET /api/cluster`'s nodes (JA12)."""
+    """`federated nodes` is `GET /api/cluster`'s nodes."""
     grow(cluster)
     shown = json.loads(af("shell", "--url", url, "-o", "json", "-c", "federated nodes").stdout)
     assert shown == [member.as_json() for member in cluster.members.values()]

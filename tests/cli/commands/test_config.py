@@ -46,7 +46,7 @@ def test_check_warns_about_a_variable_that_nobody_reads(af: Af, shop: Path, monk
     assert "warning: environment variable APP_ZZZZZZ" in done.stderr
 
 
-def test_fa2_check_tells_every_mistake_at_once(af: Af, folder: Path, golden: GoldenFiles) -> None:
+def test_check_tells_every_mistake_at_once(af: Af, folder: Path, golden: GoldenFiles) -> None:
     (folder / "application.yml").write_text("sever:\n  port: 80\nserver:\n  prot: 1\n  max-body-size: much\n")
     done = af("config", "check")
     assert (done.exit_code, done.stdout) == (1, "")
@@ -68,7 +68,7 @@ def test_check_tells_missing_files_together_with_mistakes_in_cubes(
 
 
 def test_show_is_the_file_that_would_say_the_same(af: Af, shop: Path, golden: GoldenFiles) -> None:
-    """Every value with its place; secrets are masked (FA9)."""
+    """Every value with its place; secrets are masked."""
     done = af("config", "show", "--only-set")
     golden("config_show.txt", done.stdout)
     assert CANARY not in done.output
@@ -87,18 +87,18 @@ def test_show_as_json_is_flat(af: Af, shop: Path) -> None:
     assert CANARY not in json.dumps(shown)
 
 
-def test_fa5_explain_shows_every_source_the_winner_first(af: Af, shop: Path, golden: GoldenFiles) -> None:
+def test_explain_shows_every_source_the_winner_first(af: Af, shop: Path, golden: GoldenFiles) -> None:
     done = af("config", "explain", "server.port", "--profile", "prod", "--server.port=0")
     golden("config_explain.txt", done.stdout)
 
 
-def test_fa9_explain_masks_a_secret(af: Af, shop: Path) -> None:
+def test_explain_masks_a_secret(af: Af, shop: Path) -> None:
     done = af("config", "explain", "info.api-token", f"--info.api-token={CANARY}")
     assert done.stdout.count("******") == 2
     assert CANARY not in done.output
 
 
-def test_fa9_a_secret_is_masked_wherever_a_placeholder_put_it(
+def test_a_secret_is_masked_wherever_a_placeholder_put_it(
     af: Af, folder: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The name of a variable need not say what it holds: its use as a password does."""
@@ -123,7 +123,7 @@ def test_a_key_that_nobody_knows_gets_a_suggestion(af: Af, shop: Path, command: 
     assert "Did you mean: server.port" in done.stderr
 
 
-def test_fa1_a_key_of_a_starter_that_is_not_installed_names_it(af: Af, folder: Path) -> None:
+def test_a_key_of_a_starter_that_is_not_installed_names_it(af: Af, folder: Path) -> None:
     done = af("config", "explain", "nats.servers")
     assert install_command("app-framework-starter-nats") in done.stderr
 

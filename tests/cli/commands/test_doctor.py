@@ -124,7 +124,7 @@ def test_a_distribution_that_is_installed_twice_is_told(tmp_path: Path) -> None:
     assert found.message == f"installed 2 times: 1 in {tmp_path / 'a'} is used, not 2 in {tmp_path / 'b'}"
 
 
-def test_fa8_a_starter_that_cannot_be_imported_is_named(tmp_path: Path) -> None:
+def test_a_starter_that_cannot_be_imported_is_named(tmp_path: Path) -> None:
     starter = distribution(tmp_path, "acme-starter")
     (tmp_path / "acme_starter-1.0.dist-info" / "entry_points.txt").write_text(ENTRY_POINTS)
     found = only(starter_findings([starter]))

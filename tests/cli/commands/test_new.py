@@ -24,7 +24,7 @@ from app_framework.cli.project import Kind, write_project
 from app_framework.cli.target import find_application
 from app_framework.testing import ContextRunner, GoldenFiles, postgres
 from app_framework.testing.nodes.real_process import wait_until
-from tests.cli.commands.test_run import DEADLINE_S, node
+from tests.cli.commands.running_node import DEADLINE_S, node
 from tests.cli.conftest import ROOT, Af
 
 Environ = Callable[..., dict[str, str]]
@@ -79,7 +79,7 @@ def test_editors_can_complete_the_file_from_the_first_minute(server: Af, folder:
 def test_without_the_starters_the_project_is_made_and_says_what_is_missing(
     af: Af, folder: Path, installed: Callable[..., Path]
 ) -> None:
-    """The section that nobody owns is named with the distribution that would own it (FA1)."""
+    """The section that nobody owns is named with the distribution that would own it."""
     installed("messaging")
     done = af("new", "corner-shop")
     assert (done.exit_code, (folder / "corner-shop" / "main.py").is_file()) == (0, True)

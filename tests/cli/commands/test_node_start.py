@@ -15,7 +15,7 @@ from app_framework.cli.commands import node, witness
 from app_framework.cli.selection import Selection
 from tests.cli.conftest import Af
 
-J6 = {
+JETTRA_CONFIG = {
     "Host": "0.0.0.0",
     "Port": 8080,
     "DataDir": "data",
@@ -132,8 +132,8 @@ def test_nodes_that_start_in_one_folder_keep_their_things_apart(
 
 
 def test_a_config_json_in_the_current_folder_is_read(af: Af, launched: list[Selection], folder: Path) -> None:
-    """Every key of J6, and one line says what became of them; our flags win."""
-    (folder / "config.json").write_text(json.dumps(J6))
+    """Every key of JettraDB's `config.json` is accepted, and one line says what became of them; our flags win."""
+    (folder / "config.json").write_text(json.dumps(JETTRA_CONFIG))
     done = af("node", "start", "--port", "0")
     assert settings(launched[0]) == {
         "cluster.enabled": "true",
@@ -216,7 +216,7 @@ def test_a_witness_runs_no_application(af: Af) -> None:
 
 @pytest.mark.slow
 def test_without_the_cluster_starter_the_launch_names_it(af: Af) -> None:
-    """The section has no owner (FA1)."""
+    """The section has no owner."""
     done = af("node", "start", "--name", "n1")
     assert done.exit_code == 1
     assert install_command("app-framework-starter-cluster") in done.stderr

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import json
 import signal
@@ -18,13 +17,11 @@ import pytest
 import xlsxwriter
 import yaml
 
-from app_framework.boot import Application, ApplicationContext
-from app_framework.cli.commands import open as open_command
-from app_framework.cli.selection import Selection
 from app_framework.testing import ContextRunner
-from tests.cli.commands.test_run import DEADLINE_S, node
+from tests.cli.commands.opened_files import opened as opened
+from tests.cli.commands.running_node import DEADLINE_S, node
 from tests.cli.conftest import Af
-from tests.database.files.test_remote_files import serving
+from tests.database.files.file_servers import serving
 
 SALES = "day;city;amount\n" + "".join(
     f"{1 + day % 28:02}.{1 + day % 12:02}.{2019 + day % 4};{('Köln', 'Ulm')[day % 2]};{day}.000,50\n"
@@ -129,37 +126,6 @@ def test_files_that_cannot_be_read_are_told_in_a_sentence(
     assert expected in said
     assert "Traceback" not in said
     assert "application.yml" not in said
-
-
-@pytest.fixture
-def opened(af: Af, installed: Callable[..., Path], monkeypatch: pytest.MonkeyPatch) -> Callable[..., str]:
-    """`af open` in this process. Its node stops when it is ready, and what it has printed is returned."""
-    installed("server")
-
-    def run(
-        selection: Selection,
-        _: Path | None,
-        *,
-        make: Callable[[], Application],
-        before_start: Callable[[ApplicationContext], object],
-    ) -> None:
-        async def start_and_stop() -> None:
-            context = make().context(selection.settings, config=selection.config)
-            context.prepare()
-            before_start(context)
-            async with context:
-                pass
-
-        asyncio.run(start_and_stop())
-
-    monkeypatch.setattr(open_command, "run_in_foreground", run)
-
-    def told(*words: str) -> str:
-        done = af("open", *words, "--no-browser", "--port", "0", catch_exceptions=False)
-        assert done.exit_code == 0, done.output
-        return done.stdout
-
-    return told
 
 
 def test_a_text_among_numbers_is_told(folder: Path, opened: Callable[..., str]) -> None:

@@ -17,8 +17,8 @@ from app_framework.security.autoconfigure import SecurityAutoConfiguration
 from app_framework.testing import ContextRunner, GoldenFiles
 from app_framework.web.autoconfigure import WebAutoConfiguration
 from tests.cli.conftest import Af
-from tests.olap.http import test_exact_decimals as decimals
-from tests.olap.http.test_routes import MODEL, ROWS
+from tests.olap.http import prices as decimals
+from tests.olap.http.shop import MODEL, ROWS
 
 AUTO = [WebAutoConfiguration, OlapAutoConfiguration, DatabaseAutoConfiguration, SecurityAutoConfiguration]
 

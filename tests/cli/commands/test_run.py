@@ -2,49 +2,21 @@
 
 from __future__ import annotations
 
-import contextlib
 import json
 import signal
-import subprocess
-import sys
-import time
 import urllib.request
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
+from tests.cli.commands.running_node import DEADLINE_S, node
 from tests.cli.conftest import Af
-
-DEADLINE_S = 300.0
-
-Running = tuple[subprocess.Popen[str], dict[str, str]]
-
-
-@contextlib.contextmanager
-def node(
-    folder: Path, environ: dict[str, str], *arguments: str, command: str = "run", python: str = sys.executable
-) -> Iterator[Running]:
-    """A node in a process of its own, once it is ready, with what its ready file says; ended in any case."""
-    file = folder / "ready.json"
-    port = ["--server.port=0"] if command == "run" else []
-    line = [python, "-m", "app_framework", command, *arguments, *port, "--ready-file", str(file)]
-    process = subprocess.Popen(line, cwd=folder, env=environ, text=True, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
-    try:
-        deadline = time.monotonic() + DEADLINE_S
-        while not file.exists():
-            assert process.poll() is None, process.communicate()[1]
-            assert time.monotonic() < deadline, "the node did not become ready"
-            time.sleep(0.02)
-        yield process, json.loads(file.read_text())
-    finally:
-        process.kill()
-        process.communicate()
 
 
 @pytest.mark.processes
 def test_a_folder_with_one_file_is_an_application(folder: Path, environ: Callable[..., dict[str, str]]) -> None:
-    """It answers, Ctrl+C stops it in order, and the ready file is gone (FA1, FA6)."""
+    """It answers, Ctrl+C stops it in order, and the ready file is gone."""
     (folder / "application.yml").write_text("app: {name: corner}\nserver: {port: 1}\n")
     with node(folder, environ("web")) as (process, facts):
         assert facts["node"] == "corner"
@@ -58,7 +30,7 @@ def test_a_folder_with_one_file_is_an_application(folder: Path, environ: Callabl
 
 
 def test_a_start_that_fails_says_why_and_leaves_with_1(af: Af, folder: Path) -> None:
-    """The place, the spelling that was meant, and no traceback (FA2)."""
+    """The place, the spelling that was meant, and no traceback."""
     (folder / "application.yml").write_text("server:\n  prot: 80\n")
     done = af("run")
     assert done.exit_code == 1

@@ -15,7 +15,7 @@ import pytest
 from app_framework.security import ClusterSecret, Credentials, PasswordHash, Token, UnauthenticatedError
 from app_framework.security.password import QUICK
 from tests.cli.conftest import Af
-from tests.olap.access.test_cube_rules import EU, MODEL, RULES, opened
+from tests.olap.access.ruled_shop import EU, MODEL, RULES, opened
 
 
 @pytest.fixture(autouse=True)

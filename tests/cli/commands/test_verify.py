@@ -18,7 +18,7 @@ from app_framework.verify.http import routes
 from app_framework.web.autoconfigure import WebAutoConfiguration
 from app_framework.web.errors import RequestTimeoutError
 from tests.cli.conftest import Af
-from tests.olap.http.test_routes import MODEL, ROWS
+from tests.olap.http.shop import MODEL, ROWS
 from tests.verify.mistakes import MISTAKES
 
 AUTO = [WebAutoConfiguration, OlapAutoConfiguration, DatabaseAutoConfiguration, SecurityAutoConfiguration]

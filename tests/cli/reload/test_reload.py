@@ -25,7 +25,7 @@ import pytest
 from app_framework.cli.reload import reloader as reload
 from app_framework.cli.reload.ports import OpenPorts
 from app_framework.cli.reload.source_files import SourceFiles
-from tests.cli.commands.test_run import DEADLINE_S
+from tests.cli.commands.running_node import DEADLINE_S
 
 MAIN = """
 from fastapi import APIRouter

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import time
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
@@ -26,67 +26,10 @@ from app_framework.errors import ServiceUnavailableError
 from app_framework.security.autoconfigure import SecurityAutoConfiguration
 from app_framework.testing import ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
+from tests.client.documents.network import Network
 from tests.documents.http.document_nodes import DocumentCluster, DocumentNode, document_nodes, until
 
 JOHN, DOE = {"Name": "John"}, {"Name": "Doe"}
-
-
-class Network(httpx.AsyncBaseTransport):
-    """A network that a test can cut.
-
-    Attributes:
-        down: URLs where nothing listens.
-        frozen: URLs where connections are accepted and nothing is answered.
-        deaf: URLs whose next answer to a write is lost, after the write was executed.
-        requests: the method, the URL and the path of each request.
-    """
-
-    def __init__(self) -> None:
-        self.down: set[str] = set()
-        self.frozen: set[str] = set()
-        self.deaf: set[str] = set()
-        self.requests: list[tuple[str, str, str]] = []
-        self._real = httpx.AsyncHTTPTransport()
-
-    async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
-        url = f"{request.url.scheme}://{request.url.netloc.decode()}"
-        self.requests.append((request.method, url, request.url.path))
-        if url in self.down:
-            raise httpx.ConnectError("[Errno 111] Connection refused", request=request)
-        if url in self.frozen:
-            await asyncio.Event().wait()
-        answer = await self._real.handle_async_request(request)
-        if request.url.path.endswith("/changes"):
-            stream = self._until_down(url, answer)
-            return httpx.Response(answer.status_code, headers=answer.headers, content=stream)
-        if url in self.deaf and request.method == "POST":
-            self.deaf.discard(url)
-            await answer.aread()
-            await answer.aclose()
-            raise httpx.ReadError("connection reset", request=request)
-        return answer
-
-    async def _until_down(self, url: str, answer: httpx.Response) -> AsyncIterator[bytes]:
-        """Yield a stream until its node is down."""
-        chunks = aiter(answer.stream)  # type: ignore[arg-type]
-        waiting = asyncio.ensure_future(anext(chunks))
-        try:
-            while url not in self.down:
-                if (await asyncio.wait({waiting}, timeout=0.02))[0]:
-                    yield waiting.result()
-                    waiting = asyncio.ensure_future(anext(chunks))
-            raise httpx.ReadError("connection reset")
-        finally:
-            waiting.cancel()
-            await asyncio.wait({waiting})
-            await answer.aclose()
-
-    async def aclose(self) -> None:
-        await self._real.aclose()
-
-    def users(self) -> list[str]:
-        """Return the URLs of the requests for documents."""
-        return [url for _, url, path in self.requests if "/docs" in path]
 
 
 @pytest.fixture(scope="module")

@@ -20,7 +20,7 @@ from app_framework.messaging.nats_bus import NatsBus
 from app_framework.messaging.server import NatsServer
 from app_framework.messaging.server_binary import find_binary
 from app_framework.messaging.server_config import NatsServerSettings
-from tests.acceptance.test_lost_state import DAMAGES, damage
+from tests.acceptance.damaged_state import DAMAGES, damage
 from tests.cluster.nodes import World, world
 from tests.tables.hive import simulate
 

@@ -13,7 +13,7 @@ from app_framework.cluster.identity import NodeIdentity, OwnServer
 from app_framework.cluster.store.snapshot import Snapshot
 from app_framework.messaging.server_binary import find_binary
 from app_framework.testing.virtual_time import until
-from tests.acceptance.test_lost_state import DAMAGES, damage
+from tests.acceptance.damaged_state import DAMAGES, damage
 from tests.cluster.stores import DEADLINE_S, formed, settled
 
 

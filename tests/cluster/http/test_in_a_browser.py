@@ -42,7 +42,7 @@ def page(chromium: Browser, cluster: FakeCluster, complaints: list[str]) -> Iter
 
 
 def test_the_page_follows_the_cluster_by_itself(page: Page, cluster: FakeCluster, complaints: list[str]) -> None:
-    """Members, term and words change without a click, and what a person types stays (JA12)."""
+    """Members, term and words change without a click, and what a person types stays."""
     page.get_by_label("URL of the running node").fill("http://half")
     second = cluster.running["node2"]
     cluster.change(cluster.document(second, "FOLLOWER"), "cluster_register", "node2 was registered")
@@ -56,7 +56,7 @@ def test_the_page_follows_the_cluster_by_itself(page: Page, cluster: FakeCluster
 
 
 def test_a_node_is_added_and_removed(page: Page, cluster: FakeCluster, complaints: list[str]) -> None:
-    """As RavenDB's walk-through does it; the removal asks before it is done (R16)."""
+    """As RavenDB's walk-through does it; the removal asks before it is done."""
     page.get_by_label("URL of the running node").fill(SECOND)
     page.get_by_role("button", name="Add node").click()
     expect(page.get_by_text("node2 has joined the cluster.")).to_be_visible()

@@ -36,7 +36,7 @@ def shown(node: Node) -> dict[str, str]:
 
 
 def test_the_page_shows_state_term_leader_and_members(three: list[Node]) -> None:
-    """Every node shows the same members, and its own state (JA12, J27)."""
+    """Every node shows the same members, and its own state."""
     facts = shown(three[1])
     assert (facts["state"], facts["leader"], facts["term"], facts["tolerates"]) == ("Follower", "node1", "1", "1")
     assert facts["verdict"] == "All 3 nodes are active. node1 leads in term 1. The cluster tolerates one node failure."

@@ -41,7 +41,7 @@ def three(cluster: FakeCluster, nodes: list[Node]) -> list[Node]:
 
 
 def test_three_nodes_are_registered_as_curl_does_it(nodes: list[Node]) -> None:
-    """The same documents on all nodes, also as a collection, and one leader (JA1, JA2)."""
+    """The same documents on all nodes, also as a collection, and one leader."""
     form = {"Content-Type": "application/x-www-form-urlencoded"}
     for url in URLS[1:]:
         answer = nodes[0].http.post("/api/cluster/register", content=f'{{"url": "{url}"}}', headers=form)
@@ -55,14 +55,14 @@ def test_three_nodes_are_registered_as_curl_does_it(nodes: list[Node]) -> None:
 
 
 def test_registering_twice_changes_nothing(three: list[Node]) -> None:
-    """Whoever is unsure may repeat it (JA11)."""
+    """Whoever is unsure may repeat it."""
     before = three[0].http.get("/api/cluster").json()
     assert three[0].http.post("/api/cluster/register", json={"url": "127.0.0.1:8081/"}).status_code == 200
     assert three[0].http.get("/api/cluster").json() == before
 
 
 def test_a_follower_forwards_unless_it_is_told_not_to(three: list[Node]) -> None:
-    """The refusal names the leader, the node and the epoch, and nothing was applied (JA3)."""
+    """The refusal names the leader, the node and the epoch, and nothing was applied."""
     refused = three[1].http.post("/api/cluster/deregister", json={"url": URLS[2]}, headers={"X-No-Forward": "1"})
     problem = refused.json()
     assert (refused.status_code, problem["code"], problem["leader"]) == (503, "NOT_LEADER", URLS[0])
@@ -100,7 +100,7 @@ def test_a_node_is_stopped_by_id_and_by_url(three: list[Node], node: str) -> Non
 def test_what_cannot_be_done_is_said(
     unchanged: list[Node], door: str, body: str, status: int, field: str | None, detail: str
 ) -> None:
-    """Where in the body, and what to do (JA13)."""
+    """Where in the body, and what to do."""
     answer = unchanged[0].http.post(f"/api/cluster/{door}", content=body)
     problem = answer.json()
     assert (answer.status_code, problem["errors"][0]["field"]) == (status, field)
@@ -109,7 +109,7 @@ def test_what_cannot_be_done_is_said(
 
 
 def test_without_a_majority_nothing_is_changed(cluster: FakeCluster, three: list[Node]) -> None:
-    """The node says so at once, in its view and to who wants a change (JA5)."""
+    """The node says so at once, in its view and to who wants a change."""
     cluster.kill("node2")
     cluster.kill("node3")
     view = three[0].http.get("/api/cluster").json()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Mapping
 from pathlib import Path
 
 import pytest
@@ -23,21 +23,10 @@ from app_framework.cluster.identity import NodeFolder
 from app_framework.cluster.membership.agent import ClusterAgent
 from app_framework.cluster.membership.session import ClusterSession
 from app_framework.cluster.state.election_state import NodeStopped, Tick
-from app_framework.testing.virtual_time import LoopClock, run_virtually
-from tests.cluster.nodes import MemoryPeers, World, refused, world
+from app_framework.testing.virtual_time import LoopClock
+from tests.cluster.membership.scenario import run
+from tests.cluster.nodes import MemoryPeers, World, refused
 from tests.examples import sample
-
-Scenario = Callable[[World], Awaitable[None]]
-
-
-def run(folder: Path, scenario: Scenario, seed: int = 0) -> None:
-    """Let a scenario happen in a world of its own."""
-
-    async def within() -> None:
-        async with world(folder, seed) as nodes:
-            await scenario(nodes)
-
-    run_virtually(within)
 
 
 def kinds(session: ClusterSession) -> list[str]:
@@ -45,8 +34,8 @@ def kinds(session: ClusterSession) -> list[str]:
     return [each.kind for each in session.registry.servers] if session.registry else []
 
 
-def test_ja1_a_node_without_peers_founds_its_cluster_and_leads_at_once(tmp_path: Path) -> None:
-    """LEADER, term 1, one document, tag ? until the first operation (J9, J19, R12, R15)."""
+def test_a_node_without_peers_founds_its_cluster_and_leads_at_once(tmp_path: Path) -> None:
+    """LEADER, term 1, one document, tag ? until the first operation."""
 
     async def scenario(nodes: World) -> None:
         view = (await nodes.start("a")).view()
@@ -59,7 +48,7 @@ def test_ja1_a_node_without_peers_founds_its_cluster_and_leads_at_once(tmp_path:
 
 
 def test_a_node_gets_its_tag_with_the_first_content_of_its_cluster(tmp_path: Path) -> None:
-    """R15: another package stores something. From then on the cluster is not dropped to join another one."""
+    """Another package stores something. From then on the cluster is not dropped to join another one."""
 
     async def scenario(nodes: World) -> None:
         a = await nodes.start("a")
@@ -72,8 +61,8 @@ def test_a_node_gets_its_tag_with_the_first_content_of_its_cluster(tmp_path: Pat
     run(tmp_path, scenario)
 
 
-def test_ja2_three_nodes_show_the_same_documents_and_one_leader(tmp_path: Path) -> None:
-    """Joined by peers: the third machine moves the decisions to voters, and one of them may die (J20, J21)."""
+def test_three_nodes_show_the_same_documents_and_one_leader(tmp_path: Path) -> None:
+    """Joined by peers: the third machine moves the decisions to voters, and one of them may die."""
 
     async def scenario(nodes: World) -> None:
         await nodes.trio()
@@ -85,8 +74,8 @@ def test_ja2_three_nodes_show_the_same_documents_and_one_leader(tmp_path: Path) 
     run(tmp_path, scenario)
 
 
-def test_ja2_nodes_that_run_alone_are_registered_by_url(tmp_path: Path) -> None:
-    """J17, J18: a node that founded a cluster of its own drops that to join, one that waits joins too."""
+def test_nodes_that_run_alone_are_registered_by_url(tmp_path: Path) -> None:
+    """A node that founded a cluster of its own drops that to join, one that waits joins too."""
 
     async def scenario(nodes: World) -> None:
         await nodes.start("a")
@@ -101,8 +90,8 @@ def test_ja2_nodes_that_run_alone_are_registered_by_url(tmp_path: Path) -> None:
     run(tmp_path, scenario)
 
 
-def test_ja3_a_follower_forwards_to_the_leader_or_names_it(tmp_path: Path) -> None:
-    """J13: only the leader decides, any node can be asked."""
+def test_a_follower_forwards_to_the_leader_or_names_it(tmp_path: Path) -> None:
+    """Only the leader decides, any node can be asked."""
 
     async def scenario(nodes: World) -> None:
         await nodes.trio()
@@ -119,8 +108,8 @@ def test_ja3_a_follower_forwards_to_the_leader_or_names_it(tmp_path: Path) -> No
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(5))
-def test_ja4_a_killed_leader_is_followed_by_exactly_one_in_a_later_term(tmp_path: Path, seed: int) -> None:
-    """And comes back as a follower, with what was decided meanwhile (J15, J16)."""
+def test_a_killed_leader_is_followed_by_exactly_one_in_a_later_term(tmp_path: Path, seed: int) -> None:
+    """And comes back as a follower, with what was decided meanwhile."""
 
     async def scenario(nodes: World) -> None:
         await nodes.trio()
@@ -139,8 +128,8 @@ def test_ja4_a_killed_leader_is_followed_by_exactly_one_in_a_later_term(tmp_path
     run(tmp_path, scenario, seed)
 
 
-def test_ja5_without_a_majority_nothing_is_decided_and_it_goes_on_by_itself(tmp_path: Path) -> None:
-    """NO_QUORUM in words, and back when one node is back (R20, R23, R73)."""
+def test_without_a_majority_nothing_is_decided_and_it_goes_on_by_itself(tmp_path: Path) -> None:
+    """NO_QUORUM in words, and back when one node is back."""
 
     async def scenario(nodes: World) -> None:
         await nodes.trio()
@@ -157,7 +146,7 @@ def test_ja5_without_a_majority_nothing_is_decided_and_it_goes_on_by_itself(tmp_
     run(tmp_path, scenario)
 
 
-def test_ja6_the_minority_side_with_the_old_leader_decides_nothing(tmp_path: Path) -> None:
+def test_the_minority_side_with_the_old_leader_decides_nothing(tmp_path: Path) -> None:
     """After the split has healed all show the same, and nothing of the minority is there."""
 
     async def scenario(nodes: World) -> None:
@@ -176,8 +165,8 @@ def test_ja6_the_minority_side_with_the_old_leader_decides_nothing(tmp_path: Pat
     run(tmp_path, scenario)
 
 
-def test_ja7_a_deregistered_node_is_passive_and_the_others_go_on(tmp_path: Path) -> None:
-    """J22: gone everywhere, its operations refused, and the rest keeps a witness beside the leader."""
+def test_a_deregistered_node_is_passive_and_the_others_go_on(tmp_path: Path) -> None:
+    """Gone everywhere, its operations refused, and the rest keeps a witness beside the leader."""
 
     async def scenario(nodes: World) -> None:
         await nodes.trio()
@@ -197,7 +186,7 @@ def test_ja7_a_deregistered_node_is_passive_and_the_others_go_on(tmp_path: Path)
     run(tmp_path, scenario)
 
 
-def test_ja7_the_leader_itself_can_be_deregistered(tmp_path: Path) -> None:
+def test_the_leader_itself_can_be_deregistered(tmp_path: Path) -> None:
     """It gives the lead to another voter in the same write."""
 
     async def scenario(nodes: World) -> None:
@@ -211,7 +200,7 @@ def test_ja7_the_leader_itself_can_be_deregistered(tmp_path: Path) -> None:
     run(tmp_path, scenario)
 
 
-def test_ja7_a_deregistered_node_can_be_registered_again(tmp_path: Path) -> None:
+def test_a_deregistered_node_can_be_registered_again(tmp_path: Path) -> None:
     """With a new tag."""
 
     async def scenario(nodes: World) -> None:
@@ -225,8 +214,8 @@ def test_ja7_a_deregistered_node_can_be_registered_again(tmp_path: Path) -> None
     run(tmp_path, scenario)
 
 
-def test_ja8_a_node_is_stopped_by_url_and_by_id(tmp_path: Path) -> None:
-    """J23: it gets the signal, it is INACTIVE everywhere, it stays a member; an unknown one is refused."""
+def test_a_node_is_stopped_by_url_and_by_id(tmp_path: Path) -> None:
+    """It gets the signal, it is INACTIVE everywhere, it stays a member; an unknown one is refused."""
 
     async def scenario(nodes: World) -> None:
         await nodes.trio()
@@ -240,7 +229,7 @@ def test_ja8_a_node_is_stopped_by_url_and_by_id(tmp_path: Path) -> None:
     run(tmp_path, scenario)
 
 
-def test_ja9_all_are_killed_and_come_back_with_members_and_a_later_term(tmp_path: Path) -> None:
+def test_all_are_killed_and_come_back_with_members_and_a_later_term(tmp_path: Path) -> None:
     """The voters' store is what the servers kept; here it is the process's."""
 
     async def scenario(nodes: World) -> None:
@@ -254,7 +243,7 @@ def test_ja9_all_are_killed_and_come_back_with_members_and_a_later_term(tmp_path
     run(tmp_path, scenario)
 
 
-def test_ja9_a_lone_node_and_a_pair_come_back_from_their_folders(tmp_path: Path) -> None:
+def test_a_lone_node_and_a_pair_come_back_from_their_folders(tmp_path: Path) -> None:
     """The founder's SQLite is the truth of two; the term never goes back."""
 
     async def scenario(nodes: World) -> None:
@@ -273,7 +262,7 @@ def test_ja9_a_lone_node_and_a_pair_come_back_from_their_folders(tmp_path: Path)
     run(tmp_path, scenario)
 
 
-def test_ja11_the_same_node_registered_twice_and_two_at_once(tmp_path: Path) -> None:
+def test_the_same_node_registered_twice_and_two_at_once(tmp_path: Path) -> None:
     """One document each."""
 
     async def scenario(nodes: World) -> None:
@@ -289,7 +278,7 @@ def test_ja11_the_same_node_registered_twice_and_two_at_once(tmp_path: Path) -> 
     run(tmp_path, scenario)
 
 
-def test_j14_every_command_is_an_entry_and_every_node_reads_the_decisions(tmp_path: Path) -> None:
+def test_every_command_is_an_entry_and_every_node_reads_the_decisions(tmp_path: Path) -> None:
     """With type, who decided, in which term, and why."""
 
     async def scenario(nodes: World) -> None:
@@ -302,7 +291,7 @@ def test_j14_every_command_is_an_entry_and_every_node_reads_the_decisions(tmp_pa
     run(tmp_path, scenario)
 
 
-def test_qa9_the_same_name_twice_is_refused_and_the_cluster_unchanged(tmp_path: Path) -> None:
+def test_the_same_name_twice_is_refused_and_the_cluster_unchanged(tmp_path: Path) -> None:
     """The second one does not start."""
 
     async def scenario(nodes: World) -> None:
@@ -321,7 +310,7 @@ def test_qa9_the_same_name_twice_is_refused_and_the_cluster_unchanged(tmp_path: 
     run(tmp_path, scenario)
 
 
-def test_sa9_a_node_that_wants_another_cluster_is_refused(tmp_path: Path) -> None:
+def test_a_node_that_wants_another_cluster_is_refused(tmp_path: Path) -> None:
     """It is told both names and what to correct."""
 
     async def scenario(nodes: World) -> None:
@@ -407,7 +396,7 @@ def test_a_peer_that_never_answers_does_not_hold_up_the_start_for_ever(tmp_path:
 
 @pytest.mark.slow
 def test_watchers_never_vote_and_later_nodes_watch_until_they_are_needed(tmp_path: Path) -> None:
-    """One, three or five vote; four nodes have three voters (R72, R74, R75)."""
+    """One, three or five vote; four nodes have three voters."""
 
     async def scenario(nodes: World) -> None:
         await nodes.trio()

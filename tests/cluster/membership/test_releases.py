@@ -16,7 +16,7 @@ from app_framework.cluster.membership.heartbeat import Heartbeat
 from app_framework.cluster.membership.releases import BEFORE, HEADER, MemberReleases
 from app_framework.cluster.node import ClusterNode
 from app_framework.messaging.bus import Message
-from tests.cluster.membership.test_membership import run
+from tests.cluster.membership.scenario import run
 from tests.cluster.nodes import World
 
 FIELDS_OF_THE_FIRST_RELEASE = {

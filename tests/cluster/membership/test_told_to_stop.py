@@ -1,16 +1,16 @@
-"""J23: a node that is told to stop has left, whoever it is, until it is back."""
+"""A node that is told to stop has left, whoever it is, until it is back."""
 
 from __future__ import annotations
 
 import asyncio
 from pathlib import Path
 
-from tests.cluster.membership.test_membership import run
+from tests.cluster.membership.scenario import run
 from tests.cluster.nodes import World
 
 
-def test_ja8_a_leader_that_is_told_to_stop_has_left(tmp_path: Path) -> None:
-    """AA6: `stop` is a leave, of whoever leads as well: nobody waits for it, until it is back."""
+def test_a_leader_that_is_told_to_stop_has_left(tmp_path: Path) -> None:
+    """`stop` is a leave, of whoever leads as well: nobody waits for it, until it is back."""
 
     async def scenario(nodes: World) -> None:
         await nodes.trio()

@@ -143,7 +143,7 @@ def test_a_leader_that_sees_another_one_steps_down_at_once() -> None:
 
 
 def test_a_node_that_is_no_member_is_passive_and_stays_so() -> None:
-    """JA7: it does not vote any more."""
+    """It does not vote any more."""
     state, told = step(leading(), RegistryRead(5, "c", "pc", 0, None, member=False), 113.0)
     assert (state.state, [type(each) for each in told]) == ("PASSIVE", [StopLeading])
     assert step(state, Tick(), 200.0)[1] == ()
@@ -169,14 +169,14 @@ class Document:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", sample(15, range(60)))
-def test_ja4_whoever_is_paused_or_cut_off_there_is_one_leader_per_term_and_one_in_the_end(seed: int) -> None:
+def test_whoever_is_paused_or_cut_off_there_is_one_leader_per_term_and_one_in_the_end(seed: int) -> None:
     """Late messages, lost writes, pauses and splits: a term has one leader, and a calm minute has one too."""
     simulate(seed)
 
 
 @pytest.mark.soak
 @pytest.mark.parametrize("thousand", range(3))
-def test_ja4_the_same_for_thousands_of_seeds(thousand: int, choose_seeds) -> None:
+def test_the_same_for_thousands_of_seeds(thousand: int, choose_seeds) -> None:
     """Where one fails, its seed is in the trace."""
     for seed in choose_seeds(1000 * thousand, 1000 * (thousand + 1)):
         simulate(seed)

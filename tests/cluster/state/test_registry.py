@@ -26,8 +26,8 @@ def registered(registry: Registry, node: str, *, op_id: str | None = None, uid: 
     return registry.after(Command(op_id or f"register-{node}", "cluster_register", args))
 
 
-def test_ja1_a_founder_is_the_leader_in_term_one_and_its_own_first_document() -> None:
-    """State, role and status of a cluster of one, and the tag that it has before its first operation (R15)."""
+def test_a_founder_is_the_leader_in_term_one_and_its_own_first_document() -> None:
+    """State, role and status of a cluster of one, and the tag that it has before its first operation."""
     (document,) = founded().documents()
     assert document.as_json() == {
         "_id": "node1",
@@ -40,15 +40,15 @@ def test_ja1_a_founder_is_the_leader_in_term_one_and_its_own_first_document() ->
     }
 
 
-def test_r15_the_first_operation_gives_tags_to_all_and_later_nodes_get_the_next() -> None:
-    """Tags supplement URLs; one that was given is never given again (R17)."""
+def test_the_first_operation_gives_tags_to_all_and_later_nodes_get_the_next() -> None:
+    """Tags supplement URLs; one that was given is never given again."""
     registry = registered(registered(founded(), "node2"), "node3")
     assert [each.tag for each in registry.documents()] == ["A", "B", "C"]
     without = registry.after(Command("x", "cluster_deregister", {"node": "node3"}))
     assert registered(without, "node4").existing("node4").tag == "D"
 
 
-def test_ja11_registering_twice_changes_nothing_and_one_operation_is_applied_once() -> None:
+def test_registering_twice_changes_nothing_and_one_operation_is_applied_once() -> None:
     """Idempotent by node and by operation."""
     once = registered(founded(), "node2")
     again = registered(once, "node2", op_id="another")
@@ -56,7 +56,7 @@ def test_ja11_registering_twice_changes_nothing_and_one_operation_is_applied_onc
     assert registered(once, "node2") == once
 
 
-def test_qa9_a_second_node_of_the_same_name_is_refused_and_told_who_has_it() -> None:
+def test_a_second_node_of_the_same_name_is_refused_and_told_who_has_it() -> None:
     """The folder's uid tells two nodes of one name apart."""
     with pytest.raises(NodeNameInUseError, match=r"the name belongs to the member at http://node2:8085"):
         registered(registered(founded(), "node2"), "node2", op_id="x", uid="somebody else")
@@ -69,7 +69,7 @@ def test_a_node_with_the_url_of_an_active_member_is_refused() -> None:
         founded().after(Command("x", "cluster_register", args))
 
 
-def test_j23_a_node_is_stopped_by_url_and_by_id_and_an_unknown_one_is_refused() -> None:
+def test_a_node_is_stopped_by_url_and_by_id_and_an_unknown_one_is_refused() -> None:
     """INACTIVE at once; the error names the members."""
     registry = registered(founded(), "node2")
     for name in ("node2", "http://node2:8085", "http://node2:8085/"):
@@ -78,7 +78,7 @@ def test_j23_a_node_is_stopped_by_url_and_by_id_and_an_unknown_one_is_refused() 
         registry.after(Command("x", "cluster_stop", {"node": "node9"}))
 
 
-def test_j22_a_deregistered_node_is_gone_and_the_epoch_moves_on() -> None:
+def test_a_deregistered_node_is_gone_and_the_epoch_moves_on() -> None:
     """Every change of the members is a new routing epoch."""
     registry = registered(founded(), "node2")
     gone = registry.after(Command("x", "cluster_deregister", {"node": "http://node2:8085"}))
@@ -87,7 +87,7 @@ def test_j22_a_deregistered_node_is_gone_and_the_epoch_moves_on() -> None:
 
 
 def test_a_new_leader_has_a_later_term_and_is_the_only_one() -> None:
-    """Exactly one role LEADER (JA2)."""
+    """Exactly one role LEADER."""
     registry = registered(founded(), "node2").led_by("node2", "p2")
     assert registry.term == 2
     assert [each.role for each in registry.documents()] == ["FOLLOWER", "LEADER"]

@@ -166,7 +166,7 @@ def test_a_node_that_is_down_keeps_its_vote_and_stops_every_change() -> None:
     assert [each.id for each in wanted_voters(servers.registry)] == ["a", "b", "c"]
 
 
-def test_ja7_when_one_of_three_is_deregistered_a_witness_takes_its_place_first() -> None:
+def test_when_one_of_three_is_deregistered_a_witness_takes_its_place_first() -> None:
     """Also when it is dead: the majority of the two others decides."""
     for dead in (False, True):
         servers = Servers(cluster("a", "b", "c"))
@@ -216,7 +216,7 @@ def test_a_server_whose_node_went_away_before_it_ran_is_forgotten() -> None:
 
 
 @pytest.mark.parametrize(("nodes", "votes"), [(1, 1), (2, 2), (3, 3), (4, 3), (5, 5), (6, 5), (9, 5)])
-def test_r72_r75_one_three_or_five_vote(nodes: int, votes: int) -> None:
+def test_one_three_or_five_vote(nodes: int, votes: int) -> None:
     """And two, with a witness beside one of them."""
     names = "abcdefghi"[:nodes]
     assert len(wanted_voters(cluster(*names))) == votes

@@ -11,7 +11,7 @@ import pytest
 from app_framework._internal.files.disk import size_of
 from app_framework.database import Database, DatabaseLimits, Insert
 from app_framework.database.commits import checkpoints, commit_queue
-from tests.database.commits.test_quick_commits import KEYED
+from tests.database.commits.keyed_rows import KEYED
 
 
 def test_a_checkpoint_follows_a_number_of_transactions(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import resource
 from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -13,21 +11,9 @@ from app_framework.database import Database, DatabaseLimits, EngineError, Insert
 from app_framework.database.engine.duckdb import Engine
 from app_framework.database.errors import DiskFullError
 from app_framework.errors import ServiceUnavailableError
+from tests.database.commits.full_disk import ROOM, full_disk
 
 TABLES = [Table("sales", columns={"id": "bigint", "note": "text"})]
-ROOM = 1_000_000
-"""Bytes that one file may have while the disk is full."""
-
-
-@contextmanager
-def full_disk(room: int = ROOM) -> Iterator[None]:
-    """Let no file of this process grow beyond `room`: the engine hears what it hears from a full disk."""
-    before = resource.getrlimit(resource.RLIMIT_FSIZE)
-    resource.setrlimit(resource.RLIMIT_FSIZE, (room, before[1]))
-    try:
-        yield
-    finally:
-        resource.setrlimit(resource.RLIMIT_FSIZE, before)
 
 
 def rows(count: int) -> list[dict[str, object]]:

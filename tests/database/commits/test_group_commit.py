@@ -14,8 +14,8 @@ from app_framework.database.engine.duckdb import Cursor
 from app_framework.database.errors import DiskFullError
 from app_framework.database.versions.receipt import Receipt
 from app_framework.olap import delete_where
-from tests.database.commits.test_full_disk import full_disk
-from tests.database.commits.test_quick_commits import KEYED, rows_at
+from tests.database.commits.full_disk import full_disk
+from tests.database.commits.keyed_rows import KEYED, rows_at
 
 EVENTS = Table("events", columns={"at": "timestamp_ns"})
 

@@ -25,10 +25,9 @@ from app_framework.database.engine.duckdb import Cursor
 from app_framework.database.errors import BranchConflictError
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.values import ValueRefusedError, column_reader, value_reader
-from app_framework.database.versions.history import DataView
+from tests.database.commits.keyed_rows import KEYED, rows_at
 from tests.examples import examples
 
-KEYED = Table("keyed", columns={"id": "bigint", "x": "text"}, key=["id"])
 PLAIN = Table("plain", columns={"n": "int", "x": "text"})
 KEPT = 3
 
@@ -82,18 +81,6 @@ def test_a_row_is_stored_alike_alone_and_among_others() -> None:
         for rows in ([row], [row, row], iter([row])):
             database.commit([Insert("t", rows)])
         assert database.query("SELECT count(*), count(DISTINCT t::text) FROM t") == [(4, 1)]
-
-
-def rows_at(database: Database, version: int | None, table: str, branch: str = "master") -> list[tuple[object, ...]]:
-    """Return the rows of a table, sorted."""
-
-    def job(cursor: Cursor) -> list[tuple[object, ...]]:
-        def read(view: DataView) -> list[tuple[object, ...]]:
-            return cursor.rows(f"SELECT * FROM {view.sources.get(table, table)} AS t ORDER BY ALL")
-
-        return database.read(cursor, read, version, branch)
-
-    return database.submit_job(job).result()
 
 
 STEPS = st.lists(

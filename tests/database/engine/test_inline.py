@@ -21,7 +21,7 @@ def database() -> Database:
 
 
 def test_every_job_runs_in_the_thread_that_asks(database: Database) -> None:
-    """AA12: nothing happens beside a test that runs in virtual time."""
+    """Nothing happens beside a test that runs in virtual time."""
     before = {*threading.enumerate()}
     with database:
         database.commit([Insert("t", [{"x": 1}])])

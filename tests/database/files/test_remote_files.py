@@ -4,24 +4,17 @@ from __future__ import annotations
 
 import base64
 import gzip
-import os
-import subprocess
-import sys
-import threading
-import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
 from functools import partial
-from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
+from http.server import SimpleHTTPRequestHandler
 from pathlib import Path
 
 import duckdb
-import httpx
 import pytest
 
 from app_framework.database import Database, Insert, ModelError, Source, Table
 from app_framework.database.files.settings import FileSettings
-from tests.acceptance.trouble import free_port
+from tests.database.files.file_servers import bucket as bucket, files as files, serving
 
 
 def rows(address: str, folder: Path, **source: str) -> list[object]:
@@ -30,33 +23,9 @@ def rows(address: str, folder: Path, **source: str) -> list[object]:
         return sorted(database.query("FROM sales"))
 
 
-@pytest.fixture
-def files(tmp_path: Path) -> Path:
-    folder = tmp_path / "files"
-    for region, content in {"EU": "id,city\n1,Graz\n", "US": "id,city\n2,Reno\n"}.items():
-        (folder / "sales" / f"region={region}").mkdir(parents=True)
-        (folder / "sales" / f"region={region}" / "a.csv").write_text(content)
-    (folder / "sales" / "all.csv.gz").write_bytes(gzip.compress(b"id,city\n3,Linz\n"))
-    return folder
-
-
 class _Quiet(SimpleHTTPRequestHandler):
     def log_message(self, format: str, *args: object) -> None:  # noqa: A002
         """Say nothing."""
-
-
-@contextmanager
-def serving(handler: Callable[..., SimpleHTTPRequestHandler]) -> Iterator[str]:
-    """Run a web server, and yield its address."""
-    server = ThreadingHTTPServer(("127.0.0.1", 0), handler)
-    thread = threading.Thread(target=server.serve_forever)
-    thread.start()
-    try:
-        yield f"http://127.0.0.1:{server.server_port}"
-    finally:
-        server.shutdown()
-        server.server_close()
-        thread.join()
 
 
 @pytest.fixture
@@ -163,40 +132,6 @@ def test_an_invalid_address_is_explained_without_its_secrets(address: str, reaso
         rows(address, tmp_path)
     assert reason in str(refused.value)
     assert "secret" not in str(refused.value)
-
-
-@pytest.fixture
-def bucket(files: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
-    """A bucket called sales behind the protocol of S3."""
-    port = free_port()
-    command = [
-        str(Path(sys.executable).with_name("rclone")),
-        "serve",
-        "s3",
-        "--auth-key",
-        "key,secret",
-        "--addr",
-        f"127.0.0.1:{port}",
-        str(files),
-    ]
-    server = subprocess.Popen(command, env={**os.environ, "RCLONE_CONFIG": os.devnull}, stderr=subprocess.DEVNULL)
-    deadline = time.monotonic() + 30
-    while time.monotonic() < deadline:
-        try:
-            httpx.get(f"http://127.0.0.1:{port}/")
-            break
-        except httpx.TransportError:
-            time.sleep(0.05)
-    for name, value in {
-        "AWS_ACCESS_KEY_ID": "key",
-        "AWS_SECRET_ACCESS_KEY": "secret",
-        "AWS_EC2_METADATA_DISABLED": "true",
-        "AWS_CONFIG_FILE": os.devnull,
-    }.items():
-        monkeypatch.setenv(name, value)
-    yield f"?region=eu-west-1&scheme=http&endpoint_override=127.0.0.1:{port}"
-    server.terminate()
-    server.wait()
 
 
 @pytest.mark.slow

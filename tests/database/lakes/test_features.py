@@ -10,7 +10,7 @@ import pytest
 from pyarrow import parquet
 
 from app_framework.database import Database, ModelError, Source, Table
-from tests.database.lakes.test_lakes import Iceberg, assert_equal, configure, load, make_rows
+from tests.database.lakes.lake_tables import Iceberg, assert_equal, configure, load, make_rows
 
 
 def add_delete_file(lake: Iceberg, rows: pa.Table, **more: object) -> None:

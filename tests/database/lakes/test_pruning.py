@@ -15,7 +15,7 @@ import pyarrow as pa
 import pytest
 
 from app_framework.database import Database, ModelError, Source, Table
-from tests.database.lakes.test_lakes import Delta, Iceberg, Lake, configure, lake, load, make_rows, wait_for  # noqa: F401
+from tests.database.lakes.lake_tables import Delta, Iceberg, Lake, configure, lake, load, make_rows, wait_for  # noqa: F401
 from tests.examples import sample
 
 MOMENTS = [datetime(2025, 3, 30, tzinfo=UTC) + timedelta(microseconds=n) for n in (-1, 0, 400, 900, 3_600_000_000)]

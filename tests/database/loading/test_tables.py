@@ -126,7 +126,7 @@ def test_a_file_of_another_user_is_named(tmp_path: Path, kind: str, monkeypatch:
 
 
 def test_every_problem_of_the_tables_is_told_at_once(tmp_path: Path) -> None:
-    """A missing file, an unreadable one, an unknown type, unknown columns and a table without anything (FA2)."""
+    """A missing file, an unreadable one, an unknown type, unknown columns and a table without anything."""
     good = write(tmp_path / "good.csv", "id,name\n1,x\n")
     broken = write(tmp_path / "broken.parquet", "this is not parquet")
     found = problems(

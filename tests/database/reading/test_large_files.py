@@ -20,7 +20,7 @@ from app_framework.database.files.settings import FileSettings
 from app_framework.database.files.source_file import SourceFile
 from app_framework.database.parsing import json_lines, prepared_file
 from app_framework.database.reading.file_table import FileReader
-from tests._internal.text.test_progress import Terminal
+from tests._internal.text.terminal import Terminal
 from tests.examples import sample
 
 LIMITS = DatabaseLimits(memory_limit=500_000_000)

@@ -14,7 +14,6 @@ from app_framework.database import (
     BranchExistsError,
     Condition,
     Database,
-    DatabaseLimits,
     Delete,
     Insert,
     InvalidRowsError,
@@ -23,28 +22,8 @@ from app_framework.database import (
     Table,
     VersionGoneError,
 )
-from app_framework.database.engine.duckdb import Cursor
-from app_framework.database.versions.history import DataView
+from tests.database.versions.stock import LOG, STOCK, opened, rows
 from tests.examples import examples
-
-STOCK = Table("stock", columns={"item": "text", "n": "int"}, key="item")
-LOG = Table("log", columns={"n": "int"})
-Rows = list[tuple[object, ...]]
-
-
-def opened(path: str | Path = ":memory:", *, keep: int = 10, branches: int = 16) -> Database:
-    limits = DatabaseLimits(versions_kept=keep, branches_max=branches)
-    return Database.open(path, tables=[STOCK, LOG], limits=limits)
-
-
-def rows(database: Database, branch: str = "master", table: str = "stock", version: int | None = None) -> Rows:
-    def job(cursor: Cursor) -> Rows:
-        def read(view: DataView) -> Rows:
-            return cursor.rows(f"SELECT * FROM {view.sources.get(table, table)} AS t ORDER BY ALL")
-
-        return database.read(cursor, read, version, branch)
-
-    return database.submit_job(job).result()
 
 
 def test_what_is_written_to_a_branch_is_seen_there_only() -> None:

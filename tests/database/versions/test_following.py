@@ -9,7 +9,7 @@ import pytest
 
 from app_framework.database import BranchConflictError, Condition, Database, DatabaseLimits, Delete, Insert, Table
 from app_framework.database.versions.database_copy import read_copy
-from tests.database.versions.test_branches import LOG, STOCK, opened, rows
+from tests.database.versions.stock import LOG, STOCK, opened, rows
 
 
 @pytest.mark.slow

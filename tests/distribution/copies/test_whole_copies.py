@@ -17,7 +17,7 @@ from app_framework.errors import UserError
 from app_framework.olap import CubeQuery, Drillthrough, Manager
 from app_framework.testing import NodeStartError
 from app_framework.testing.distribution_helper import UnsettledError
-from tests.distribution.placement.test_placed_cubes import (  # noqa: F401
+from tests.distribution.placement.placed_shop import (  # noqa: F401
     ORDERS,
     TOTAL,
     ask,

@@ -1,4 +1,4 @@
-"""Which data cubes are let into a query cube, and what they are together (A5-A8, AA3, AA4, AA10)."""
+"""Which data cubes are let into a query cube, and what they are together."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def refusal_of(known: Contribution, newcomer: Contribution) -> Refusal:
 
 
 def test_data_cubes_that_divide_the_rows_are_one_application(outline: PublishedModel) -> None:
-    """A6: the members of a hierarchy are those of all data cubes."""
+    """The members of a hierarchy are those of all data cubes."""
     topology = topology_of(
         a_contribution("a", outline, {"Geo.Geo": NORTH}), a_contribution("b", outline, {"Geo.Geo": SOUTH})
     )
@@ -64,7 +64,7 @@ def test_data_cubes_that_divide_the_rows_are_one_application(outline: PublishedM
 
 
 def test_a_query_cube_sees_the_union_of_its_applications(outline: PublishedModel, stock: PublishedModel) -> None:
-    """AA2: what only one application knows is there, and what both know the same is there once."""
+    """What only one application knows is there, and what both know the same is there once."""
     topology = topology_of(
         a_contribution("a", outline, {"Geo.Geo": NORTH, "Item.Item": [("tea",)]}),
         a_contribution("s", stock, {"Item.Item": [("tea",), ("salt",)]}, application="stock"),
@@ -75,7 +75,7 @@ def test_a_query_cube_sees_the_union_of_its_applications(outline: PublishedModel
 
 
 def test_what_one_data_cube_conceals_is_absent_for_its_application(outline: PublishedModel) -> None:
-    """AA3: neither the names nor the members that another data cube of the application would show are there."""
+    """Neither the names nor the members that another data cube of the application would show are there."""
     shy = an_outline(Concealment(hierarchies=["Item"], measures=["lines"]))
     topology = topology_of(
         a_contribution("a", outline, {"Geo.Geo": NORTH, "Item.Item": [("tea",)]}),
@@ -88,7 +88,7 @@ def test_what_one_data_cube_conceals_is_absent_for_its_application(outline: Publ
 
 
 def test_a_commit_takes_the_place_of_what_was_known(outline: PublishedModel) -> None:
-    """AA13: a data cube that joins again brings its new members; others keep theirs."""
+    """A data cube that joins again brings its new members; others keep theirs."""
     first = topology_of(
         a_contribution("a", outline, {"Geo.Geo": NORTH}), a_contribution("b", outline, {"Geo.Geo": SOUTH})
     )
@@ -100,7 +100,7 @@ def test_a_commit_takes_the_place_of_what_was_known(outline: PublishedModel) -> 
 
 
 def test_a_commit_that_brings_a_member_of_another_data_cube_is_refused(outline: PublishedModel) -> None:
-    """AA4: a member can also become double later; the topology stays what it was."""
+    """A member can also become double later; the topology stays what it was."""
     known = topology_of(
         a_contribution("a", outline, {"Geo.Geo": NORTH}), a_contribution("b", outline, {"Geo.Geo": SOUTH})
     )
@@ -112,7 +112,7 @@ def test_a_commit_that_brings_a_member_of_another_data_cube_is_refused(outline: 
 
 
 def test_members_may_overlap_where_the_query_cube_says_so(outline: PublishedModel) -> None:
-    """A15: with overlap the same member on two nodes is a replica."""
+    """With overlap the same member on two nodes is a replica."""
     topology = topology_of(
         a_contribution("a", outline, {"Geo.Geo": NORTH}, priority=1),
         a_contribution("b", outline, {"Geo.Geo": NORTH}),
@@ -122,7 +122,7 @@ def test_members_may_overlap_where_the_query_cube_says_so(outline: PublishedMode
 
 
 def test_the_texts_of_refusals(outline: PublishedModel, stock: PublishedModel, golden: GoldenFiles) -> None:
-    """AA4, AA10: every refusal names both sides and what to do."""
+    """Every refusal names both sides and what to do."""
     known = a_contribution("a", outline, {"Geo.Geo": [*NORTH, *SOUTH, *((f"x{i}", "y") for i in range(9))]})
     other_measures = {"revenu": {"sum": "amount"}, "lines": {"count": "costs"}, "average": {"avg": "costs"}}
     wide = {"region": "varchar", "city": "int", "item": "varchar", "amount": "bigint", "costs": "int"}

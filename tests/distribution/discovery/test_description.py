@@ -10,7 +10,7 @@ ROWS: list[dict[str, object]] = [{"region": "N", "price": 3}, {"region": "S", "p
 
 
 def test_discovery_of_a_query_cube(distribution: DistributionTestHelper, golden: GoldenFiles) -> None:
-    """A2: names, types and expressions are those of the data cubes; beside them stand applications and nodes."""
+    """Names, types and expressions are those of the data cubes; beside them stand applications and nodes."""
     distribution.data_node("a", rows={"sales": ROWS}, application="shop", concealed_measures=["price.avg"])
     world = distribution.query_node(
         "world", applications={"shop": ["region"], "stock": []}, measures={"twice": {"formula": '"price.sum" * 2'}}

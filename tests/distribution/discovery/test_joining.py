@@ -1,4 +1,4 @@
-"""AA4, AA7, AA10, AA14: data cubes come, are refused, leave and come back."""
+"""Data cubes come, are refused, leave and come back."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def world(distribution: DistributionTestHelper, a: DataNode, b: DataNode) -> Que
 def test_a_member_that_is_held_already_keeps_a_data_cube_out(
     distribution: DistributionTestHelper, world: QueryNode, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """AA4: loudly and once, naming the member and both nodes; the first keeps answering."""
+    """Loudly and once, naming the member and both nodes; the first keeps answering."""
     with caplog.at_level(logging.ERROR):
         c = distribution.data_node("c", {"sales": [{"region": "Oslo", "revenue": 100}]}, check=False)
         distribution.advance(5)
@@ -52,7 +52,7 @@ def test_a_member_that_is_held_already_keeps_a_data_cube_out(
 
 
 def test_it_is_let_in_when_it_fits(distribution: DistributionTestHelper, a: DataNode, world: QueryNode) -> None:
-    """AA4: because its rows changed, or because the other one has left."""
+    """Because its rows changed, or because the other one has left."""
     c = distribution.data_node("c", {"sales": [{"region": "Oslo", "revenue": 100}]}, check=False)
     c.delete("sales")
     c.add("sales", [{"region": "Faro", "revenue": 1}])
@@ -68,7 +68,7 @@ def test_it_is_let_in_when_it_fits(distribution: DistributionTestHelper, a: Data
 def test_a_commit_that_does_not_fit_hides_only_its_misplaced_rows(
     distribution: DistributionTestHelper, a: DataNode, b: DataNode, world: QueryNode
 ) -> None:
-    """AA4: later commits count, and answers that need the rows say so."""
+    """Later commits count, and answers that need the rows say so."""
     b.add("sales", [{"region": "Oslo", "revenue": 1000}], wait=False)
     distribution.run_ready()
     assert world.query(["revenue.sum"]).versions == {"a": a.version, "b": b.version}
@@ -88,7 +88,7 @@ def test_a_commit_that_does_not_fit_hides_only_its_misplaced_rows(
 def test_members_may_change_places(
     distribution: DistributionTestHelper, a: DataNode, b: DataNode, world: QueryNode
 ) -> None:
-    """AA4: neither fits beside what is known of the other one, both together do."""
+    """Neither fits beside what is known of the other one, both together do."""
     for node, old, new in ((a, "Oslo", "Bari"), (b, "Bari", "Oslo")):
         node.delete("sales", {"region": old}, wait=False)
         node.add("sales", [{"region": new, "revenue": 100}], wait=False)
@@ -103,7 +103,7 @@ def test_members_may_change_places(
 def test_many_leaves_and_returns_leave_nothing_behind(
     distribution: DistributionTestHelper, b: DataNode, world: QueryNode, times: int
 ) -> None:
-    """AA7: no task, no subscription, no service, no future; each is at once."""
+    """No task, no subscription, no service, no future; each is at once."""
 
     def left_over() -> tuple[int, int, int, int]:
         async def tasks() -> int:
@@ -129,7 +129,7 @@ def test_many_leaves_and_returns_leave_nothing_behind(
 def test_a_query_cube_that_stops_and_starts_leaves_nothing_behind(
     distribution: DistributionTestHelper, world: QueryNode
 ) -> None:
-    """AA7: no task, no subscription, no watch of the store."""
+    """No task, no subscription, no watch of the store."""
 
     def left_over() -> tuple[int, int, int]:
         async def tasks() -> int:
@@ -148,7 +148,7 @@ def test_a_query_cube_that_stops_and_starts_leaves_nothing_behind(
 
 
 def test_a_query_cube_that_is_stopped_answers_nothing(distribution: DistributionTestHelper, world: QueryNode) -> None:
-    """A17: until it is started, over restarts too; the data cubes stay in."""
+    """Until it is started, over restarts too; the data cubes stay in."""
     world.stop_distribution()
     assert "start_distribution" in str(world.error(["count"]))
     distribution.restart(world)
@@ -159,7 +159,7 @@ def test_a_query_cube_that_is_stopped_answers_nothing(distribution: Distribution
 
 
 def test_an_application_without_distributing_level_has_one_data_cube(distribution: DistributionTestHelper) -> None:
-    """A5: a second one is refused."""
+    """A second one is refused."""
     distribution.data_node("a", {"sales": OSLO})
     world = distribution.query_node("world", {"app": []})
     second = distribution.data_node("b", {"sales": BARI}, check=False)
@@ -170,7 +170,7 @@ def test_an_application_without_distributing_level_has_one_data_cube(distributio
 def test_cubes_of_other_clusters_and_applications_are_not_seen(
     distribution: DistributionTestHelper, world: QueryNode
 ) -> None:
-    """A4: a cluster is a namespace, and a query cube sees the applications that it lists."""
+    """A cluster is a namespace, and a query cube sees the applications that it lists."""
     distribution.data_node("e", {"sales": [{"region": "Faro", "revenue": 1}]}, cluster="Other")
     distribution.data_node("f", {"sales": [{"region": "Faro", "revenue": 1}]}, application="other")
     distribution.advance(2)
@@ -179,7 +179,7 @@ def test_cubes_of_other_clusters_and_applications_are_not_seen(
 
 
 def test_two_cubes_of_one_node_are_two_data_cubes(distribution: DistributionTestHelper) -> None:
-    """A13: of one node, under one query cube with two applications."""
+    """Of one node, under one query cube with two applications."""
     distribution.data_node("a", {"sales": OSLO})
     distribution.data_node("b", {"costs": [{"region": "Oslo", "cost": 2}]}, application="money")
     world = distribution.query_node(
@@ -193,7 +193,7 @@ def test_two_cubes_of_one_node_are_two_data_cubes(distribution: DistributionTest
 
 @pytest.mark.slow
 def test_many_members_join_while_questions_are_answered(distribution: DistributionTestHelper) -> None:
-    """AA14: they travel beside the question, in pieces, and only what changes does after that."""
+    """They travel beside the question, in pieces, and only what changes does after that."""
     distribution.data_node("a", {"sales": OSLO})
     world = distribution.query_node("world", {"app": ["region"]})
     rows = {"region": [f"r{i:06}" for i in range(40_000)], "revenue": [1] * 40_000}
@@ -222,7 +222,7 @@ def test_many_members_join_while_questions_are_answered(distribution: Distributi
 def test_more_members_than_are_taken_are_refused_with_what_to_do(
     caplog: pytest.LogCaptureFixture, spare_engines: EnginePool
 ) -> None:
-    """AA14: the data cube is told which hierarchy to conceal. They are not read again before the next commit."""
+    """The data cube is told which hierarchy to conceal. They are not read again before the next commit."""
     with DistributionTestHelper(engines=spare_engines, limits=DistributionLimits(members_max=3)) as distribution:
         a = distribution.data_node("a", {"sales": [{"region": r, "revenue": 1} for r in "xyz"]})
         world = distribution.query_node("world", {"app": ["region"]})

@@ -1,4 +1,4 @@
-"""AA6, AA7: what a query cube does when it hears of a data cube, and when it hears nothing of it."""
+"""What a query cube does when it hears of a data cube, and when it hears nothing of it."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def after(*events: Event) -> tuple[Peer, list[Effect]]:
 
 
 def test_one_that_is_heard_is_discovered_and_then_active() -> None:
-    """AA7: and heard again, it stays so without anything to do."""
+    """And heard again, it stays so without anything to do."""
     peer, effects = after(
         AnnouncementReceived(FIRST), AnnouncementReceived(FIRST), Discovered(FIRST), AnnouncementReceived(FIRST)
     )
@@ -42,7 +42,7 @@ def test_one_that_is_heard_is_discovered_and_then_active() -> None:
 
 
 def test_news_are_fetched_as_a_difference_one_after_the_other() -> None:
-    """AA13: what is told while a contribution is on its way is fetched after it."""
+    """What is told while a contribution is on its way is fetched after it."""
     peer, effects = after(AnnouncementReceived(FIRST), Discovered(FIRST), AnnouncementReceived(SECOND))
     assert (peer.phase, effects[-1]) == ("active", Fetch(SECOND, FIRST))
     _, effects = after(AnnouncementReceived(FIRST), AnnouncementReceived(SECOND), Discovered(FIRST))
@@ -50,13 +50,13 @@ def test_news_are_fetched_as_a_difference_one_after_the_other() -> None:
 
 
 def test_a_word_that_was_overtaken_says_only_that_it_is_there() -> None:
-    """AA13: nothing goes back to an earlier version."""
+    """Nothing goes back to an earlier version."""
     peer, effects = after(AnnouncementReceived(SECOND), Discovered(SECOND), AnnouncementReceived(FIRST))
     assert (peer.known, peer.announced, effects) == (SECOND, SECOND, [Fetch(SECOND, None)])
 
 
 def test_one_that_is_silent_is_not_asked_and_returns_with_its_next_word() -> None:
-    """AA6: what it held is known still."""
+    """What it held is known still."""
     silent = (AnnouncementReceived(FIRST), Discovered(FIRST), Lost())
     peer, effects = after(*silent)
     assert (peer.phase, peer.known, effects[-1]) == ("suspect", FIRST, FailQueries())
@@ -65,13 +65,13 @@ def test_one_that_is_silent_is_not_asked_and_returns_with_its_next_word() -> Non
 
 
 def test_one_that_returns_with_news_is_asked_for_what_is_known_while_they_come() -> None:
-    """AA6: the version that is known may still be there."""
+    """The version that is known may still be there."""
     peer, effects = after(AnnouncementReceived(FIRST), Discovered(FIRST), Lost(), AnnouncementReceived(SECOND))
     assert (peer.phase, effects[-2:]) == ("active", [FailQueries(), Fetch(SECOND, FIRST)])
 
 
 def test_another_incarnation_is_discovered_before_it_is_asked() -> None:
-    """AA6: nothing that was known of the one before is used."""
+    """Nothing that was known of the one before is used."""
     peer, effects = after(AnnouncementReceived(FIRST), Discovered(FIRST), AnnouncementReceived(RESTARTED))
     assert (peer.phase, peer.known, effects[-2:]) == ("discovering", None, [FailQueries(), Fetch(RESTARTED, None)])
     peer, effects = after(AnnouncementReceived(FIRST), AnnouncementReceived(RESTARTED))
@@ -79,7 +79,7 @@ def test_another_incarnation_is_discovered_before_it_is_asked() -> None:
 
 
 def test_a_refused_one_is_fetched_again_when_it_became_another_or_others_changed() -> None:
-    """AA4: not with every word that it says."""
+    """Not with every word that it says."""
     refused = (AnnouncementReceived(FIRST), Refused(FIRST, "no"), AnnouncementReceived(FIRST))
     peer, effects = after(*refused)
     assert (peer.phase, peer.refused, effects) == ("refused", "no", [Fetch(FIRST, None)])
@@ -88,7 +88,7 @@ def test_a_refused_one_is_fetched_again_when_it_became_another_or_others_changed
 
 
 def test_news_that_are_refused_leave_what_was_known() -> None:
-    """AA4: until that version is not kept any more."""
+    """Until that version is not kept any more."""
     peer, _ = after(
         AnnouncementReceived(FIRST),
         Discovered(FIRST),
@@ -100,7 +100,7 @@ def test_news_that_are_refused_leave_what_was_known() -> None:
 
 
 def test_a_failed_fetch_is_tried_again_when_something_is_heard() -> None:
-    """AA7: the next word shows that it is there."""
+    """The next word shows that it is there."""
     _, effects = after(AnnouncementReceived(FIRST), FetchFailed(), AnnouncementReceived(FIRST))
     assert effects == [Fetch(FIRST, None), Fetch(FIRST, None)]
 

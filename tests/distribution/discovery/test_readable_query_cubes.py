@@ -20,8 +20,8 @@ from app_framework.security.cube_rules import ReadablePart
 from app_framework.testing import DistributionTestHelper
 from app_framework.testing.nodes.distribution_nodes import QueryNode
 from tests.examples import sample
-from tests.olap.access.test_readable_part import RULES
-from tests.olap.planner.test_measure_pairs import (
+from tests.olap.access.generated_rules import RULES
+from tests.olap.planner.measure_pairs import (
     AGGREGATIONS,
     COLUMNS,
     DIMENSIONS,

@@ -1,4 +1,4 @@
-"""A18, AA6: who has to answer stands in the consensus store, and only a leave takes a data cube out of it."""
+"""Who has to answer stands in the consensus store, and only a leave takes a data cube out of it."""
 
 from __future__ import annotations
 
@@ -51,24 +51,24 @@ async def start(store: LocalConsensusStore) -> None:
 
 
 def test_what_was_let_in_has_to_answer() -> None:
-    """AA6: with the members that it held."""
+    """With the members that it held."""
     assert standing() == {"a/sales": RECORD}
 
 
 def test_who_left_and_takes_part_again_has_to_answer_at_once() -> None:
-    """AA7: no answer is smaller between its return and its being let in again."""
+    """No answer is smaller between its return and its being let in again."""
     assert standing(stop) == {}
     assert standing(stop, start) == {"a/sales": RECORD}
 
 
 def test_a_node_that_is_removed_from_the_cluster_takes_its_data_cubes_along() -> None:
-    """AA6: `stop` and `deregister` are a leave."""
+    """`stop` and `deregister` are a leave."""
     assert standing(lambda store: node_left(store, PLACES, "b")) == {"a/sales": RECORD}
     assert standing(lambda store: node_left(store, PLACES, "a")) == {}
 
 
 def test_a_removal_does_not_end_what_began_later() -> None:
-    """AA6: the node was registered again, or its data cube stopped, while another node still wrote that it left."""
+    """The node was registered again, or its data cube stopped, while another node still wrote that it left."""
 
     async def scenario() -> None:
         store = LocalConsensusStore(None)
@@ -88,7 +88,7 @@ def test_a_removal_does_not_end_what_began_later() -> None:
 
 
 def test_an_older_version_does_not_replace_a_newer_one() -> None:
-    """A18: several nodes write the same record, some of them later."""
+    """Several nodes write the same record, some of them later."""
 
     def written(record: RequirementRecord) -> dict[str, RequirementRecord]:
         return standing(lambda store: write_requirement(store, PLACES, "world", record))
@@ -101,7 +101,7 @@ def test_an_older_version_does_not_replace_a_newer_one() -> None:
 
 
 def test_members_that_are_too_many_to_write_down_are_unknown_afterwards() -> None:
-    """AA6: then a question needs the data cube whatever it asks for."""
+    """Then a question needs the data cube whatever it asks for."""
     many = replace(RECORD, version=8, members={"P.R.region": tuple(f"{i * 7919:x}" for i in range(60_000))})
     found = standing(lambda store: write_requirement(store, PLACES, "world", many))
     assert found["a/sales"].members is None

@@ -1,4 +1,4 @@
-"""AA6: `required-nodes` names the nodes that must have joined before the first answer; nothing smaller is answered."""
+"""`required-nodes` names the nodes that must have joined before the first answer; nothing smaller is answered."""
 
 from __future__ import annotations
 

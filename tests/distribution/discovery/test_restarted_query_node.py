@@ -1,4 +1,4 @@
-"""AA6: a query node was started again while data nodes are down: what they have is not left out without a word."""
+"""A query node was started again while data nodes are down: what they have is not left out without a word."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def test_a_default_member_is_the_first_of_all_nodes(distribution: DistributionTe
 
 
 def test_values_repeat_at_the_members_of_all_nodes(distribution: DistributionTestHelper) -> None:
-    """AA2: with `always` a plan stands at every year that a node of the sales knows."""
+    """With `always` a plan stands at every year that a node of the sales knows."""
     _node(distribution, "a", "sales", [{"year": 2023, "amount": 1}])
     _node(distribution, "b", "sales", [{"year": 2024, "amount": 1}])
     _node(distribution, "p", "plans", [{"product": "tea", "amount": 7}])
@@ -80,7 +80,7 @@ def test_values_repeat_at_the_members_of_all_nodes(distribution: DistributionTes
 def test_what_a_dead_node_held_in_an_older_version_is_not_what_it_holds_now(
     distribution: DistributionTestHelper,
 ) -> None:
-    """AA13: so a question for that version needs it, also when its members of now do not pass the filter."""
+    """So a question for that version needs it, also when its members of now do not pass the filter."""
     _node(distribution, "a", "app", [{"region": "N", "amount": 1}, {"region": "X", "amount": 4}])
     _node(distribution, "b", "app", [{"region": "S", "amount": 2}])
     world = distribution.query_node("world", applications={"app": ["region"]})
@@ -98,7 +98,7 @@ def test_what_a_dead_node_held_in_an_older_version_is_not_what_it_holds_now(
 
 
 def test_a_branch_of_a_node_that_is_not_heard_of_is_not_unknown(distribution: DistributionTestHelper) -> None:
-    """AA8: and what it holds there is not what it holds on master."""
+    """And what it holds there is not what it holds on master."""
     a = _node(distribution, "a", "app", [{"region": "N", "amount": 1}])
     b = _node(distribution, "b", "app", [{"region": "S", "amount": 2}])
     world = distribution.query_node("world", applications={"app": ["region"]})

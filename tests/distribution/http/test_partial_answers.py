@@ -1,4 +1,4 @@
-"""What a client is told over HTTP while a node is away: the refusal, or the rest and what is missing (AA6)."""
+"""What a client is told over HTTP while a node is away: the refusal, or the rest and what is missing."""
 
 from __future__ import annotations
 
@@ -17,22 +17,8 @@ from app_framework.boot import ApplicationContext
 from app_framework.messaging.memory import MemoryNetwork
 from app_framework.testing import ContextRunner
 from app_framework.testing.virtual_time import until
-from tests.distribution.http.test_routes import ARROW, AUTO
+from tests.distribution.http.nodes import ARROW, AUTO, DATA_NODE, QUERY_NODE
 
-DATA_NODE = """
-database: {tables: {sales: {source: {csv: sales.csv}}}}
-schemas: {S: {base: sales, cubes: {sales: {dimensions: {Region: [region]}, measures: {revenue: {sum: revenue}}}}}}
-distribution:
-  data-cubes: {sales: {application: shops}}
-  limits: {heartbeat: 100ms}
-server: {enabled: false}
-"""
-QUERY_NODE = """
-distribution:
-  query-cubes: {world: {applications: {shops: {distributing-levels: [region]}}}}
-  limits: {heartbeat: 100ms, suspect: 3s}
-server: {port: 0}
-"""
 QUERY = {"measures": ["revenue"], "levels": ["region"]}
 MISSING = [{"node": "b", "members": {"region": ["süd", None]}}]
 

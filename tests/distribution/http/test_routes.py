@@ -11,40 +11,12 @@ from typing import Any
 import pyarrow as pa
 import pytest
 
-from app_framework.database.autoconfigure import DatabaseAutoConfiguration
-from app_framework.distribution.autoconfigure import DistributionAutoConfiguration
-from app_framework.messaging.autoconfigure import MessagingAutoConfiguration
-from app_framework.olap.autoconfigure import OlapAutoConfiguration
-from app_framework.security.autoconfigure import SecurityAutoConfiguration
 from app_framework.testing import Client, ContextRunner
 from app_framework.testing.virtual_time import until
-from app_framework.web.autoconfigure import WebAutoConfiguration
+from tests.distribution.http.nodes import ARROW, AUTO, MODEL
 
-AUTO = [
-    *(DatabaseAutoConfiguration, DistributionAutoConfiguration, MessagingAutoConfiguration, OlapAutoConfiguration),
-    *(SecurityAutoConfiguration, WebAutoConfiguration),
-]
-MODEL = """
-database: {tables: {sales: {source: {csv: sales.csv}}, others: {source: {csv: others.csv}}}}
-schemas:
-  S:
-    base: sales
-    cubes:
-      sales: {dimensions: {Region: [region]}, measures: {revenue: {sum: revenue}, sales: {count: "*"}}}
-      plain: {dimensions: {Region: [region]}, measures: {sales: {count: "*"}}}
-  O:
-    base: others
-    cubes:
-      others: {dimensions: {Region: [region]}, measures: {revenue: {sum: revenue}, sales: {count: "*"}}}
-distribution:
-  data-cubes: {sales: {application: shops}, others: {application: shops}}
-  query-cubes:
-    world: {applications: {shops: {distributing-levels: [region]}}, measures: {mean: {formula: revenue / sales}}}
-management: {endpoint: {health: {show-details: always}}, endpoints: {web: {exposure: {include: "*"}}}}
-"""
 BY_REGION = {"measures": ["revenue", "mean"], "levels": ["region"], "totals": "grand"}
 ALL = [["east", 4, 4.0], ["north", 3, 1.5], ["south", 5, 5.0], [None, 12, 3.0]]
-ARROW = "application/vnd.apache.arrow.stream"
 
 
 @contextmanager
@@ -97,7 +69,7 @@ def test_a_query_cube_is_asked_like_any_cube(client: Client) -> None:
 
 
 def test_an_answer_that_is_held_is_not_sent_again_until_a_node_has_other_rows(client: Client) -> None:
-    """A commit is part of the answers once it was announced (AA13)."""
+    """A commit is part of the answers once it was announced."""
     answer = client.post("/cubes/world/query", json=BY_REGION)
     held = {"If-None-Match": answer.headers["etag"]}
     assert client.post("/cubes/world/query", json=BY_REGION, headers=held).status_code == 304
@@ -134,7 +106,7 @@ def test_discovery_tells_the_three_kinds_of_cubes(client: Client) -> None:
 
 
 def test_a_data_cube_leaves_and_comes_back(client: Client) -> None:
-    """At once, and without an effect on its own answers (AA7)."""
+    """At once, and without an effect on its own answers."""
     assert change(client, "stop")["state"] == "stopped"
     asyncio.run(until(lambda: ask(client)["rows"] == [ALL[0], [None, 4, 4.0]]))
     assert ask(client, "sales", measures=["revenue"], levels=[])["rows"] == [[8]]
@@ -157,7 +129,7 @@ def test_a_query_cube_that_is_stopped_answers_no_more(client: Client) -> None:
 
 
 def test_members_are_masked_and_shown_again(client: Client) -> None:
-    """The report says who knows (AA9)."""
+    """The report says who knows."""
     report = change(client, "mask", level="region", members=["north"])
     assert (report["complete"], report["acknowledged"], report["failures"]) == (True, ["world@test"], {})
     assert ask(client)["rows"] == [ALL[0], ALL[2], [None, 9, 4.5]]

@@ -1,4 +1,4 @@
-"""A12: a question over HTTP and what it asks of data cubes are one trace, that of the caller."""
+"""A question over HTTP and what it asks of data cubes are one trace, that of the caller."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import pytest
 
 from app_framework._internal.trace import new_traceparent
 from app_framework.testing import Client, ContextRunner
-from tests.distribution.http.test_routes import AUTO, MODEL
+from tests.distribution.http.nodes import AUTO, MODEL
 from tests.messaging.recorded_spans import RecordedSpans, recorded_spans
 
 CALLER = new_traceparent()

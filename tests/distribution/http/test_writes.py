@@ -20,7 +20,7 @@ from app_framework.messaging.memory import MemoryNetwork
 from app_framework.sql_endpoint.autoconfigure import SqlEndpointAutoConfiguration
 from app_framework.testing import ContextRunner
 from app_framework.testing.virtual_time import until
-from tests.olap.access.test_cube_rules import AUTO, as_user
+from tests.olap.access.ruled_shop import AUTO, as_user
 
 Nodes = dict[str, ApplicationContext]
 

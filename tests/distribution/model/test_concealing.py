@@ -1,4 +1,4 @@
-"""AA3: what a data cube conceals is absent elsewhere: from descriptions, answers, near matches and rows."""
+"""What a data cube conceals is absent elsewhere: from descriptions, answers, near matches and rows."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def world(distribution: DistributionTestHelper, a: DataNode) -> QueryNode:
 
 
 def test_it_is_not_described(world: QueryNode) -> None:
-    """AA3: neither hierarchy nor measure; the data node describes them still."""
+    """Neither hierarchy nor measure; the data node describes them still."""
     told = str(world.cube.discovery())
     assert "region" in told
     assert "customer" not in told
@@ -69,7 +69,7 @@ def test_who_names_it_is_told_that_there_is_no_such_thing(
     more: Mapping[str, Any],
     error: type[QueryError],
 ) -> None:
-    """AA3: and no near match gives it away; the data node answers."""
+    """And no near match gives it away; the data node answers."""
     refused = world.error(measures, levels, **more)
     assert isinstance(refused, error)
     near = {name for problem in refused.problems for name in problem.near}
@@ -79,7 +79,7 @@ def test_who_names_it_is_told_that_there_is_no_such_thing(
 
 
 def test_it_is_refused_where_the_rows_are_too(a: DataNode, world: QueryNode) -> None:
-    """AA3: whoever asks the data cube itself over the network gets no further."""
+    """Whoever asks the data cube itself over the network gets no further."""
     places, process = SubjectNames("Cluster"), world._node.living
     cuboids = [
         PartialCuboid(("customer.customer.customer",), cells=(PartialCell("count"),)),
@@ -100,7 +100,7 @@ def test_it_is_refused_where_the_rows_are_too(a: DataNode, world: QueryNode) -> 
 
 
 def test_its_members_are_in_no_rows(world: QueryNode) -> None:
-    """AA3: neither when all columns are asked for, nor when that one is."""
+    """Neither when all columns are asked for, nor when that one is."""
     rows = world.drillthrough({"region": "Oslo"})
     assert list(rows.columns) == ["region", "revenue"]
     with pytest.raises(QueryError, match="customer"):
@@ -108,7 +108,7 @@ def test_its_members_are_in_no_rows(world: QueryNode) -> None:
 
 
 def test_a_column_that_only_concealed_measures_read_is_in_no_rows(distribution: DistributionTestHelper) -> None:
-    """AA3: its measures could be computed from the rows. A column of another measure or level is still there."""
+    """Its measures could be computed from the rows. A column of another measure or level is still there."""
     model = {
         "dimensions": {"Region": ["region"], "Customer": ["customer"]},
         "measures": {
@@ -148,7 +148,7 @@ def test_a_concealed_column_still_leads_to_other_tables(
 
 
 def test_its_members_never_travel(monkeypatch: pytest.MonkeyPatch, distribution: DistributionTestHelper) -> None:
-    """AA3: neither when it joins nor with any answer; those of others do."""
+    """Neither when it joins nor with any answer; those of others do."""
     sent: list[bytes] = []
     publish = MemoryBus.publish
 
@@ -168,7 +168,7 @@ def test_its_members_never_travel(monkeypatch: pytest.MonkeyPatch, distribution:
 
 
 def test_what_one_data_cube_conceals_the_application_lacks(distribution: DistributionTestHelper) -> None:
-    """AA3: as long as it is there."""
+    """As long as it is there."""
     distribution.data_node("a", {"sales": ROWS[:1]})
     b = distribution.data_node("b", {"sales": ROWS[1:]}, concealed_hierarchies=["customer"])
     world = distribution.query_node("world", {"app": ["region"]})
@@ -178,7 +178,7 @@ def test_what_one_data_cube_conceals_the_application_lacks(distribution: Distrib
 
 
 def test_a_concealed_distributing_level_keeps_a_data_cube_out(distribution: DistributionTestHelper) -> None:
-    """A7: the refusal names level, query cube and node, and the rest answers."""
+    """The refusal names level, query cube and node, and the rest answers."""
     distribution.data_node("a", {"sales": ROWS[:1]})
     world = distribution.query_node("world", {"app": ["region"]})
     b = distribution.data_node("b", {"sales": ROWS[1:]}, concealed_hierarchies=["region"], check=False)
@@ -191,7 +191,7 @@ def test_a_concealed_distributing_level_keeps_a_data_cube_out(distribution: Dist
 def test_a_measure_over_a_concealed_one_is_unknown_too(
     distribution: DistributionTestHelper, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """AA3: the log of the data node names it with the reason; no description, plan, refusal or definition has it."""
+    """The log of the data node names it with the reason; no description, plan, refusal or definition has it."""
     measures = {
         "revenue": {"sum": "revenue"},
         "cost": {"sum": "revenue / 3"},

@@ -1,4 +1,4 @@
-"""AA1: a question planned on the world, answered by data cubes and merged in the world, is what one cube answers.
+"""A question planned on the world, answered by data cubes and merged in the world, is what one cube answers.
 
 Beside `tests/olap/partial` nothing here knows the tables: names, types, orders and formulas have travelled as outlines.
 """
@@ -28,10 +28,10 @@ from app_framework.olap.partial import (
 )
 from app_framework.olap.planner.plan import plan_query
 from tests.examples import examples
-from tests.olap import test_cube_oracle as plain
-from tests.olap.model import test_own_aggregations as own
-from tests.olap.partial.test_split_equals_whole import QUESTIONS, splits
-from tests.olap.planner import test_calculations_oracle as calculations
+from tests.olap import generated_cube as plain
+from tests.olap.model import own_aggregations as own
+from tests.olap.partial.generated_splits import QUESTIONS, splits
+from tests.olap.planner import generated_calculations as calculations
 
 
 class Distributed:

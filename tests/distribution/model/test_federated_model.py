@@ -82,7 +82,7 @@ def test_a_level_with_a_sort_key_has_one_in_the_world() -> None:
 
 
 def test_applications_are_one_model(sales: CubeModel, stock: CubeModel) -> None:
-    """AA2: the topology of a query cube is the union of those of its applications."""
+    """The topology of a query cube is the union of those of its applications."""
     with world_of({"shop": outline_of(sales), "store": outline_of(stock)}) as world:
         assert [each.full_name for each in world.model.hierarchies][:4] == [
             "Geo.Place", "Geo.Rank", "Geo.Store", "Day.Day",

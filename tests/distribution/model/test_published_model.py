@@ -1,4 +1,4 @@
-"""What a data cube publishes, and what it keeps to itself (A8, AA3)."""
+"""What a data cube publishes, and what it keeps to itself."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def test_equal_outlines_mean_the_same_however_they_look(cube: Cube) -> None:
 
 
 def test_what_is_concealed_is_not_published(cube: Cube) -> None:
-    """AA3: of a concealed hierarchy or measure only its name is told, so that others know why it is missing."""
+    """Of a concealed hierarchy or measure only its name is told, so that others know why it is missing."""
     concealment = Concealment(hierarchies=["Rank"], measures=["cost", "margin"])
     outline = outline_of(cube.model, concealment)
     assert "Geo.Rank" not in outline.hierarchy
@@ -66,7 +66,7 @@ def test_what_is_concealed_is_not_published(cube: Cube) -> None:
 
 
 def test_the_visible_model_is_near_to_nothing_concealed(cube: Cube) -> None:
-    """AA3: a data cube that is asked from elsewhere answers over a model without what it conceals."""
+    """A data cube that is asked from elsewhere answers over a model without what it conceals."""
     visible = Concealment(hierarchies=["Geo.Rank"], measures=["cost"]).of(cube.model).visible(cube.model)
     assert not visible.find_levels("ranked")
     assert "Rank" not in " ".join(visible.level_names)

@@ -19,7 +19,7 @@ from app_framework.olap.errors import UnknownLevelError, UnknownMeasureError
 from app_framework.testing import DataNode, DistributionTestHelper, QueryNode
 from app_framework.testing.cubes.cube_tester import definition_of
 from app_framework.testing.virtual_time import until
-from tests.distribution.test_yaml import RUNNER
+from tests.distribution.configured_node import RUNNER
 
 PLACES = {"a": ["Oslo", "Bergen"], "b": ["Rome", "Bari"], "c": ["Lima", "Cusco"]}
 DIMENSIONS: dict[str, object] = {"Geo": ["country", "city"], "Item": ["item"]}

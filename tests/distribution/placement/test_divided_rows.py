@@ -10,7 +10,7 @@ from app_framework import Application
 from app_framework.distribution.placement.editions import split_query
 from app_framework.olap import Manager
 from app_framework.testing import NodeStartError
-from tests.distribution.placement.test_placed_cubes import (  # noqa: F401
+from tests.distribution.placement.placed_shop import (  # noqa: F401
     ORDERS,
     TOTAL,
     ask,

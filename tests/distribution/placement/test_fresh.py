@@ -9,7 +9,7 @@ from app_framework import Application
 from app_framework.errors import ServiceUnavailableError
 from app_framework.olap import CubeQuery, Manager
 from app_framework.sql.copying.table_feed import SqlTableFeed
-from tests.distribution.placement.test_placed_cubes import ORDERS, TOTAL, ask, rows, shop, sql  # noqa: F401
+from tests.distribution.placement.placed_shop import ORDERS, TOTAL, ask, rows, shop, sql  # noqa: F401
 
 pytestmark = pytest.mark.slow
 

@@ -10,7 +10,7 @@ import pytest
 from app_framework import Application
 from app_framework.client import AsyncCubes, connect
 from app_framework.testing.distribution_helper import UnsettledError
-from tests.distribution.placement.test_placed_cubes import ORDERS, TOTAL, ask, rows, shop, sql, summarize  # noqa: F401
+from tests.distribution.placement.placed_shop import ORDERS, TOTAL, ask, rows, shop, sql, summarize  # noqa: F401
 
 pytestmark = pytest.mark.slow
 both_forms = pytest.mark.parametrize("copies", [2, "all"])

@@ -1,4 +1,4 @@
-"""AA13: what is no word of a data cube or query cube is refused where it arrives, and changes nothing."""
+"""What is no word of a data cube or query cube is refused where it arrives, and changes nothing."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The members that data cubes hold, and that a query cube merges: in columns, whatever their number (AA13, AA14)."""
+"""The members that data cubes hold, and that a query cube merges: in columns, whatever their number."""
 
 from __future__ import annotations
 
@@ -132,7 +132,7 @@ PATHS = st.frozensets(st.tuples(st.sampled_from([*"abc", None]), st.sampled_from
 def test_a_delta_makes_the_new_paths_of_the_old_ones(
     before: frozenset[tuple[object, ...]], after: frozenset[tuple[object, ...]]
 ) -> None:
-    """AA13: what travels after a commit is what came and what left, missing members included."""
+    """What travels after a commit is what came and what left, missing members included."""
     outline = an_outline_once()
     old, new = paths_of(outline, "Geo.Geo", before), paths_of(outline, "Geo.Geo", after)
     delta = old.delta(new)
@@ -178,7 +178,7 @@ def test_what_are_no_paths_of_a_hierarchy_is_refused() -> None:
 
 
 def test_a_hundred_thousand_members_stay_in_columns() -> None:
-    """AA14: of a large hierarchy no Python object is made per member but of those that are listed."""
+    """Of a large hierarchy no Python object is made per member but of those that are listed."""
     outline = an_outline()
     levels = path_levels(outline.hierarchy["Geo.Geo"])
     regions, cities = [f"r{i % 100}" for i in range(100_000)], [f"c{i}" for i in range(100_000)]

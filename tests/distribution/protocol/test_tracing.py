@@ -1,4 +1,4 @@
-"""A12: the spans of a question to a query cube: one trace, one span for each data cube that is asked."""
+"""The spans of a question to a query cube: one trace, one span for each data cube that is asked."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ def test_a_span_tells_who_was_asked_and_what_came(world: QueryNode, recorded: Re
 def test_who_dies_under_a_question_is_an_error_of_its_span(
     distribution: DistributionTestHelper, a: DataNode, world: QueryNode, recorded: RecordedSpans
 ) -> None:
-    """And of the question's; the data cube that answered has none (AA6)."""
+    """And of the question's; the data cube that answered has none."""
     distribution.hold(a)
     running = world.begin(["revenue.sum"])
     distribution.kill(a)

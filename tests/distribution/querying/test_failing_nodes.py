@@ -1,4 +1,4 @@
-"""AA6: a data node that has to answer and does not: never a number, always its name."""
+"""A data node that has to answer and does not: never a number, always its name."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def refusal(world: QueryNode, **more: Any) -> DataNodeUnavailableError:
 def test_who_dies_under_a_question_is_named(
     distribution: DistributionTestHelper, a: DataNode, world: QueryNode
 ) -> None:
-    """AA6: with its members, within the time in which it is noticed; also by every later question that needs it."""
+    """With its members, within the time in which it is noticed; also by every later question that needs it."""
     distribution.hold(a)
     running = world.begin(["revenue.sum"])
     began = distribution.now
@@ -67,7 +67,7 @@ def test_who_dies_under_a_question_is_named(
 def test_the_first_rows_of_a_node_that_dies_with_them_are_missed(
     distribution: DistributionTestHelper, b: DataNode, world: QueryNode
 ) -> None:
-    """AA6: it died before it announced them, so its data cube is known as one without rows."""
+    """It died before it announced them, so its data cube is known as one without rows."""
     b.delete("sales", {"region": "Bari"})
     assert world.query(["revenue.sum"]).value == 8
     b.add("sales", BARI, wait=False)
@@ -81,7 +81,7 @@ def test_the_first_rows_of_a_node_that_dies_with_them_are_missed(
 def test_a_restarted_query_node_names_whom_it_never_heard(
     distribution: DistributionTestHelper, a: DataNode, b: DataNode, world: QueryNode
 ) -> None:
-    """AA6: from what stands written, members and all; a question that does not need it is answered."""
+    """From what stands written, members and all; a question that does not need it is answered."""
     distribution.kill(a)
     distribution.restart(world)
     error = refusal(world)
@@ -96,7 +96,7 @@ def test_a_restarted_query_node_names_whom_it_never_heard(
 
 
 def test_it_answers_again_when_it_is_back(distribution: DistributionTestHelper, a: DataNode, world: QueryNode) -> None:
-    """AA6: as another incarnation, which is discovered first."""
+    """As another incarnation, which is discovered first."""
     distribution.kill(a)
     refusal(world)
     distribution.restart(a)
@@ -106,7 +106,7 @@ def test_it_answers_again_when_it_is_back(distribution: DistributionTestHelper, 
 def test_removal_from_the_cluster_is_a_leave(
     distribution: DistributionTestHelper, a: DataNode, world: QueryNode
 ) -> None:
-    """AA6: `stop` and `deregister`; a node that is taken in again joins by itself."""
+    """`stop` and `deregister`; a node that is taken in again joins by itself."""
     distribution.kill(a)
     refusal(world)
     left = world._node.living.wait(node_left(distribution.store, SubjectNames("Cluster"), "a"))
@@ -120,7 +120,7 @@ def test_removal_from_the_cluster_is_a_leave(
 def test_a_node_that_is_registered_again_is_needed_again(
     distribution: DistributionTestHelper, a: DataNode, world: QueryNode
 ) -> None:
-    """AA6: its process ran on meanwhile; nothing smaller is answered between its return and its being known."""
+    """Its process ran on meanwhile; nothing smaller is answered between its return and its being known."""
     for _ in range(2):
         world._node.living.wait(node_left(distribution.store, SubjectNames("Cluster"), "a"))
         distribution.advance(2)
@@ -137,7 +137,7 @@ def test_a_node_that_is_registered_again_is_needed_again(
 def test_who_returns_and_does_not_fit_is_not_needed(
     distribution: DistributionTestHelper, a: DataNode, b: DataNode, world: QueryNode
 ) -> None:
-    """AA4: it left on purpose, and those that are there go on answering."""
+    """It left on purpose, and those that are there go on answering."""
     a.stop_distribution()
     a.add("sales", [{"region": "Bari", "revenue": 1}])
     a.start_distribution()
@@ -147,7 +147,7 @@ def test_who_returns_and_does_not_fit_is_not_needed(
 
 
 def test_a_silent_node_is_not_waited_for(distribution: DistributionTestHelper, a: DataNode, world: QueryNode) -> None:
-    """AA6: it hangs, as under SIGSTOP; what it had begun to answer is not waited for either."""
+    """It hangs, as under SIGSTOP; what it had begun to answer is not waited for either."""
     distribution.hold(a)
     running = world.begin(["revenue.sum"])
     distribution.advance(distribution.limits.suspect_s * 1.5)
@@ -162,7 +162,7 @@ def test_a_silent_node_is_not_waited_for(distribution: DistributionTestHelper, a
 
 
 def test_two_query_nodes_stand_by_the_same_record(distribution: DistributionTestHelper, a: DataNode) -> None:
-    """AA6: what one of them let in the other one needs, though it never heard of it."""
+    """What one of them let in the other one needs, though it never heard of it."""
     first = distribution.query_node("first", REGIONS, cube="world")
     assert first.query(["count"]).value == 2
     distribution.kill(a)
@@ -173,7 +173,7 @@ def test_two_query_nodes_stand_by_the_same_record(distribution: DistributionTest
 def test_nothing_stays_under_way_when_the_caller_goes(
     distribution: DistributionTestHelper, a: DataNode, world: QueryNode
 ) -> None:
-    """A18: the data nodes are told, and stop."""
+    """The data nodes are told, and stop."""
     distribution.hold("a", "world", one_way=True)
     running = world.begin(["revenue.sum"])
     assert world._node.living.messenger.requests_open == 1
@@ -186,7 +186,7 @@ def test_nothing_stays_under_way_when_the_caller_goes(
 
 
 def test_a_deadline_holds(distribution: DistributionTestHelper, world: QueryNode) -> None:
-    """A18: for all of it, waiting for others included."""
+    """For all of it, waiting for others included."""
     distribution.delay("a", 0.4)
     assert isinstance(world.error(["revenue.sum"], timeout=0.5), QueryTimeoutError)
     assert world.query(["revenue.sum"], timeout=2).value == 15
@@ -250,7 +250,7 @@ def test_a_closed_query_cube_discovers_nobody(distribution: DistributionTestHelp
 
 
 def test_what_is_too_much_is_refused_by_who_would_send_it(spare_engines: EnginePool) -> None:
-    """AA6: and by who would merge it, each under its name."""
+    """And by who would merge it, each under its name."""
     with DistributionTestHelper(engines=spare_engines, limits=DistributionLimits(rows_max=3)) as distribution:
         distribution.data_node("a", {"sales": [{"region": f"a{i}", "revenue": i} for i in range(3)]})
         b = distribution.data_node("b", {"sales": [{"region": f"b{i}", "revenue": i} for i in range(2)]})
@@ -267,7 +267,7 @@ def test_what_is_too_much_is_refused_by_who_would_send_it(spare_engines: EngineP
 def test_a_query_node_that_stood_still_itself_loses_nobody(
     distribution: DistributionTestHelper, a: DataNode, world: QueryNode
 ) -> None:
-    """AA6: under SIGSTOP, or while its loop was busy, it heard nothing; that says nothing of others."""
+    """Under SIGSTOP, or while its loop was busy, it heard nothing; that says nothing of others."""
     distribution.hold(a)
     running = world.begin(["revenue.sum"])
     distribution._loop._jump(distribution.limits.suspect_s * 3)
@@ -278,7 +278,7 @@ def test_a_query_node_that_stood_still_itself_loses_nobody(
 
 
 def test_another_application_is_a_leave_of_the_one_before(distribution: DistributionTestHelper, a: DataNode) -> None:
-    """AA6: a node that comes back as a part of something else is not waited for."""
+    """A node that comes back as a part of something else is not waited for."""
     distribution.data_node("b", {"sales": BARI})
     world = distribution.query_node("world", {"app": ["region"], "other": ["region"]})
     assert world.query(["count"]).value == 3
@@ -291,7 +291,7 @@ def test_another_application_is_a_leave_of_the_one_before(distribution: Distribu
 
 @pytest.mark.slow
 def test_what_is_too_large_to_travel_is_refused_before_it_has(spare_engines: EnginePool) -> None:
-    """AA6: by the one who asked, whatever the data node sends."""
+    """By the one who asked, whatever the data node sends."""
     with DistributionTestHelper(engines=spare_engines, limits=DistributionLimits(bytes_max=300_000)) as distribution:
         rows = [{"region": "Oslo", "revenue": number} for number in range(40_000)]
         distribution.data_node("a", {"sales": rows}, measures={"middle": {"median": "revenue"}})

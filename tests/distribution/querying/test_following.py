@@ -10,7 +10,7 @@ from app_framework.distribution import Distribution
 from app_framework.olap import CubeQuery, Manager
 from app_framework.olap.continuous.service import AnswerMessage, ContinuousQueries, FailureMessage
 from app_framework.testing.virtual_time import until
-from tests.distribution.test_yaml import CUBES, RUNNER
+from tests.distribution.configured_node import CUBES, RUNNER
 
 WORLD = """\
   data-cubes: {sales: {application: shops}}

@@ -1,4 +1,4 @@
-"""AA5, AA9: several data cubes hold the same members, and exactly one is asked for each."""
+"""Several data cubes hold the same members, and exactly one is asked for each."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def world(distribution: DistributionTestHelper, a: DataNode, b: DataNode) -> Que
 
 
 def test_what_both_hold_is_counted_once(world: QueryNode) -> None:
-    """AA5: by whoever has the lower number; each says for which members it answers."""
+    """By whoever has the lower number; each says for which members it answers."""
     assert world.query(["revenue.sum"], ["region"]).table == {"Bari": 7, "Oslo": 3, "Turku": 5}
     plan = world.plan(["revenue.sum"])
     assert plan.members("a") == {"region": ("Oslo", "Turku")}
@@ -45,7 +45,7 @@ def test_what_both_hold_is_counted_once(world: QueryNode) -> None:
 
 
 def test_equal_replicas_take_turns(distribution: DistributionTestHelper) -> None:
-    """AA5: neither has more to do than the other."""
+    """Neither has more to do than the other."""
     for name in "ab":
         distribution.data_node(name, {"sales": OSLO})
     world = overlapping(distribution)
@@ -54,7 +54,7 @@ def test_equal_replicas_take_turns(distribution: DistributionTestHelper) -> None
 
 
 def test_whoever_is_busy_is_spared(distribution: DistributionTestHelper) -> None:
-    """AA5: the next question goes where fewer are under way."""
+    """The next question goes where fewer are under way."""
     for name in "ab":
         distribution.data_node(name, {"sales": OSLO}, priority=1)
     world = overlapping(distribution)
@@ -68,7 +68,7 @@ def test_whoever_is_busy_is_spared(distribution: DistributionTestHelper) -> None
 def test_when_the_last_holder_dies_its_members_are_missing(
     distribution: DistributionTestHelper, a: DataNode, b: DataNode, world: QueryNode
 ) -> None:
-    """AA5, AA6: only those that nobody else holds, also where it dies under the question."""
+    """Only those that nobody else holds, also where it dies under the question."""
     distribution.hold(a)
     running = world.begin(["revenue.sum"], unavailable="partial")
     distribution.kill(a)
@@ -83,7 +83,7 @@ def test_when_the_last_holder_dies_its_members_are_missing(
 
 
 def test_rows_are_those_of_one_holder_too(distribution: DistributionTestHelper, a: DataNode, world: QueryNode) -> None:
-    """AA5: of each member, and of the replica when the first one has died."""
+    """Of each member, and of the replica when the first one has died."""
     assert sorted(world.drillthrough(columns=["region", "revenue"]).rows) == [("Bari", 7), ("Oslo", 3), ("Turku", 5)]
     distribution.kill(a)
     assert world.drillthrough({"region": "Turku"}, ["revenue"]).rows == [(5,)]
@@ -92,7 +92,7 @@ def test_rows_are_those_of_one_holder_too(distribution: DistributionTestHelper, 
 def test_masked_members_are_missed_by_no_question(
     distribution: DistributionTestHelper, a: DataNode, world: QueryNode
 ) -> None:
-    """AA9: a question that began before is waited for, and counts the rows that are still there."""
+    """A question that began before is waited for, and counts the rows that are still there."""
     distribution.hold("a", "world", one_way=True)
     running = world.begin(["revenue.sum"], ["region"])
     masking = a._node.living.begin(a.distributed.mask("region", ["Turku"]))
@@ -109,7 +109,7 @@ def test_masked_members_are_missed_by_no_question(
 def test_masks_hold_over_restarts_of_either_side(
     distribution: DistributionTestHelper, a: DataNode, world: QueryNode
 ) -> None:
-    """AA9: of the query node, and of the data node."""
+    """Of the query node, and of the data node."""
     a.mask("region", ["Turku"])
     distribution.restart(world)
     assert world.query(["revenue.sum"], where={"region": "Turku"}).versions.keys() == {"b"}
@@ -119,7 +119,7 @@ def test_masks_hold_over_restarts_of_either_side(
 
 
 def test_a_roll_over_is_one_call(distribution: DistributionTestHelper, world: QueryNode, a: DataNode) -> None:
-    """AA9: there is no moment in which both are masked, or neither is."""
+    """There is no moment in which both are masked, or neither is."""
     a.mask("region", ["Oslo"])
     assert world.query(["count"]).value == 2
     report = a.roll_over("region", mask=["Turku"], unmask=["Oslo"])
@@ -130,7 +130,7 @@ def test_a_roll_over_is_one_call(distribution: DistributionTestHelper, world: Qu
 
 
 def test_a_mask_that_not_everybody_knows_says_so(spare_engines: EnginePool) -> None:
-    """AA9: so nobody drops rows that somebody still counts on."""
+    """So nobody drops rows that somebody still counts on."""
     with DistributionTestHelper(engines=spare_engines, limits=DistributionLimits(mask_s=3)) as distribution:
         a = distribution.data_node("a", {"sales": OSLO})
         for name in ("first", "second"):
@@ -145,7 +145,7 @@ def test_a_mask_that_not_everybody_knows_says_so(spare_engines: EnginePool) -> N
 
 
 def test_what_nobody_else_holds_is_hidden(distribution: DistributionTestHelper, world: QueryNode, a: DataNode) -> None:
-    """AA9: a mask is no failure."""
+    """A mask is no failure."""
     a.mask("region", ["Oslo"])
     answer = world.query(["revenue.sum"], ["region"])
     assert (answer.table, answer.partial) == ({"Bari": 7, "Turku": 5}, False)
@@ -154,7 +154,7 @@ def test_what_nobody_else_holds_is_hidden(distribution: DistributionTestHelper, 
 
 
 def test_a_mask_that_hides_nothing_says_so(distribution: DistributionTestHelper) -> None:
-    """AA9: rows are found by members of distributing levels only; of another level they would go on being counted."""
+    """Rows are found by members of distributing levels only; of another level they would go on being counted."""
     rows = [{"region": "Oslo", "item": "tea", "revenue": 3}]
     a = distribution.data_node("a", {"sales": rows})
     world = distribution.query_node("world", REGIONS)

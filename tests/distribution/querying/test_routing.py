@@ -1,4 +1,4 @@
-"""A5, AA5: each member is asked of exactly one data cube, and one that cannot hold any of the rows is not asked."""
+"""Each member is asked of exactly one data cube, and one that cannot hold any of the rows is not asked."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def by_region(filter_: Filter) -> list[Where]:
 
 
 def test_only_those_that_hold_a_member_are_asked() -> None:
-    """A5: whatever the form of the filter is."""
+    """Whatever the form of the filter is."""
     north_south = table(holder("a", "north", "east"), holder("b", "south"), holder("c", None))
     everyone = {"a", "b", "c"}
     assert set(asked(north_south.route([], everyone))) == everyone
@@ -70,7 +70,7 @@ def test_one_without_rows_is_asked_unless_a_filter_leaves_it_out() -> None:
 
 
 def test_a_path_tells_the_member_of_the_level_that_it_reaches() -> None:
-    """A5: a path that ends above the distributing level leaves it open."""
+    """A path that ends above the distributing level leaves it open."""
     towns = RoutingTable([CITY], [Holder(id_, id_, {CITY.name: frozenset([id_])}) for id_ in "ab"], overlap=False)
     deep = towns.route([Where("Place.Towns", AtPath((("x", "a"),)))], {"a", "b"})
     open_ = towns.route([Where("Place.Towns", AtPath((("x", "a"), ("y",))))], {"a", "b"})
@@ -79,7 +79,7 @@ def test_a_path_tells_the_member_of_the_level_that_it_reaches() -> None:
 
 
 def test_one_that_cannot_be_asked_is_missing_with_the_members_that_are_wanted() -> None:
-    """AA6: and only where it is needed."""
+    """And only where it is needed."""
     both = table(holder("a", "north", "east"), holder("b", "south"))
     routes = both.route(by_region(In(("north", "south"))), {"b"})
     assert asked(routes) == {"b": {"south"}}
@@ -88,13 +88,13 @@ def test_one_that_cannot_be_asked_is_missing_with_the_members_that_are_wanted() 
 
 
 def test_one_of_which_nothing_is_known_is_always_missing() -> None:
-    """AA6: what it holds may be anything."""
+    """What it holds may be anything."""
     unknown = table(holder("a", "north"), Holder("b", "node-b", None))
     assert [each.id for each in unknown.route(by_region(In(("north",))), {"a", "b"}).missing] == ["b"]
 
 
 def test_the_lower_priority_number_comes_first_then_the_one_with_less_to_do() -> None:
-    """AA5: as the property says."""
+    """As the property says."""
     replicas = table(
         holder("a", "x", priority=2), holder("b", "x", priority=1), holder("c", "x", priority=1), overlap=True
     )
@@ -106,7 +106,7 @@ def test_the_lower_priority_number_comes_first_then_the_one_with_less_to_do() ->
 
 
 def test_without_priorities_the_one_with_the_fewest_members_comes_first() -> None:
-    """AA5: it has the least to read."""
+    """It has the least to read."""
     assert asked(table(holder("a", "x", "y", "z"), holder("b", "x", "y"), overlap=True).route([], {"a", "b"})) == {
         "a": {"z"},
         "b": {"x", "y"},
@@ -114,7 +114,7 @@ def test_without_priorities_the_one_with_the_fewest_members_comes_first() -> Non
 
 
 def test_a_masked_member_is_asked_of_the_other_one() -> None:
-    """AA9: and of nobody where nobody else holds it."""
+    """And of nobody where nobody else holds it."""
     masked = table(holder("a", "x", "y", masked=("x",)), holder("b", "x", "z", masked=("z",)), overlap=True)
     assert asked(masked.route([], {"a", "b"})) == {"a": {"y"}, "b": {"x"}}
     alone = table(holder("a", "x", "y", masked=("x",))).route([], {"a"})
@@ -122,7 +122,7 @@ def test_a_masked_member_is_asked_of_the_other_one() -> None:
 
 
 def test_what_two_hold_is_found_where_it_may_not_be() -> None:
-    """AA4: on the branches of data cubes too."""
+    """On the branches of data cubes too."""
     found = table(holder("a", "x"), holder("b", "x", "y")).doubly_held
     assert found is not None
     level, member, (first, second) = found
@@ -153,7 +153,7 @@ def test_every_member_is_asked_once_or_missing(
     failing: set[str],
     turn: int,
 ) -> None:
-    """AA5: also when those that were asked fail one after the other."""
+    """Also when those that were asked fail one after the other."""
     holders = [
         Holder(str(i), f"n{i}", {REGION.name: members}, {REGION.name: masked}, priority)
         for i, (members, masked, priority) in enumerate(drawn)

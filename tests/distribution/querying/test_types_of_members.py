@@ -1,4 +1,4 @@
-"""AA1: whatever type the members of a distributing level have, those that are asked for are found where they are."""
+"""Whatever type the members of a distributing level have, those that are asked for are found where they are."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def test_each_member_is_asked_of_who_holds_it(distribution: DistributionTestHelp
 
 
 def test_a_member_that_is_not_a_number_is_counted_once(distribution: DistributionTestHelper) -> None:
-    """AA5: two replicas hold it, one is asked."""
+    """Two replicas hold it, one is asked."""
     for node in "ab":
         distribution.data_node(node, {"facts": [{"key": nan, "amount": 1.0}]}, dimensions={"key": ["key"]})
     world = distribution.query_node("world", applications={"app": ["key"]}, data_overlap=True)

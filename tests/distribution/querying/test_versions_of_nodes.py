@@ -1,4 +1,4 @@
-"""AA8, AA13: what is read is a version of every node, that of a branch where it has one."""
+"""What is read is a version of every node, that of a branch where it has one."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def world(distribution: DistributionTestHelper, a: DataNode, b: DataNode) -> Que
 
 
 def test_a_branch_of_one_is_read_beside_master_of_the_other(world: QueryNode) -> None:
-    """AA8: the numbers of the scenario."""
+    """The numbers of the scenario."""
     scenario = world.query(["held.sum"], ["currency"], branch="scenario")
     assert scenario.table == {"BTC": 1, "EUR": 9, "USD": 4, "JPY": 5, "GBP": 7, "CHF": 9}
     assert world.query(["held.sum"], branch="scenario").value == 35
@@ -44,20 +44,20 @@ def test_a_branch_of_one_is_read_beside_master_of_the_other(world: QueryNode) ->
 
 
 def test_a_branch_that_nobody_has_is_unknown(world: QueryNode) -> None:
-    """AA8: with near matches among those that there are."""
+    """With near matches among those that there are."""
     error = world.error(["held.sum"], branch="scenarios")
     assert isinstance(error, UnknownBranchError)
     assert error.problems[0].near == ("scenario",)
 
 
 def test_a_branch_of_which_one_node_is_rid_is_its_master(a: DataNode, world: QueryNode) -> None:
-    """AA8: a branch ends on the query cube when it ends on the last data cube."""
+    """A branch ends on the query cube when it ends on the last data cube."""
     a.delete_branch("scenario")
     assert isinstance(world.error(["held.sum"], branch="scenario"), UnknownBranchError)
 
 
 def test_distributing_members_of_a_branch_are_its_own(a: DataNode, world: QueryNode) -> None:
-    """AA8: what only the branch holds is asked of it, and what it lacks is not."""
+    """What only the branch holds is asked of it, and what it lacks is not."""
     a.add("positions", money("c", EUR=100), branch="scenario")
     assert world.query(["held.sum"], where={"desk": "c"}, branch="scenario").value == 100
     assert world.query(["count"], where={"desk": "c"}).value == 0
@@ -66,7 +66,7 @@ def test_distributing_members_of_a_branch_are_its_own(a: DataNode, world: QueryN
 
 
 def test_what_two_hold_on_a_branch_is_refused_there(a: DataNode, world: QueryNode) -> None:
-    """AA4, AA8: master answers still."""
+    """Master answers still."""
     a.add("positions", money("b", EUR=100), branch="scenario")
     error = world.error(["held.sum"], branch="scenario")
     assert isinstance(error, QueryError)
@@ -75,7 +75,7 @@ def test_what_two_hold_on_a_branch_is_refused_there(a: DataNode, world: QueryNod
 
 
 def test_versions_can_be_asked_for_again(a: DataNode, b: DataNode, world: QueryNode) -> None:
-    """AA13: per node; members that were moved since are found where they were."""
+    """Per node; members that were moved since are found where they were."""
     before = world.query(["held.sum"], ["currency"])
     a.add("positions", money("x", EUR=100))
     a.delete("positions", {"currency": "BTC"})
@@ -89,7 +89,7 @@ def test_versions_can_be_asked_for_again(a: DataNode, b: DataNode, world: QueryN
 
 
 def test_versions_in_which_two_hold_the_same_are_refused(a: DataNode, b: DataNode, world: QueryNode) -> None:
-    """AA4, AA13: what has moved since would be counted twice."""
+    """What has moved since would be counted twice."""
     before = a.version
     a.delete("positions")
     b.add("positions", money("a", BTC=2))
@@ -103,7 +103,7 @@ def test_versions_in_which_two_hold_the_same_are_refused(a: DataNode, b: DataNod
 
 
 def test_a_plain_number_is_no_version_of_several_nodes(a: DataNode, world: QueryNode) -> None:
-    """AA13: nor is that of a node that there is not, nor one that is not kept."""
+    """Nor is that of a node that there is not, nor one that is not kept."""
     error = world.error(["held.sum"], version=a.version)
     assert isinstance(error, QueryError)
     assert "{node: number}" in str(error)
@@ -114,7 +114,7 @@ def test_a_plain_number_is_no_version_of_several_nodes(a: DataNode, world: Query
 def test_a_commit_is_seen_whole_or_not_at_all(
     distribution: DistributionTestHelper, a: DataNode, world: QueryNode
 ) -> None:
-    """AA13: rows of a member that is known and of one that is new come together, once they are announced."""
+    """Rows of a member that is known and of one that is new come together, once they are announced."""
     distribution.hold("a", "world", one_way=True)
     running = world.begin(["held.sum"])
     a.add("positions", [*money("a", EUR=1_000), *money("z", EUR=10_000)], wait=False)
@@ -129,7 +129,7 @@ def test_a_commit_is_seen_whole_or_not_at_all(
 def test_a_version_that_is_gone_is_waited_for(
     distribution: DistributionTestHelper, a: DataNode, world: QueryNode
 ) -> None:
-    """AA13: the question begins again with what is announced next, within its time."""
+    """The question begins again with what is announced next, within its time."""
     distribution.hold("a", "world", one_way=True)
     for number in range(a.database.limits.versions_kept + 1):
         a.add("positions", money(f"n{number}", EUR=1), wait=False)
@@ -141,7 +141,7 @@ def test_a_version_that_is_gone_is_waited_for(
 def test_an_announcement_that_never_comes_refuses(
     distribution: DistributionTestHelper, a: DataNode, world: QueryNode
 ) -> None:
-    """AA13: no number is made of a version whose members are not known."""
+    """No number is made of a version whose members are not known."""
     silence(distribution, "a#1")
     for number in range(a.database.limits.versions_kept + 1):
         a.add("positions", money(f"n{number}", EUR=1), wait=False)

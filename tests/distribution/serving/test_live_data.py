@@ -10,7 +10,7 @@ from app_framework import Application
 from app_framework.olap import Manager
 from app_framework.olap.partial.executor import PartialExecutor
 from app_framework.testing import DistributionTestHelper
-from tests.olap.aggregates.test_live_answers import MODEL
+from tests.olap.aggregates.live_model import MODEL
 
 
 @pytest.mark.slow

@@ -1,4 +1,4 @@
-"""AA4, AA9: rows move from one data cube to another. Totals contain them at every moment, or are refused."""
+"""Rows move from one data cube to another. Totals contain them at every moment, or are refused."""
 
 from __future__ import annotations
 

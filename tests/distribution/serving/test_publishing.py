@@ -1,4 +1,4 @@
-"""AA13, AA14: what a data cube holds is told as what changed since, and is what reading all of it would find."""
+"""What a data cube holds is told as what changed since, and is what reading all of it would find."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ def sale(item: str, city: str) -> Insert:
 
 @pytest.mark.parametrize("seed", sample(1, range(5)))
 def test_what_changed_is_what_reading_all_would_find(held: Held, seed: int) -> None:
-    """AA13: rows come and leave, and the tables that they refer to change."""
+    """Rows come and leave, and the tables that they refer to change."""
     dice = Random(seed)
     held.read()
     held.fetch()
@@ -111,7 +111,7 @@ def test_what_changed_is_what_reading_all_would_find(held: Held, seed: int) -> N
 
 
 def test_rows_that_come_are_all_that_is_read(held: Held, monkeypatch: pytest.MonkeyPatch) -> None:
-    """AA14: a commit of new rows costs what its rows cost, however many there are already."""
+    """A commit of new rows costs what its rows cost, however many there are already."""
     held.commit(sale("i1", "Oslo"))
     held.read()
     monkeypatch.setattr(PartialExecutor, "answer", None)
@@ -125,7 +125,7 @@ def test_rows_that_come_are_all_that_is_read(held: Held, monkeypatch: pytest.Mon
 
 @pytest.mark.slow
 def test_only_the_difference_travels(held: Held) -> None:
-    """AA14: to who knows an earlier version that is remembered; all of it to anybody else."""
+    """To who knows an earlier version that is remembered; all of it to anybody else."""
     held.commit(Insert("sales", [{"item": f"i{n % 4}", "city": f"city {n}", "n": 1} for n in range(500)]))
     held.read()
     whole = held.fetch()
@@ -142,7 +142,7 @@ def test_only_the_difference_travels(held: Held) -> None:
 
 
 def test_a_difference_to_something_else_is_refused(held: Held) -> None:
-    """AA13: then all of it is asked for."""
+    """Then all of it is asked for."""
     held.read()
     held.fetch()
     held.commit(sale("i1", "Oslo"))
@@ -155,7 +155,7 @@ def test_a_difference_to_something_else_is_refused(held: Held) -> None:
 
 
 def test_too_many_members_name_their_hierarchy() -> None:
-    """AA14: whether they come one after the other or were there."""
+    """Whether they come one after the other or were there."""
     database = Database.open(tables=TABLES, references=["sales.item -> items.item"])
     held = Held(database, members_max=2)
     held.commit(sale("i1", "Oslo"), sale("i1", "Bari"))

@@ -15,16 +15,8 @@ from app_framework.security.autoconfigure import SecurityAutoConfiguration
 from app_framework.testing import Client, ContextRunner
 from app_framework.testing.nodes.real_process import wait_until
 from app_framework.web.autoconfigure import WebAutoConfiguration
+from tests.documents.http.users import ROLES, USERS
 
-USERS = {
-    "security.users.ana.password": "reader-1",
-    "security.users.ana.roles": ["reader"],
-    "security.users.will.password": "writer-1",
-    "security.users.will.roles": ["writer"],
-    "security.users.ada.password": "admin-1",
-    "security.users.ada.roles": ["admin"],
-}
-ROLES = {"reader": ("ana", "reader-1"), "writer": ("will", "writer-1"), "admin": ("ada", "admin-1")}
 ADMINISTRATION = re.compile(r"/databases(/\{database\}(/nodes|/settings|/indexes.*|/tasks.*)?)?\Z")
 
 

@@ -28,7 +28,6 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DocumentCluster]
 
 
 def test_an_attachment_is_replicated_with_its_document(nodes: DocumentCluster) -> None:
-    """R47."""
     a, b = nodes["a"].http, nodes["b"].http
     a.put("/databases/Spade/docs/users/1", json={"Name": "Ada", "@metadata": {"team": "engines"}})
     written = a.put(PHOTO, params=USER, content=LARGE, headers={"Content-Type": "image/jpeg"})

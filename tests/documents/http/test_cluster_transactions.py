@@ -59,7 +59,6 @@ def test_a_document_that_the_disk_refuses_comes_later(client: httpx.Client) -> N
 
 
 def test_a_transaction_writes_everything_or_nothing(client: httpx.Client) -> None:
-    """RA20."""
     transaction = {
         "compareExchange": [{"key": "names/ada", "index": 0, "value": "users/1"}],
         "documents": [{"id": "users/1", "document": {"Name": "ada"}}],

@@ -30,7 +30,7 @@ def versions_of(answer: Any) -> list[tuple[str | None, Any, bool]]:
 
 
 def test_a_conflict_is_shown_with_all_versions_and_resolved_by_a_write(nodes: DocumentCluster) -> None:
-    """RA12, with the common ancestor as the third version (R63)."""
+    """The common ancestor is the third version."""
     http = nodes["a"].http
     path = "/databases/Manual/docs/users/1"
     http.put(path, json={"Name": "Oren", "Age": 36}, headers={"X-Wait-Replicas": "1"})
@@ -104,7 +104,7 @@ async def ident() -> int:
 
 
 def test_a_strategy_is_tried_without_changing_anything(nodes: DocumentCluster) -> None:
-    """As in RavenDB's debugger (R69)."""
+    """As in RavenDB's debugger."""
     http = nodes["b"].http
     milk, less_milk, eggs = ({"Id": id_, "N": number} for id_, number in ((1, 2), (1, 1), (2, 3)))
     nodes.conflict("Manual", "carts/1", {"Items": [milk]}, {"Items": [less_milk, eggs]})
@@ -123,7 +123,7 @@ def test_a_strategy_is_tried_without_changing_anything(nodes: DocumentCluster) -
 
 
 def test_a_new_strategy_resolves_stored_conflicts(nodes: DocumentCluster) -> None:
-    """Settings change on every node through the leader (R70)."""
+    """Settings change on every node through the leader."""
     nodes.conflict("Manual", "notes/1", {"text": "first"}, {"text": "second"})
     before = nodes["a"].http.get("/databases/Manual/settings").json()
     changed = nodes["b"].http.put("/databases/Manual/settings", json={**before, "conflicts": {"Notes": "latest"}})
@@ -154,7 +154,6 @@ def test_other_settings_change_beside_a_strategy_of_an_earlier_version(
 
 
 def test_the_latest_version_wins_and_the_other_one_stays_as_a_revision(nodes: DocumentCluster) -> None:
-    """RA13."""
     nodes.conflict("Latest", "users/1", {"Name": "John"}, {"Name": "Doe"})
     for node in nodes.values():
         assert node.http.get("/databases/Latest/docs/users/1").json()["Name"] == "Doe"
@@ -187,7 +186,7 @@ def test_the_studio_says_when_it_shows_only_the_newest_revisions(nodes: Document
 
 @pytest.mark.parametrize("database", ["Manual", "Latest"])
 def test_equal_changes_are_no_conflict(nodes: DocumentCluster, database: str) -> None:
-    """Their vectors are merged, and nothing is written for it (RA13)."""
+    """Their vectors are merged, and nothing is written for it."""
     nodes.conflict(database, "same/1", {"a": 1, "b": 2}, {"b": 2, "a": 1})
     ends = [node.databases[database].file.end for node in nodes.values()]
     reads = [node.http.get(f"/databases/{database}/docs/same/1") for node in nodes.values()]
@@ -198,7 +197,6 @@ def test_equal_changes_are_no_conflict(nodes: DocumentCluster, database: str) ->
 
 
 def test_deletions_on_both_nodes_are_no_conflict(nodes: DocumentCluster) -> None:
-    """RA13."""
     nodes["a"].http.put("/databases/Manual/docs/gone/1", json={}, headers={"X-Wait-Replicas": "1"})
     nodes.conflict("Manual", "gone/1", None, None)
     assert [node.http.get("/databases/Manual/docs/gone/1").status_code for node in nodes.values()] == [404, 404]
@@ -206,7 +204,6 @@ def test_deletions_on_both_nodes_are_no_conflict(nodes: DocumentCluster) -> None
 
 
 def test_a_deletion_and_a_change_follow_the_strategy(nodes: DocumentCluster) -> None:
-    """RA13."""
     for database in ("Manual", "Latest"):
         nodes["a"].http.put(f"/databases/{database}/docs/half/1", json={"n": 1}, headers={"X-Wait-Replicas": "1"})
         nodes.conflict(database, "half/1", {"n": 2}, None)

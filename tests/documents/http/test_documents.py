@@ -214,7 +214,7 @@ def test_a_document_may_be_larger_than_other_bodies(nodes: DocumentCluster) -> N
 
 
 def test_a_write_waits_for_other_copies(nodes: DocumentCluster) -> None:
-    """And stays when they do not confirm it (R39, R41)."""
+    """And stays when they do not confirm it."""
     http = nodes["a"].http
     for wanted in ("1", "majority"):
         assert http.put(f"{DOCS}/sure/1", json={}, headers={"X-Wait-Replicas": wanted}).is_success

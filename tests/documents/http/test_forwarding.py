@@ -76,7 +76,7 @@ def test_the_api_description_names_forwarding_wherever_it_happens(nodes: Nodes) 
 
 
 def test_a_node_without_the_database_reads_and_writes_it(nodes: Nodes) -> None:
-    """Method, path, query, body, credentials and answer pass through (R9)."""
+    """Method, path, query, body, credentials and answer pass through."""
     path = f"/databases/Spade/docs/{STRANGE_ID.replace('%', '%25').replace('?', '%3F').replace('+', '%2B')}"
     written = nodes["b"].http.put(path, content='{"price": 1.10}')
     assert written.status_code == 201
@@ -205,7 +205,7 @@ def test_a_document_is_not_missing_because_its_node_lost_its_starter(tmp_path: P
 
 
 def test_a_copy_that_catches_up_lets_members_answer(nodes: DocumentCluster) -> None:
-    """Unless the client accepts an old answer, or no member answers (R86, R87)."""
+    """Unless the client accepts an old answer, or no member answers."""
     nodes.create("Group", "a", "b")
     b, path = nodes["b"], "/studio/databases/Group?format=json"
     assert b.http.get(path).json()["node"] == "b"

@@ -8,7 +8,7 @@ from pathlib import Path
 from app_framework.documents.autoconfigure import DocumentsAutoConfiguration
 from app_framework.testing import Client, ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
-from tests.database.commits.test_full_disk import full_disk
+from tests.database.commits.full_disk import full_disk
 
 
 def test_a_full_disk_refuses_writes_with_a_sentence(tmp_path: Path) -> None:

@@ -48,7 +48,7 @@ def page(chromium: Browser, nodes: DocumentCluster, complaints: list[str]) -> It
 def test_a_database_is_created_and_gets_a_second_node(
     page: Page, nodes: DocumentCluster, complaints: list[str]
 ) -> None:
-    """As in RavenDB's walk-through: Offline on the other node, then Online (R18)."""
+    """As in RavenDB's walk-through: Offline on the other node, then Online."""
     page.goto(f"{nodes['a'].url}/studio/databases")
     page.get_by_label("Name").fill("Spade")
     page.get_by_role("button", name="Create").click()
@@ -110,7 +110,7 @@ def test_the_editor_does_not_replace_what_somebody_else_wrote(page: Page, nodes:
 
 
 def test_a_conflict_is_resolved_from_a_merged_draft(page: Page, nodes: DocumentCluster, complaints: list[str]) -> None:
-    """The versions stand side by side with their differences marked (R63, R90)."""
+    """The versions stand side by side with their differences marked."""
     nodes["a"].http.put("/databases/Shop/docs/users/2", json={"Name": "Oren"}, headers={"X-Wait-Replicas": "1"})
     nodes.conflict("Shop", "users/2", {"Name": "John"}, {"Name": "Doe", "City": "Rome"})
     page.goto("/studio/conflicts")

@@ -11,7 +11,7 @@ from app_framework.security.autoconfigure import SecurityAutoConfiguration
 from app_framework.testing import ContextRunner
 from app_framework.testing.virtual_time import until
 from app_framework.web.autoconfigure import WebAutoConfiguration
-from tests.olap.access.test_cube_rules import as_user
+from tests.olap.access.ruled_shop import as_user
 
 KEY = "k3y0fTheHook"
 PROPERTIES = {

@@ -32,7 +32,6 @@ TABLE = [
 def test_two_vectors_are_ordered_only_when_one_covers_the_other(
     remote: str, local: str, order: str, merged: str, distance: int
 ) -> None:
-    """R56, R57, R60."""
     ours, theirs = ChangeVector.parse(local), ChangeVector.parse(remote)
     assert theirs.compare(ours) == order
     assert str(theirs.merge(ours)) == merged

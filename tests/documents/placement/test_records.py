@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -14,7 +12,6 @@ import pytest
 from app_framework.cluster.errors import UnknownOutcomeError
 from app_framework.cluster.state.registry import KEY, Member, Registry
 from app_framework.cluster.store.sqlite import LocalConsensusStore
-from app_framework.documents.databases import DocumentDatabases
 from app_framework.documents.errors import (
     DatabaseChangeError,
     DatabaseExistsError,
@@ -24,101 +21,18 @@ from app_framework.documents.errors import (
 )
 from app_framework.documents.placement.record import PREFIX
 from app_framework.documents.placement.supervisor import ReplicaProposal
-from app_framework.documents.settings import ConflictResolver
 from app_framework.documents.storage.database_file import DatabaseFile
 from app_framework.documents.storage.document import change_of
 from app_framework.documents.tasks.subscriptions import Subscriptions
 from app_framework.documents.transactions.cluster_transactions import ClusterTransactions
 from app_framework.documents.transactions.compare_exchange import CompareExchange
-from app_framework.messaging import MemoryNetwork, Messenger
-from app_framework.testing.virtual_time import LoopClock, run_virtually, until
+from app_framework.testing.virtual_time import run_virtually, until
+from tests.documents.nodes import ADA, Nodes, body, virtually
 from tests.running_folder import copy_running_folder
-from tests.tables.hive import simulate
-
-
-class Nodes:
-    """Nodes with document databases that share a network and a consensus store."""
-
-    def __init__(self, folder: Path) -> None:
-        self.folder = folder
-        self.network = MemoryNetwork()
-        self.store = LocalConsensusStore(None)
-
-    @asynccontextmanager
-    async def node(
-        self, name: str, *, joins_after_s: float = 0.0, resolvers: Sequence[ConflictResolver] = ()
-    ) -> AsyncIterator[DocumentDatabases]:
-        """Run a node of the cluster."""
-        joins_s = asyncio.get_running_loop().time() + joins_after_s
-        messenger = Messenger(self.network.bus(name))
-        databases = DocumentDatabases(
-            name,
-            self.folder / name,
-            lambda: _Shared(self.store),
-            messenger=messenger,
-            nodes=lambda: ["a", "b", "c"],
-            tag=str.upper,
-            cluster=lambda: "cluster" if asyncio.get_running_loop().time() >= joins_s else "",
-            clock=LoopClock(),
-            resolvers=resolvers,
-            is_durable=False,
-        )
-        await databases.open()
-        try:
-            yield databases
-        finally:
-            await databases.close()
-            await messenger.close()
-
-    @asynccontextmanager
-    async def alone(self, name: str, *, called: str = "shop") -> AsyncIterator[DocumentDatabases]:
-        """Run a node that has no cluster, in the folder of a node. Its own name is that of its application."""
-        folder = self.folder / name
-        folder.mkdir(exist_ok=True)
-        databases = DocumentDatabases(
-            called, folder, lambda: LocalConsensusStore(folder / "decisions.db"), is_durable=False
-        )
-        await databases.open()
-        try:
-            yield databases
-        finally:
-            await databases.close()
-
-
-class _Shared(LocalConsensusStore):
-    """The store of the cluster, which outlives each node."""
-
-    def __init__(self, store: LocalConsensusStore) -> None:
-        self.__dict__ = store.__dict__
-
-    async def close(self) -> None:
-        """Do nothing."""
-
-
-def virtually(test: Callable[[Nodes], Awaitable[None]]) -> Callable[[Path], None]:
-    """Run a test in virtual time, without threads."""
-
-    def run(tmp_path: Path) -> None:
-        async def main() -> None:
-            await test(Nodes(tmp_path))
-
-        simulate(main)
-
-    run.__doc__, run.__name__ = test.__doc__, test.__name__
-    return run
-
-
-def body(databases: DocumentDatabases, id_: str = "users/1") -> str | None:
-    """Return a document of `Spade`."""
-    return databases["Spade"].load(id_).body
-
-
-ADA = change_of("users/1", b'{"Name":"Ada"}')
 
 
 @virtually
 async def test_a_change_vector_shows_the_tag_of_the_node_that_made_the_file(nodes: Nodes) -> None:
-    """R17, R58."""
     async with nodes.node("a") as a, nodes.node("b") as b:
         await a.create("Spade", nodes=["a", "b"])
         await until(lambda: "Spade" in b)
@@ -290,7 +204,7 @@ async def test_a_deleted_database_leaves_no_file_on_a_node_that_was_down(nodes: 
 
 @virtually
 async def test_the_last_changes_of_a_removed_replica_reach_the_others(nodes: Nodes) -> None:
-    """RA17: also when its node was down while it was removed, and learns it only from the record."""
+    """Also when its node was down while it was removed, and learns it only from the record."""
     async with nodes.node("a") as a:
         async with nodes.node("b") as b:
             await a.create("Spade", nodes=["a", "b"])
@@ -307,7 +221,7 @@ async def test_the_last_changes_of_a_removed_replica_reach_the_others(nodes: Nod
 
 @pytest.mark.parametrize("is_whole", [False, True])
 def test_an_older_copy_of_a_file_loses_and_hides_nothing(tmp_path: Path, is_whole: bool) -> None:
-    """Rule D1. Its next changes would have numbers that the other node knows already.
+    """Its next changes would have numbers that the other node knows already.
 
     A copy of the file alone is noticed at the start, and one with the mark beside it by the other node.
     """

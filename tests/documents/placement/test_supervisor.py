@@ -52,12 +52,10 @@ def all_reports(*nodes: str) -> dict[str, NodeReport]:
 
 
 def test_nothing_changes_while_all_replicas_answer() -> None:
-    """R84."""
     assert decide(record_of("a", "b", "c"), all_reports("a", "b", "c")) is None
 
 
 def test_a_preferred_node_that_does_not_answer_for_five_seconds_moves_to_the_end() -> None:
-    """R35."""
     reports = {**all_reports("b", "c"), "a": report("a", silent_s=6)}
     proposal = decide(record_of("a", "b", "c"), reports)
     assert proposal is not None
@@ -73,7 +71,6 @@ def test_a_new_leader_waits_as_long_as_the_first_one() -> None:
 
 
 def test_a_member_that_is_gone_for_a_minute_is_in_rehab_and_returns_as_the_last_member() -> None:
-    """R36, R46."""
     reports = {**all_reports("a", "b"), "c": report("c", silent_s=61)}
     proposal = decide(record_of("a", "c", "b"), reports)
     assert proposal is not None
@@ -87,7 +84,6 @@ def test_a_member_that_is_gone_for_a_minute_is_in_rehab_and_returns_as_the_last_
 
 
 def test_a_replica_is_promoted_with_all_documents_and_complete_indexes() -> None:
-    """R85, R86."""
     record, reports = record_of("a", "b:promotable"), all_reports("a", "b")
     assert decide(record, {**reports, "b": report("b", is_indexed=False)}) is None
     assert decide(record, {**reports, "b": report("b", "")}) is None
@@ -116,7 +112,6 @@ def test_another_node_creates_the_first_copy_when_the_first_node_is_gone() -> No
 
 
 def test_a_full_disk_demotes_with_its_reason() -> None:
-    """R88."""
     full = report("a", trouble="database or disk is full", trouble_s=6.0)
     proposal = decide(record_of("a", "b"), {**all_reports("b"), "a": full})
     assert proposal is not None
@@ -127,7 +122,7 @@ def test_a_full_disk_demotes_with_its_reason() -> None:
 
 
 def test_a_replacement_is_placed_on_the_least_loaded_node_after_a_quarter_of_an_hour() -> None:
-    """RA17: only with dynamic distribution, and the surplus replica is removed."""
+    """Only with dynamic distribution, and the surplus replica is removed."""
     gone = {**all_reports("a", "d", "e"), "b": report("b", silent_s=901)}
     busy = record_of("d", name="Other")
     record = record_of("a", "b:rehab", dynamic=True)

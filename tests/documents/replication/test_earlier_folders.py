@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import shutil
-from collections.abc import AsyncIterator, Callable, Collection, Mapping
+from collections.abc import AsyncIterator, Mapping
 from contextlib import aclosing, asynccontextmanager
 from functools import partial
 from pathlib import Path
@@ -28,7 +28,8 @@ from app_framework.tables.keyed_tables import KeyedTables
 from app_framework.tables.partition import FeedPosition, PartitionChanges
 from app_framework.tables.record import TableSettings
 from app_framework.testing.virtual_time import LoopClock, until
-from tests.documents.placement.test_records import ADA, Nodes, virtually
+from tests.documents.nodes import ADA, Nodes, virtually
+from tests.documents.replication.earlier_folders import has, snapshot, stop_all
 from tests.examples import sample
 from tests.tables.hive import Hive, do, hive, simulate, value
 
@@ -49,33 +50,6 @@ async def test_a_node_without_databases_and_tables_may_join_another_cluster(node
 async def write(nodes: Hive, text: str) -> None:
     for key in KEYS:
         await do(nodes.nodes[next(iter(nodes.nodes))], "put", key, value=text)
-
-
-def has(nodes: Hive, database: str, document: str = "") -> bool:
-    """Return whether all nodes have a database, and a document in it."""
-    return all(
-        database in each and (not document or each[database].read(document) is not None)
-        for each in nodes.databases.values()
-    )
-
-
-async def stop_all(nodes: Hive) -> None:
-    for node in tuple(nodes.nodes):
-        await nodes.stop(node)
-
-
-async def snapshot(nodes: Hive, names: Collection[str]) -> Callable[[], None]:
-    """Return a function that brings the present folders of some nodes back. All nodes are stopped."""
-    saved = nodes.folder / "snapshots"
-    for name in names:
-        shutil.copytree(nodes.folder / name, saved / name, ignore=shutil.ignore_patterns("*.new"))
-
-    def restore() -> None:
-        for name in names:
-            shutil.rmtree(nodes.folder / name)
-            shutil.copytree(saved / name, nodes.folder / name)
-
-    return restore
 
 
 @pytest.mark.slow

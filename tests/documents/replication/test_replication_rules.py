@@ -92,17 +92,19 @@ def _copies(statements: str) -> Callable[[Any], Any]:
 NOTHING = "".join(f"DELETE FROM {table};" for table in ("documents", "versions", "revisions", "log", "cursors"))
 
 RULES = {
-    "D1": Rule("every file has a log id of its own", nodes, "new_log_id", lambda _: lambda tag: f"{tag}-x", 36),
-    "D2": Rule("a page is applied as a whole", DocumentDatabase, "apply", _applies_half_of_a_page, 0),
-    "D3": Rule(
+    "own-log-id": Rule("every file has a log id of its own", nodes, "new_log_id", lambda _: lambda tag: f"{tag}-x", 36),
+    "whole-pages": Rule("a page is applied as a whole", DocumentDatabase, "apply", _applies_half_of_a_page, 0),
+    "dropped-versions": Rule(
         "a version that one replica has seen and does not store is dropped by the other",
         database_file,
         "merge",
         lambda merge: lambda mine, theirs, *_: merge(mine, theirs, EMPTY, EMPTY),
         1,
     ),
-    "D4": Rule("a deletion is forgotten when every replica knows it", DatabaseFile, "purge", _forgets_deletions, 2),
-    "D5": Rule(
+    "forgotten-deletions": Rule(
+        "a deletion is forgotten when every replica knows it", DatabaseFile, "purge", _forgets_deletions, 2
+    ),
+    "hand-over": Rule(
         "a replica that was removed hands its changes over",
         LocalReplicas,
         "_hand_over",
@@ -110,14 +112,14 @@ RULES = {
         0,
         ServiceSimulation,
     ),
-    "D6": Rule(
+    "complete-copy": Rule(
         "a new replica answers when it has copied everything",
         DatabaseFile,
         "copy_to",
         _copies(f"{NOTHING}UPDATE meta SET value='' WHERE name='seen'; UPDATE meta SET value='0' WHERE name='end'"),
         0,
     ),
-    "D7": Rule(
+    "incomplete-source": Rule(
         "nobody follows an incomplete copy", DatabaseFile, "copy_to", _copies("DELETE FROM documents WHERE key>'r'"), 0
     ),
 }

@@ -18,7 +18,7 @@ from app_framework.documents.replication.resolver_versions import code_version
 from app_framework.documents.settings import ConflictResolver
 from app_framework.documents.storage.document import change_of
 from app_framework.testing.virtual_time import until
-from tests.documents.placement.test_records import Nodes, body, virtually
+from tests.documents.nodes import Nodes, body, virtually
 
 FIRST = ConflictResolver("pick", lambda documents: documents[0])
 LAST = ConflictResolver("pick", lambda documents: documents[-1])

@@ -20,8 +20,8 @@ from app_framework.documents.tasks.record import TaskRecord
 from app_framework.documents.tasks.replication_receiver import take_page
 from app_framework.documents.tasks.subscriptions import Subscriptions
 from app_framework.documents.tasks.webhook import WebhookSender
-from tests.documents.placement.test_records import Nodes
-from tests.documents.replication.test_earlier_folders import has, snapshot, stop_all
+from tests.documents.nodes import Nodes
+from tests.documents.replication.earlier_folders import has, snapshot, stop_all
 from tests.tables.hive import hive, simulate
 
 LOST, NEW = ([f"{name}/{number}" for number in range(3)] for name in ("lost", "new"))

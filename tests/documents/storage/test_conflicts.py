@@ -75,7 +75,7 @@ def pair(stack: ExitStack, folder: Path, conflicts: Mapping[str, Any] | None = N
 
 
 def test_a_conflict_stays_until_somebody_writes(tmp_path: Path, stack: ExitStack) -> None:
-    """RA12: both versions are there on both nodes, and the write that resolves them is newer than both."""
+    """Both versions are there on both nodes, and the write that resolves them is newer than both."""
     nodes = pair(stack, tmp_path)
     nodes.write(nodes.a, "users/1", {"Name": "Oren"})
     nodes.exchange()
@@ -99,7 +99,6 @@ def test_a_conflict_stays_until_somebody_writes(tmp_path: Path, stack: ExitStack
 
 
 def test_the_latest_version_wins_where_the_settings_say_so(tmp_path: Path, stack: ExitStack) -> None:
-    """RA13."""
     nodes = pair(stack, tmp_path, {"default": "latest"})
     nodes.write(nodes.a, "users/1", {"Name": "John"}, 1)
     nodes.write(nodes.b, "users/1", {"Name": "Doe"}, 2)
@@ -128,7 +127,7 @@ def test_the_last_versions_that_lost_stay_readable_without_a_setting_for_revisio
 
 @pytest.mark.parametrize(("tag", "name"), [("A", "John"), ("B", "Doe")])
 def test_the_version_of_an_authoritative_node_wins(tmp_path: Path, stack: ExitStack, tag: str, name: str) -> None:
-    """R66: whichever was written last."""
+    """Whichever was written last."""
     nodes = pair(stack, tmp_path, {"default": {"node": tag}})
     nodes.write(nodes.a, "users/1", {"Name": "John"}, 1)
     nodes.write(nodes.b, "users/1", {"Name": "Doe"}, 2)
@@ -137,7 +136,7 @@ def test_the_version_of_an_authoritative_node_wins(tmp_path: Path, stack: ExitSt
 
 
 def test_the_same_change_on_two_nodes_is_no_conflict(tmp_path: Path, stack: ExitStack) -> None:
-    """R64: equal contents and deletions on both nodes are merged without a new version."""
+    """Equal contents and deletions on both nodes are merged without a new version."""
     nodes = pair(stack, tmp_path)
     for node in (nodes.a, nodes.b):
         nodes.write(node, "users/1", {"Name": "Ada", "Born": 1815})
@@ -213,7 +212,7 @@ def merge_carts(carts: Sequence[Mapping[str, Any]]) -> Mapping[str, Any]:
 def test_carts_are_merged_into_the_same_cart_on_every_node(
     tmp_path: Path, stack: ExitStack, strategy: Mapping[str, str]
 ) -> None:
-    """RA14, R68: and nothing is sent for it."""
+    """And nothing is sent for it."""
     nodes = pair(stack, tmp_path, {"Carts": strategy}, merge_carts=merge_carts)
     nodes.write(nodes.a, "carts/1", cart((*MILK, 2), (*BREAD, 1)), 1)
     nodes.write(nodes.b, "carts/1", cart((*MILK, 1), (*EGGS, 2)), 2)
@@ -225,7 +224,7 @@ def test_carts_are_merged_into_the_same_cart_on_every_node(
 
 
 def test_a_failing_function_leaves_the_conflict_open_and_says_why(tmp_path: Path, stack: ExitStack) -> None:
-    """RA15: a function that works resolves the stored conflict later."""
+    """A function that works resolves the stored conflict later."""
     nodes = pair(stack, tmp_path, {"Carts": {"function": "broken"}}, broken=lambda documents: documents[9])
     nodes.write(nodes.a, "carts/1", cart((*MILK, 2)), 1)
     nodes.write(nodes.b, "carts/1", cart((*MILK, 1)), 2)

@@ -20,7 +20,7 @@ from app_framework.documents.storage.document import change_of
 from app_framework.storage.file_mark import FileMark
 from app_framework.storage.soundness import DamagedFileError
 from app_framework.tables.file import TableFile
-from tests.database.commits.test_full_disk import full_disk
+from tests.database.commits.full_disk import full_disk
 
 ADA, BEA = change_of("users/1", '{"Name": "Ada"}'), change_of("users/2", '{"Name": "Bea"}')
 

@@ -22,7 +22,7 @@ from app_framework.documents.tasks.outgoing_http import OutgoingHttp
 from app_framework.documents.tasks.record import TaskRecord, choose_node
 from app_framework.documents.tasks.runner import DatabaseTasks
 from app_framework.testing.virtual_time import LoopClock, until
-from tests.documents.placement.test_records import Nodes, virtually
+from tests.documents.nodes import Nodes, virtually
 
 HOOK = {"webhook": {"url": "http://billing/orders"}}
 

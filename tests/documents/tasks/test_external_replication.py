@@ -27,7 +27,7 @@ from app_framework.documents.tasks.external_replication import ReplicationSender
 from app_framework.documents.tasks.outgoing_http import OutgoingHttp
 from app_framework.documents.tasks.record import TaskRecord
 from app_framework.documents.tasks.replication_receiver import take_page
-from tests.documents.placement.test_records import Nodes, virtually
+from tests.documents.nodes import Nodes, virtually
 from tests.examples import sample
 from tests.tables.hive import simulate
 

@@ -27,7 +27,7 @@ from app_framework.documents.tasks.subscription import SPANS_MAX, ReadDocuments
 from app_framework.documents.tasks.subscription_reader import read_batch
 from app_framework.documents.tasks.subscriptions import DeliveredBatch, Subscriptions
 from app_framework.testing.virtual_time import until
-from tests.documents.placement.test_records import Nodes, virtually
+from tests.documents.nodes import Nodes, virtually
 from tests.documents.replicas import Replicas
 from tests.examples import sample
 
@@ -195,7 +195,7 @@ async def test_a_worker_that_leaves_is_replaced_at_once(nodes: Nodes) -> None:
 async def test_a_subscription_pauses_while_the_cluster_cannot_decide(
     nodes: Nodes,
 ) -> None:
-    """R23: it continues where it was."""
+    """It continues where it was."""
     async with nodes.node("a") as a:
         await a.create("Shop", nodes=["a"])
         subscriptions = Subscriptions(a)

@@ -23,14 +23,14 @@ from app_framework.documents.transactions import cluster_transactions, compare_e
 from app_framework.documents.transactions.cluster_transactions import ClusterTransactions, ExchangeValue
 from app_framework.documents.transactions.compare_exchange import CompareExchange, TransactionTooLargeError
 from app_framework.testing.virtual_time import until
-from tests.documents.placement.test_records import Nodes, body, virtually
+from tests.documents.nodes import Nodes, body, virtually
 
 ADA = change_of("users/1", b'{"Name":"Ada"}')
 
 
 @virtually
 async def test_one_of_six_clients_gets_a_unique_name(nodes: Nodes) -> None:
-    """RA20, in 20 rounds on two nodes."""
+    """Two nodes compete for 20 rounds."""
     async with nodes.node("a") as a, nodes.node("b") as b:
         await a.create("Spade", nodes=["a", "b"])
         await until(lambda: "Spade" in b)
@@ -55,7 +55,7 @@ async def test_one_of_six_clients_gets_a_unique_name(nodes: Nodes) -> None:
 
 @virtually
 async def test_the_second_of_two_cluster_sessions_on_a_document_fails(nodes: Nodes) -> None:
-    """RA20: also on a node that has not got the first one's change yet."""
+    """Also on a node that has not got the first one's change yet."""
     async with nodes.node("a") as a, nodes.node("b") as b:
         await a.create("Spade", nodes=["a", "b"])
         await until(lambda: "Spade" in b)

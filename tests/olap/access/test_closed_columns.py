@@ -9,7 +9,7 @@ import pytest
 
 from app_framework.testing import ContextRunner
 from app_framework.testing.virtual_time import until
-from tests.olap.access.test_cube_rules import AUTO, as_user
+from tests.olap.access.ruled_shop import AUTO, as_user
 
 APPLICATION = """
 server.port: 0

@@ -21,81 +21,17 @@ import pytest
 from websockets.sync.client import connect
 
 from app_framework.boot import ApplicationContext
-from app_framework.database.autoconfigure import DatabaseAutoConfiguration
-from app_framework.distribution.autoconfigure import DistributionAutoConfiguration
-from app_framework.messaging.autoconfigure import MessagingAutoConfiguration
 from app_framework.messaging.memory import MemoryNetwork
-from app_framework.olap.autoconfigure import OlapAutoConfiguration
 from app_framework.security import AccessRule, AccessRules, Role
 from app_framework.security.access_rules import WEBSOCKET
-from app_framework.security.autoconfigure import SecurityAutoConfiguration
-from app_framework.studio.autoconfigure import StudioAutoConfiguration
-from app_framework.testing import ContextRunner
 from app_framework.testing.virtual_time import until
 from app_framework.web import WebApp
-from app_framework.web.autoconfigure import WebAutoConfiguration
+from tests.olap.access.ruled_shop import EU, MODEL, RULES, as_user, opened
 
-AUTO = [
-    DistributionAutoConfiguration,
-    MessagingAutoConfiguration,
-    WebAutoConfiguration,
-    StudioAutoConfiguration,
-    OlapAutoConfiguration,
-    DatabaseAutoConfiguration,
-    SecurityAutoConfiguration,
-]
-EU = "EU,Wien,Albers,tea,10,4,2024-01-03\nEU,Wien,Becker,tea,20,5,2024-01-09\nEU,Oslo,Albers,ink,7,3,2024-03-02\n"
 OTHERS = "US,Boston,Zwetschge,gold,98765,900,2024-02-11\nAS,Tokio,Zwetschge,gold,43210,30,2024-05-05\n"
 SECRETS = ("Boston", "Tokio", "Zwetschge", "gold", "98765", "43210", "141975", "margin", "profit", "latest", "Albers")
 """Members and numbers of rows that Ana must not read, and what is hidden from her."""
-
-MODEL = """
-database: {tables: {sales: {source: {csv: sales.csv}}}}
-schemas:
-  Shop:
-    base: sales
-    cubes:
-      sales:
-        dimensions:
-          Region: [region, city]
-          Customer: [customer]
-          Buyer: {levels: {buyer: customer}}
-          Article: [article]
-          Day: {date: day}
-        measures:
-          revenue: {sum: revenue}
-          margin: {sum: revenue - cost}
-          profit: {sum: revenue - cost}
-          latest: {max: customer}
-          customers: {count_distinct: customer}
-          rows: {count: "*"}
-distribution:
-  data-cubes: {sales: {application: shop}}
-  query-cubes: {world: {applications: {shop: {distributing-levels: [city]}}}}
-security:
-  roles: {reader: [sales, controlling], writer: [controlling]}
-  users:
-    ana: {password: ana-pass-1234, groups: [sales], attributes: {regions: EU}}
-    ben: {password: ben-pass-1234, groups: [controlling]}
-    eve: {password: eve-pass-1234, roles: admin}
-    zoe: {password: zoe-pass-1234, groups: sales}
-"""
-RULES = """
-  cube-rules:
-    - {cube: sales, groups: [controlling]}
-    - {cube: sales, groups: [sales], where: {region: {user: regions}}, hide: [margin, Customer]}
-    - {cube: world, groups: [controlling]}
-    - {cube: world, groups: [sales], where: {region: {user: regions}}, hide: [margin, Customer]}
-"""
 QUERY: dict[str, Any] = {"measures": ["revenue", "rows"], "levels": ["region", "city"], "totals": "all"}
-
-
-def opened(folder: Path, rows: str, model: str, **properties: object) -> ContextRunner:
-    folder.mkdir(exist_ok=True)
-    (folder / "sales.csv").write_text(f"region,city,customer,article,revenue,cost,day\n{rows}")
-    (folder / "application.yml").write_text(model)
-    shown = {"server.port": 0, "management.endpoints.web.exposure.include": "*", **properties}
-    return ContextRunner(AUTO).directory(folder).properties(shown)
 
 
 @pytest.fixture(scope="module")
@@ -109,10 +45,6 @@ def truth(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApplicationConte
     """A node that never had the rows that Ana must not read."""
     with opened(tmp_path_factory.mktemp("eu"), EU, MODEL).run() as context:
         yield context
-
-
-def as_user(node: ApplicationContext, name: str) -> httpx.Client:
-    return httpx.Client(base_url=node.addresses["http"], auth=(name, f"{name}-pass-1234"))
 
 
 BODIES: tuple[object, ...] = (

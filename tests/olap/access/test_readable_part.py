@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -17,20 +17,8 @@ from app_framework.olap.execution.drillthrough import Drillthrough
 from app_framework.olap.restricted_cube import ReadableCube
 from app_framework.security.cube_rules import ReadablePart
 from tests.examples import examples, sample
-from tests.olap.oracle import filters_of
-from tests.olap.planner.test_measure_pairs import (
-    AGGREGATIONS,
-    COLUMNS,
-    DIMENSIONS,
-    LEVELS,
-    TARGETS,
-    WORDS,
-    draw,
-    sales,
-    same,
-)
-from tests.olap.shared_databases import SharedDatabases
-from tests.olap.test_cube_oracle import (
+from tests.olap.access.generated_rules import RULES, Row
+from tests.olap.generated_cube import (
     CITIES,
     COLUMNS as JOINED_COLUMNS,
     CUBE,
@@ -44,19 +32,21 @@ from tests.olap.test_cube_oracle import (
     oracle_cube,
     questions,
 )
+from tests.olap.oracle import filters_of
+from tests.olap.planner.measure_pairs import (
+    AGGREGATIONS,
+    COLUMNS,
+    DIMENSIONS,
+    LEVELS,
+    TARGETS,
+    WORDS,
+    draw,
+    sales,
+    same,
+)
+from tests.olap.shared_databases import SharedDatabases
 
 pytestmark = pytest.mark.xdist_group("readable_part")  # so that one process opens the databases, once
-
-Row = Mapping[str, Any]
-RULES: dict[str, tuple[Sequence[Mapping[str, object]], Callable[[Row], bool]]] = {
-    "one region": ([{"region": "N"}], lambda row: row["region"] == "N"),
-    "some shops": ([{"shop": [1, 4]}], lambda row: row["shop"] in (1, 4)),
-    "alternatives": (
-        [{"region": "S"}, {"item": "tea", "year": 2024}],
-        lambda row: row["region"] == "S" or (row["item"] == "tea" and str(row["day"]).startswith("2024")),
-    ),
-    "no rows": ([], lambda row: False),
-}  # fmt: skip
 
 
 @dataclass(frozen=True)

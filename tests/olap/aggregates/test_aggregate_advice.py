@@ -14,8 +14,8 @@ from app_framework.olap.aggregates.advisor import Choice, QueryLog, candidates, 
 from app_framework.olap.aggregates.limits import AggregateLimits
 from app_framework.olap.health import AggregatesEndpoint
 from app_framework.testing.virtual_time import until
-from tests.olap.aggregates.test_aggregates import SALES, TABLES, sale, scan
-from tests.olap.test_olap_autoconfigure import RUNNER, SALES as YAML
+from tests.olap.aggregates.sales import SALES, TABLES, sale, scan
+from tests.olap.configured_cube import RUNNER, SALES as YAML
 
 A, B, C, AB, ABC = map(frozenset, ("A", "B", "C", "AB", "ABC"))
 SMALL = AggregateLimits(rows_min=0, share_max=0.5, rows_max=100, questions=5, floor_rows=1)

@@ -16,7 +16,7 @@ from app_framework.database import Condition, Database, Delete, Insert, ModelErr
 from app_framework.olap import CellSet, Cube, CubeDefinition, CubeQuery
 from app_framework.olap.model.definition import MeasureDefinition
 from tests.examples import examples
-from tests.olap.test_cube_oracle import WORDS, close, maybe
+from tests.olap.generated_cube import WORDS, close, maybe
 
 COLUMNS = {
     "facts": {

@@ -19,10 +19,11 @@ from app_framework.olap import Cube, CubeDefinition, CubeQuery
 from app_framework.olap.model.definition import AggregatesDefinition
 from app_framework.testing.virtual_time import until
 from tests.examples import examples
-from tests.olap import test_cube_oracle as plain
-from tests.olap.model import test_level_order as level_order
-from tests.olap.planner import test_calculations_oracle as calculated
-from tests.olap.test_cube_oracle import CITIES, FACTS, LEVELS, REGIONS, SHOPS, database, same
+from tests.olap import generated_cube as plain
+from tests.olap.aggregates.sales import SALES, TABLES, explained, sale, scan
+from tests.olap.generated_cube import CITIES, FACTS, LEVELS, REGIONS, SHOPS, database, same
+from tests.olap.model import ordered_levels as level_order
+from tests.olap.planner import generated_calculations as calculated
 
 MONTHS = [("Mar", 3, 1, 5), ("Jan", 1, 1, 3), (None, 9, None, 1), ("Dec", 12, 4, 2), ("Apr", 4, 2, 4), ("Jan", 1, 1, 7)]
 ALL_LEVELS = ["region", "shop_name", "shop", "origin_country", "from_city", "target_country", "word", "flag", "day"]
@@ -94,28 +95,6 @@ def compare(quick: Cube, slow: Cube, asked: Sequence[Mapping[str, Any]]) -> None
         assert all(map(same, mine.rows, theirs.rows)), (question, mine.rows, theirs.rows, explained(quick, query))
 
 
-TABLES = [
-    Table("sales", columns={"id": "bigint", "item": "text", "shop": "bigint", "n": "bigint", "price": "decimal(9,2)"}),
-    Table("shop", columns={"id": "bigint", "city": "text"}, key="id"),
-]
-SALES = CubeDefinition.of(
-    "sales",
-    base="sales",
-    dimensions={"Item": ["item"], "Shop": [{"city": "shop.city"}, "shop"], "Size": {"levels": {"big": "n > 3"}}},
-    measures={
-        "lines": {"count": "*"},
-        "total": {"sum": "n"},
-        "price": {"avg": "price"},
-        "cheapest": {"min": "price"},
-        "shops": {"count_distinct": "shop"},
-        "items": {"count_distinct": "item"},
-        "middle": {"median": "n"},
-        "share": {"share": "total", "hierarchy": "Shop"},
-        "per_shop": {"per": ["shop"], "aggregate": "max", "of": "total"},
-    },
-)
-
-
 @pytest.fixture
 def sales() -> Iterator[Database]:
     with Database.open(tables=TABLES, references=["sales.shop -> shop.id"]) as opened:
@@ -126,23 +105,10 @@ def sales() -> Iterator[Database]:
         yield opened
 
 
-def sale(i: int, item: str | None = None) -> dict[str, object]:
-    return {"id": i, "item": item or "abc"[i % 3], "shop": i % 5, "n": i % 7, "price": f"{i % 11}.25"}
-
-
 def aggregated(database: Database, *levels: list[str]) -> Cube:
     cube = Cube.of(SALES, database)
     cube.aggregates.build(*map(cube.aggregates.shape, levels)).result()
     return cube
-
-
-def explained(cube: Cube, query: CubeQuery) -> str:
-    """Return the last step of the plan: what is read."""
-    return str(asyncio.run(cube.explain(query))["plan"]).splitlines()[-1].strip()
-
-
-def scan(cube: Cube, *measures: str, levels: Sequence[str] = (), **more: object) -> str:
-    return explained(cube, CubeQuery(measures=[*measures], levels=[*levels], **more))  # type: ignore[arg-type]
 
 
 def test_the_smallest_aggregate_that_covers_a_question_is_read(sales: Database) -> None:

@@ -10,7 +10,7 @@ import pytest
 from app_framework.database import Condition, Database, Delete, Insert, Table
 from app_framework.olap import AggregateLimits, Cube, CubeDefinition, CubeQuery, QueryError
 from app_framework.olap.aggregates import store
-from tests.olap.aggregates.test_aggregates import scan
+from tests.olap.aggregates.sales import scan
 from tests.olap.oracle import element_wise, total
 from tests.olap.partial.splitting import split_table
 

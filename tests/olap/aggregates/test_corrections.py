@@ -16,7 +16,7 @@ from app_framework.database.versions.history import removed_rows
 from app_framework.olap import Cube, CubeDefinition, CubeQuery
 from app_framework.olap.aggregates import store
 from tests.olap.aggregates.live_shop import DIMENSIONS, LEVELS, MEASURES, REFERENCES, TABLES
-from tests.olap.aggregates.test_aggregates import scan
+from tests.olap.aggregates.sales import scan
 
 
 @pytest.fixture

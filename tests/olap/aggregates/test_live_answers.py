@@ -20,18 +20,11 @@ from app_framework.olap.http.answer_cache import AnswerCache
 from app_framework.testing import Client, ContextRunner, DistributionTestHelper
 from app_framework.web.autoconfigure import WebAutoConfiguration
 from app_framework.web.content.http_headers import ARROW
-from tests.olap.aggregates.live_shop import COLUMNS, DIMENSIONS, LEVELS, MEASURES, REFERENCES, TABLES, LiveShop
+from tests.olap.aggregates.live_model import MODEL
+from tests.olap.aggregates.live_shop import DIMENSIONS, LEVELS, MEASURES, REFERENCES, TABLES, LiveShop
 
 SEEDS = [0, 1, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(2, 100))]
 pytestmark = [pytest.mark.slow, pytest.mark.parametrize("seed", SEEDS)]
-MODEL = {
-    "database": {
-        "tables": {name: {"columns": columns, "key": "id"} for name, columns in COLUMNS.items()},
-        "references": REFERENCES,
-        "versions": {"keep": 3},
-    },
-    "schemas": {"Shop": {"base": "sales", "cubes": {"sales": {"dimensions": DIMENSIONS, "measures": MEASURES}}}},
-}
 
 
 def build_aggregates(cube: Any) -> None:

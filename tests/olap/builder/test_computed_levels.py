@@ -15,7 +15,7 @@ from app_framework.database.engine.engine_pool import EnginePool
 from app_framework.olap import CellSet, Cube, CubeDefinition, CubeQuery, QueryError
 from app_framework.testing import DistributionTestHelper
 from tests.examples import sample
-from tests.olap.planner.test_measure_pairs import AGGREGATIONS, COLUMNS, DIMENSIONS, OF_ONE_NODE, WORDS, sales, same
+from tests.olap.planner.measure_pairs import AGGREGATIONS, COLUMNS, DIMENSIONS, OF_ONE_NODE, WORDS, sales, same
 
 pytestmark = pytest.mark.xdist_group("computed_levels")  # so that one process computes what is expected, once
 

@@ -13,7 +13,7 @@ from app_framework.database import Condition, Database, DatabaseLimits, Delete, 
 from app_framework.database.model.changes import Change
 from app_framework.olap import Cube
 from tests.examples import examples
-from tests.olap.continuous.test_continuous_queries import SALES, TABLES, Desk, Reader, asked, following, same
+from tests.olap.continuous.followers import SALES, TABLES, Desk, Reader, asked, following, same
 
 LEVELS = ["item", "city", "size"]
 MEASURES = ["lines", "total", "middle", "share"]

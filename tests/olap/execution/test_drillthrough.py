@@ -32,7 +32,7 @@ from app_framework.olap.execution import arrow
 from app_framework.olap.execution.drillthrough import plan_rows, write_count, write_rows
 from app_framework.testing import GoldenFiles
 from tests.examples import examples
-from tests.olap.test_cube_oracle import (
+from tests.olap.generated_cube import (
     CITIES,
     COLUMNS,
     CUBE,

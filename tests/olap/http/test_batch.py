@@ -22,7 +22,7 @@ from app_framework.olap.manager import ABREAST, answer_all
 from app_framework.testing import Client, ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
 from app_framework.web.content import encoding
-from tests.olap.http.test_routes import ARROW, MODEL, QUERY, ROWS
+from tests.olap.http.shop import ARROW, MODEL, QUERY, ROWS
 
 
 @pytest.fixture(scope="module")

@@ -12,7 +12,7 @@ from app_framework.database import Database, Insert, Table
 from app_framework.olap import Cube, CubeDefinition
 from app_framework.olap.model.cube_model import fingerprint
 from app_framework.testing import Client
-from tests.olap.http.test_routes import ARROW, QUERY, client, context
+from tests.olap.http.shop import ARROW, QUERY, client, context
 
 __all__ = ["client", "context"]
 

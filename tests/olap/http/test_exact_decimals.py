@@ -19,27 +19,9 @@ from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.olap.autoconfigure import OlapAutoConfiguration
 from app_framework.testing import ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
+from tests.olap.http.prices import FINE, LARGE, MODEL, PRICES, ROWS, post
 
-MODEL = """
-database:
-  tables:
-    sales:
-      columns: {id: bigint, fine: "decimal(20,19)", large: "decimal(38,2)", price: "decimal(12,2)"}
-    heap: {columns: {id: bigint, fine: "decimal(20,19)", large: "decimal(38,2)"}}
-schemas:
-  Shop:
-    base: sales
-    cubes:
-      shop: {dimensions: {Fine: [fine], Large: [large], Price: [price]}, measures: {lines: {count: "*"}}}
-"""
-FINE = ["0.1234567890123456788", "0.1234567890123456789", "0.1234567890123456790"]
-LARGE = ["12345678901234567.88", "12345678901234567.89", "12345678901234567.90"]
 WIDEST = "999999999999999999999999999999999999.99"
-PRICES = ["1.10", "1.20", "1.30"]
-ROWS = [
-    f'{{"id": {i}, "fine": {fine}, "large": {large}, "price": {price}}}'
-    for i, (fine, large, price) in enumerate(zip(FINE, LARGE, PRICES, strict=True))
-]
 AUTO = [WebAutoConfiguration, OlapAutoConfiguration, DatabaseAutoConfiguration]
 
 
@@ -48,13 +30,6 @@ def node() -> Iterator[ApplicationContext]:
     with ContextRunner(AUTO).yaml(MODEL).properties({"server.port": 0}).run() as context:
         post(context, "/database/tables/sales/rows", f"[{', '.join(ROWS)}]")
         yield context
-
-
-def post(node: ApplicationContext, path: str, body: str, media_type: str = "application/json") -> httpx.Response:
-    headers = {"Content-Type": media_type}
-    answer = httpx.post(node.addresses["http"] + path, content=body, headers=headers, timeout=30)
-    assert answer.status_code == 200, answer.text
-    return answer
 
 
 def lines_by_query(node: ApplicationContext, where: str) -> int:

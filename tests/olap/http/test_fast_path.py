@@ -22,7 +22,7 @@ from app_framework.testing import Client, ContextRunner
 from app_framework.web import WebApp
 from app_framework.web.autoconfigure import WebAutoConfiguration
 from app_framework.web.routing import FastPath
-from tests.olap.http.test_routes import ARROW, MODEL, QUERY, ROWS
+from tests.olap.http.shop import ARROW, MODEL, QUERY, ROWS
 
 own = APIRouter()
 

@@ -12,7 +12,7 @@ from hypothesis import HealthCheck, given, settings, strategies as st
 from app_framework.testing import Client
 from app_framework.web.content import encoding
 from tests.examples import examples
-from tests.olap.http.test_routes import (
+from tests.olap.http.shop import (
     ARROW,
     DOCUMENTS,
     FILTERS,

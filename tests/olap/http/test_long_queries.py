@@ -14,7 +14,7 @@ from websockets.sync.client import connect
 from app_framework.mcp.autoconfigure import McpAutoConfiguration
 from app_framework.olap.model.cube_model import NameReader
 from app_framework.testing import ContextRunner
-from tests.olap.http.test_streams import AUTO, MODEL
+from tests.olap.http.streamed_shop import AUTO, MODEL
 
 MANY = {"item": [f"item {number}" for number in range(5_000)]}
 LONG = {"x": {"filter": "sold", "where": {"item": "i" * 3_000}}}

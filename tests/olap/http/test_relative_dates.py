@@ -18,8 +18,8 @@ from app_framework.cli.program import program
 from app_framework.mcp.autoconfigure import McpAutoConfiguration
 from app_framework.olap.continuous import service
 from app_framework.testing import ContextRunner
-from tests.olap.http.test_streams import AUTO
-from tests.olap.test_relative_dates import SetClock
+from tests.olap.http.streamed_shop import AUTO
+from tests.olap.set_clock import SetClock
 
 MODEL = """
 database:

@@ -6,8 +6,6 @@ import asyncio
 import csv
 import io
 import json
-from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 import pyarrow as pa
@@ -15,58 +13,20 @@ import pytest
 from hypothesis import HealthCheck, given, settings, strategies as st
 
 from app_framework.boot import ApplicationContext
-from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.olap import Manager
-from app_framework.olap.autoconfigure import OlapAutoConfiguration
 from app_framework.olap.http.answer_cache import AnswerCache
 from app_framework.olap.http.workbook import XLSX
-from app_framework.testing import AsyncClient, Client, ContextRunner
-from app_framework.web.autoconfigure import WebAutoConfiguration
+from app_framework.testing import AsyncClient, Client
 from app_framework.web.content import encoding
 from tests.examples import examples
-
-ROWS = """day,at,city,amount,price,weight
-2013-01-01,2013-01-01T05:00:00Z,Oslo,3,1.50,0.5
-2013-01-01,2013-01-01T06:30:00Z,Rome,5,2.25,NaN
-2013-01-02,2013-01-02T07:00:00Z,,7,0.10,2.5
-"""
-MODEL = """
-database:
-  tables:
-    sales:
-      source: {csv: sales.csv}
-      columns: {day: date, at: timestamptz, city: string, amount: bigint, price: "decimal(15,2)", weight: double}
-schemas:
-  Shop:
-    base: sales
-    cubes:
-      sales:
-        dimensions: {Place: [city], Day: [day], Moment: [at]}
-        measures:
-          lines: {count: "*"}
-          amount: {sum: amount}
-          price: {sum: price}
-          weight: {max: weight}
-"""
-QUERY = {"measures": ["lines", "price"], "levels": ["city", "day"], "totals": "grand"}
-ARROW = "application/vnd.apache.arrow.stream"
-
-
-@pytest.fixture(scope="module")
-def context(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApplicationContext]:
-    """A running node with one small cube."""
-    folder: Path = tmp_path_factory.mktemp("shop")
-    (folder / "sales.csv").write_text(ROWS)
-    (folder / "application.yml").write_text(MODEL)
-    auto = [WebAutoConfiguration, OlapAutoConfiguration, DatabaseAutoConfiguration]
-    with ContextRunner(auto).directory(folder).properties({"server.enabled": False}).run() as context:
-        yield context
-
-
-@pytest.fixture(scope="module")
-def client(context: ApplicationContext) -> Iterator[Client]:
-    with Client(context) as client:
-        yield client
+from tests.olap.http.shop import (
+    ARROW,
+    DOCUMENTS,
+    QUERIES,
+    QUERY,
+    client as client,
+    context as context,
+)
 
 
 def test_discovery_lists_catalogs_and_cubes(client: Client) -> None:
@@ -206,7 +166,7 @@ def test_an_unknown_cube_is_404_with_the_near_one(client: Client, method: str) -
     assert (answer.json()["errors"][0]["field"], answer.json()["errors"][0]["near"]) == ("cube", ["sales"])
 
 
-def test_fa2_all_wrong_names_of_a_query_are_told_at_once(client: Client) -> None:
+def test_all_wrong_names_of_a_query_are_told_at_once(client: Client) -> None:
     """Each with its field and what was meant."""
     wrong = {"measures": ["line", "price"], "levels": ["cty"], "where": {"dya": "2013-01-01"}}
     problem = client.post("/cubes/sales/query", json=wrong).json()
@@ -218,7 +178,7 @@ def test_fa2_all_wrong_names_of_a_query_are_told_at_once(client: Client) -> None
     ]
 
 
-def test_fa2_wrong_shapes_do_not_hide_wrong_names(client: Client) -> None:
+def test_wrong_shapes_do_not_hide_wrong_names(client: Client) -> None:
     """One round trip tells what is wrong, on both routes that take a query."""
     wrong = {"measures": ["line"], "levels": ["city"], "limit": -1, "order": [{"by": "lines"}]}
     for route in ("query", "explain"):
@@ -328,42 +288,6 @@ def test_work_is_cancelled_when_its_client_leaves(
     with pytest.MonkeyPatch.context() as patch:
         asyncio.run(leave(patch))
     assert cancelled == ["cancelled"]
-
-
-SCALARS = st.none() | st.booleans() | st.integers() | st.floats(allow_nan=False) | st.text(max_size=8)
-NAMES = st.sampled_from(
-    ["lines", "price", "weight", "city", "day", "at", "Place.city", "Place.Place.city", "*", "ct'y\"", ""]
-)
-MEMBERS = SCALARS | st.sampled_from(["Oslo", "2013-01-01", "2013-01-01T05:00:00Z", "x' or 1=1 --"])
-FILTERS = st.one_of(
-    MEMBERS,
-    st.lists(MEMBERS, max_size=3),
-    st.dictionaries(
-        st.sampled_from(["not", "from", "to", "prefix", "path", "x"]), MEMBERS | st.lists(MEMBERS, max_size=2)
-    ),
-)
-TIMEOUTS = st.sampled_from(["30s", "1 day", "0s"]) | SCALARS.filter(
-    lambda value: type(value) is not float or not 0 < value < 30
-)
-"""Of those that are taken none is so short that it ends before the answer: that is told as well, and another matter."""
-QUERIES = st.fixed_dictionaries(
-    {"measures": st.lists(NAMES, max_size=3)},
-    optional={
-        "levels": st.lists(NAMES, max_size=3),
-        "where": st.dictionaries(NAMES, FILTERS, max_size=2),
-        "totals": st.sampled_from(["none", "grand", "all", "most"]),
-        "order": st.lists(st.fixed_dictionaries({"by": NAMES}, optional={"descending": st.booleans()}), max_size=2),
-        "limit": st.integers(-1, 3) | SCALARS,
-        "offset": st.integers(-1, 3) | SCALARS,
-        "branch": st.sampled_from(["master", "other"]),
-        "version": SCALARS,
-        "timeout": TIMEOUTS,
-        "unavailable": st.sampled_from(["fail", "partial"]),
-    },
-)
-DOCUMENTS = st.recursive(
-    SCALARS, lambda inner: st.lists(inner, max_size=3) | st.dictionaries(st.text(max_size=6), inner)
-)
 
 
 @pytest.mark.slow

@@ -11,40 +11,22 @@ import socket
 from collections.abc import Awaitable, Callable, Iterator
 from typing import Any
 
-import httpx
 import pytest
 from starlette.websockets import WebSocket
 from websockets.asyncio.client import ClientConnection, connect
 from websockets.exceptions import ConnectionClosed, InvalidStatus
 
 from app_framework.boot import ApplicationContext, Metrics
-from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.olap import Manager
-from app_framework.olap.autoconfigure import OlapAutoConfiguration
 from app_framework.olap.continuous.service import AnswerMessage, FollowLimits
 from app_framework.olap.http.streams import CubeStreams, StreamSettings
-from app_framework.security.autoconfigure import SecurityAutoConfiguration
 from app_framework.testing import ContextRunner
 from app_framework.testing.virtual_time import until
 from app_framework.web import WebApp
-from app_framework.web.autoconfigure import WebAutoConfiguration
 from app_framework.web.autowired import REQUEST_CONTEXT
 from app_framework.web.serving.request_middleware import RequestContext
+from tests.olap.http.streamed_shop import AUTO, MODEL, WATCHED_AFTER_S, post, sell
 
-WATCHED_AFTER_S = 30.0
-AUTO = [WebAutoConfiguration, OlapAutoConfiguration, DatabaseAutoConfiguration, SecurityAutoConfiguration]
-MODEL = """
-database:
-  tables:
-    sales: {columns: {item: text, price: "decimal(8,2)"}}
-schemas:
-  Till:
-    base: sales
-    cubes:
-      till:
-        dimensions: {Item: [item]}
-        measures: {sold: {count: "*"}, revenue: {sum: price}}
-"""
 QUERY: dict[str, Any] = {"measures": ["sold", "revenue"], "levels": ["item"]}
 
 
@@ -66,17 +48,6 @@ def _empty(request: pytest.FixtureRequest) -> None:
         context = request.getfixturevalue("node")
         post(context, "/database/tables/sales/delete", {"where": {}})
         sell(context, *"abcdef")
-
-
-def post(context: ApplicationContext, path: str, body: object) -> dict[str, Any]:
-    answer = httpx.post(context.addresses["http"] + path, json=body, timeout=WATCHED_AFTER_S)
-    assert answer.status_code == 200, answer.text
-    return dict(answer.json())
-
-
-def sell(context: ApplicationContext, *items: str, price: float = 1.5) -> int:
-    rows = [{"item": item, "price": price} for item in items]
-    return int(post(context, "/database/tables/sales/rows", rows)["version"])
 
 
 def door(context: ApplicationContext, cube: str = "till") -> str:

@@ -25,8 +25,8 @@ from app_framework.olap import (
 from app_framework.testing import verify
 from app_framework.testing.strategies import aggregating
 from app_framework.verify.questions import QuestionGenerator
+from tests.olap.generated_cube import same
 from tests.olap.partial.splitting import split_table
-from tests.olap.test_cube_oracle import same
 
 
 def answer(folder: Path, rows: str, columns: Mapping[str, str], **measures: Mapping[str, Any]) -> tuple[object, ...]:

@@ -17,9 +17,9 @@ from app_framework.olap import Cube, CubeDefinition, CubeQuery, build_cubes, rea
 from app_framework.olap.model.calendar import PARTS
 from app_framework.testing import DistributionTestHelper
 from tests.examples import examples
+from tests.olap.generated_cube import maybe
 from tests.olap.oracle import OracleCube, OracleMeasure
 from tests.olap.shared_databases import SharedDatabases
-from tests.olap.test_cube_oracle import maybe
 
 COLUMNS = {"day": "date", "at": "timestamp", "zoned": "timestamptz", "name": "varchar"}
 ROWS = [

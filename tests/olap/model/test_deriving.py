@@ -12,9 +12,9 @@ from hypothesis import given, settings, strategies as st
 from app_framework.database import Database, ModelError, Source, Table
 from app_framework.olap import Cube, CubeDefinition, CubeQuery, Manager
 from tests.examples import examples
+from tests.olap.configured_cube import RUNNER
+from tests.olap.generated_cube import COLUMNS, FACTS, database, same
 from tests.olap.oracle import OracleCube, OracleMeasure, mean, total, values
-from tests.olap.test_cube_oracle import COLUMNS, FACTS, database, same
-from tests.olap.test_olap_autoconfigure import RUNNER
 
 SALES = {
     "id": "bigint", "customer": "integer", "region": "varchar", "paid": "boolean", "shipped": "date",

@@ -18,8 +18,9 @@ from app_framework.olap.execution import arrow
 from app_framework.olap.planner.statement import write_sql
 from app_framework.testing import GoldenFiles
 from tests.examples import examples
+from tests.olap.generated_cube import FACTS, SHOPS, database, maybe, same
+from tests.olap.model.ordered_levels import CHOICES, cube, month
 from tests.olap.oracle import OracleCube, OracleMeasure
-from tests.olap.test_cube_oracle import FACTS, SHOPS, database, maybe, same
 
 ORDERS = """name,number,quarter,amount
 Mar,3,1,5
@@ -39,29 +40,6 @@ def orders(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Database]:
     types = {"name": "varchar", "number": "smallint", "quarter": "integer", "amount": "bigint"}
     with Database.open(tables=[Table("orders", Source.of(csv=path), columns=types)]) as opened:
         yield opened
-
-
-def cube(database: Database, *levels: Mapping[str, object], slicing: bool = False) -> Cube:
-    """Return a cube with one hierarchy of these levels."""
-    hierarchy = {"levels": list(levels), "slicing": slicing}
-    measures = {"rows": {"count": "*"}, "amount": {"sum": "amount"}}
-    return Cube.of(CubeDefinition.of("c", base="orders", dimensions={"Month": hierarchy}, measures=measures), database)
-
-
-def month(order: object) -> Mapping[str, object]:
-    return {"month": {"column": "name", "order": order}}
-
-
-CHOICES: list[tuple[object, list[str | None]]] = [
-    (["Mar", "Feb", "Apr"], ["Mar", "Apr", "Dec", "Jan", None]),
-    ({"by": "number"}, ["Jan", "Mar", "Apr", "Dec", None]),
-    ({"by": "-number"}, ["Dec", "Apr", "Mar", "Jan", None]),
-    ({"by": "number % 4", "descending": True}, ["Mar", "Jan", "Apr", "Dec", None]),
-    ({"by": "quarter"}, ["Jan", "Mar", "Apr", "Dec", None]),
-    ({"descending": True}, ["Mar", "Jan", "Dec", "Apr", None]),
-    ([], ["Apr", "Dec", "Jan", "Mar", None]),
-    ({}, ["Apr", "Dec", "Jan", "Mar", None]),
-]
 
 
 @pytest.mark.parametrize(("order", "members"), CHOICES)

@@ -219,7 +219,7 @@ MISTAKES = """
 
 
 def test_everything_wrong_with_a_model_is_told_at_once(database: Database, golden: GoldenFiles) -> None:
-    """Shapes, names, types, expressions and formulas, of all cubes together (FA2)."""
+    """Shapes, names, types, expressions and formulas, of all cubes together."""
     import yaml
 
     model = read_model({"S": yaml.safe_load(MISTAKES), "T": {"base": "lineitm", "cubes": {"good": {}}}}, {})
@@ -249,7 +249,7 @@ CAUSES = """
 
 
 def test_what_follows_from_a_mistake_is_not_told_beside_it(database: Database) -> None:
-    """A misspelt key is not missing as well, and a formula over a wrong measure is not wrong as well (FA2)."""
+    """A misspelt key is not missing as well, and a formula over a wrong measure is not wrong as well."""
     import yaml
 
     model = read_model({"S": yaml.safe_load(CAUSES)}, {})

@@ -3,67 +3,20 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import ExitStack
-from typing import Any
 
 import pytest
 
-from app_framework.database import Condition, Database, Delete, Insert, Table
+from app_framework.database import Condition, Database, Delete, Insert
 from app_framework.olap import (
-    AGGREGATIONS,
-    Aggregation,
-    Argument,
-    Cube,
     CubeQuery,
-    PartialState,
-    StatePart,
-    build_cubes,
-    read_model,
 )
 from app_framework.olap.partial import distributable
+from tests.olap.model.own_aggregations import cube_of, opened
 from tests.olap.partial.splitting import SplitCube
 
-
-def _norm(arguments: Sequence[Argument], _: Sequence[float]) -> str:
-    return f"sqrt(sum(CAST({arguments[0].sql} AS DOUBLE) ** 2))"
-
-
-def _squares(arguments: Sequence[Argument], _: Sequence[float]) -> PartialState:
-    squares = f"sum(CAST({arguments[0].sql} AS DOUBLE) ** 2)"
-    return PartialState((StatePart("squares", squares, "sum({0}){where}"),), "sqrt({0})")
-
-
-NORM = Aggregation("norm", "mergeable", ("squares",), "numbers", AGGREGATIONS["avg"].result, _norm, state=_squares)
-MODE = Aggregation("mode", "detail-shipping", (), "anything", lambda kind: kind, lambda a, _: f"mode({a[0].sql})")
-SCHEMAS: dict[str, Any] = {
-    "Sales": {
-        "base": "sales",
-        "cubes": {
-            "sales": {
-                "dimensions": {"Shop": ["shop"], "Item": ["item"]},
-                "measures": {
-                    "size": {"norm": "amount"},
-                    "usual": {"mode": "amount"},
-                    "of_a": {"filter": "size", "where": {"item": "a"}},
-                },
-            }
-        },
-    }
-}
 ROWS = [{"shop": n % 3, "item": "ab"[n % 2], "amount": n} for n in range(30)]
-
-
-def cube_of(database: Database) -> Cube:
-    known = AGGREGATIONS.plus(NORM, MODE)
-    return build_cubes(read_model(SCHEMAS, {}, known).cubes, database, aggregations=known)[0]
-
-
-def opened(rows: Sequence[dict[str, Any]]) -> Database:
-    database = Database.open(tables=[Table("sales", columns={"shop": "int", "item": "varchar", "amount": "int"})])
-    if rows:
-        database.commit([Insert("sales", rows)])
-    return database
 
 
 @pytest.fixture

@@ -17,7 +17,7 @@ from app_framework.olap import Catalog, CellSet, Cube, CubeDefinition, CubeQuery
 from app_framework.olap.optimizer import shared_scan, statistics
 from app_framework.security.cube_rules import ReadablePart
 from tests.examples import examples
-from tests.olap import test_cube_oracle as generated
+from tests.olap import generated_cube as generated
 
 ALWAYS, NEVER = Rewrites({"shared-scan": "always"}), Rewrites({"shared-scan": "never"})
 EVERY = Rewrites(default="always")

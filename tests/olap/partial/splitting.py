@@ -22,8 +22,8 @@ from app_framework.olap.partial import (
     resolve_defaults,
     split,
 )
+from tests.olap.generated_cube import database
 from tests.olap.shared_databases import SharedDatabases
-from tests.olap.test_cube_oracle import database
 
 Rows = Mapping[str, Sequence[Mapping[str, Any]]]
 Opened = Callable[[Rows], AbstractContextManager[Database]]

@@ -75,7 +75,7 @@ def ask(answerer: PartialExecutor, *cuboids: PartialCuboid, **how: object) -> Pa
 def test_every_cuboid_is_a_table_of_keys_and_parts_of_one_version(
     answerer: PartialExecutor, database: Database
 ) -> None:
-    """AA13: all of them as the same version has them, which the answer names."""
+    """All of them as the same version has them, which the answer names."""
     answer = ask(answerer, BY_CITY, TOTAL)
     assert answer.version == database.version
     by_city, total = answer.tables
@@ -85,7 +85,7 @@ def test_every_cuboid_is_a_table_of_keys_and_parts_of_one_version(
 
 
 def test_an_older_version_and_a_branch_are_answered_as_they_are(answerer: PartialExecutor, database: Database) -> None:
-    """AA8, AA13: what is asked for, and not what is newest."""
+    """What is asked for, and not what is newest."""
     before = database.version
     database.create_branch("scenario").result()
     database.commit([Insert("sales", [{"city": "Oslo", "amount": 10}])])
@@ -96,7 +96,7 @@ def test_an_older_version_and_a_branch_are_answered_as_they_are(answerer: Partia
 
 
 def test_what_the_cube_does_not_have_is_refused_with_what_is_near(answerer: PartialExecutor) -> None:
-    """FA2: also to those who ask by message; all of it at once."""
+    """Also to those who ask by message; all of it at once."""
     with pytest.raises(UnknownLevelError, match=r"no level 'Geo.Geo.citi'.*Geo.Geo.city"):
         ask(answerer, PartialCuboid(("Geo.Geo.citi",)))
     with pytest.raises(UnknownMeasureError, match=r"no measure 'sould'.*sold"):
@@ -114,7 +114,7 @@ def test_what_the_cube_does_not_have_is_refused_with_what_is_near(answerer: Part
 def test_a_node_keeps_to_its_own_limit_and_to_that_of_the_question(
     answerer: PartialExecutor, database: Database
 ) -> None:
-    """A13: whichever is smaller."""
+    """Whichever is smaller."""
     with pytest.raises(TooLargeError, match="more than 1 rows"):
         ask(answerer, BY_CITY, rows_max=1)
     database.commit([Insert("sales", [{"city": str(n)} for n in range(1000)])])
@@ -123,7 +123,7 @@ def test_a_node_keeps_to_its_own_limit_and_to_that_of_the_question(
 
 
 def test_a_part_that_cannot_be_computed_names_its_measure(answerer: PartialExecutor, database: Database) -> None:
-    """A1: where the rows are, too."""
+    """Where the rows are, too."""
     database.commit([Insert("sales", [{"amount": 10_000}])])
     with pytest.raises(MeasureOverflowError, match="measure 'squares' cannot be computed"):
         ask(answerer, PartialCuboid(cells=(PartialCell("sold"), PartialCell("squares"))))
@@ -132,7 +132,7 @@ def test_a_part_that_cannot_be_computed_names_its_measure(answerer: PartialExecu
 def test_bitmaps_that_a_commit_has_made_too_narrow_are_not_sent(
     database: Database, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """AA1: the engine refuses a value outside of the range, and the values are sent in their place."""
+    """The engine refuses a value outside of the range, and the values are sent in their place."""
     answerer = PartialExecutor(Cube.of(SALES, database).model, database, bitmaps_from=0)
     cuboid = PartialCuboid(cells=(PartialCell("amounts"),))
     [bitmaps] = ask(answerer, cuboid).tables
@@ -143,13 +143,13 @@ def test_bitmaps_that_a_commit_has_made_too_narrow_are_not_sent(
 
 
 def test_a_question_ends_with_its_time(answerer: PartialExecutor, database: Database) -> None:
-    """A10: what waits behind others for longer than it may is over."""
+    """What waits behind others for longer than it may is over."""
     with pytest.raises(QueryTimeoutError):
         ask(answerer, BY_CITY, timeout_s=1e-9)
 
 
 def test_an_answer_travels_in_pieces_that_a_messenger_carries() -> None:
-    """A12: none larger than it may be, and the whole is the same."""
+    """None larger than it may be, and the whole is the same."""
     tables = (pa.table({"key": [str(n) for n in range(50_000)]}), pa.table({"#rows": [3]}), pa.table({"k": [None]}))
     answer = PartialAnswer(7, tables, 1.5)
     chunks = [*answer.chunks()]
@@ -160,7 +160,7 @@ def test_an_answer_travels_in_pieces_that_a_messenger_carries() -> None:
 
 
 def test_what_is_no_answer_is_refused() -> None:
-    """A4: cut, changed or empty bytes are an error of the node that sent them, never a number."""
+    """Cut, changed or empty bytes are an error of the node that sent them, never a number."""
     data = b"".join(PartialAnswer(1, (pa.table({"k": [1, 2, 3]}), pa.table({"t": ["a", "b"]}))).chunks())
     for wrong in (b"", b"\xff" * 100, data[:-1], data + b"x", b"\xff\xff\xff\xff" + data[4:], data[:4] + b"[]"):
         with pytest.raises(PartialAnswerError, match="invalid partial answer"):
@@ -168,7 +168,7 @@ def test_what_is_no_answer_is_refused() -> None:
 
 
 def test_damaged_bytes_are_an_error_or_another_number_and_never_end_the_process() -> None:
-    """A4: what arrived is looked at before anything reads it."""
+    """What arrived is looked at before anything reads it."""
     data = b"".join(PartialAnswer(1, (pa.table({"k": [1, 2, 3]}), pa.table({"t": ["a", "b"]}))).chunks())
     places = [len(data) * n // 50 for n in range(51)]
     for start, end in pairwise(places):

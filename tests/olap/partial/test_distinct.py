@@ -1,4 +1,4 @@
-"""AA1: distinct values of several nodes are counted exactly, whatever form each node sends them in."""
+"""Distinct values of several nodes are counted exactly, whatever form each node sends them in."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def counted(columns: Sequence[tuple[pa.ChunkedArray, pa.Field]], dictionaries: K
 @settings(max_examples=examples(40, soak=12_500))
 @given(st.lists(st.tuples(GROUPS, st.booleans()), min_size=1, max_size=4), st.sampled_from([0, 64, 2**20]))
 def test_lists_and_bitmaps_of_different_ranges_are_united(nodes: list[tuple[Any, bool]], bytes_max: int) -> None:
-    """AA1: bitmaps where they are small enough, lists otherwise; no value is lost or counted twice."""
+    """Bitmaps where they are small enough, lists otherwise; no value is lost or counted twice."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(distinct, "BITMAP_BYTES_MAX", bytes_max)
         patch.setattr(distinct, "BLOCK_BYTES", 64)
@@ -71,12 +71,12 @@ def test_lists_and_bitmaps_of_different_ranges_are_united(nodes: list[tuple[Any,
     ],
 )
 def test_values_of_other_types_are_numbered(kind: pa.DataType, groups: list[Any], count: int) -> None:
-    """AA1: by one dictionary for all nodes, as the engine tells values apart."""
+    """By one dictionary for all nodes, as the engine tells values apart."""
     assert counted([as_lists(groups, kind), as_lists(groups[:1], kind)]) == count
 
 
 def test_the_engine_makes_bitmaps_that_begin_where_a_byte_does() -> None:
-    """AA1: so that those of two nodes can be laid side by side."""
+    """So that those of two nodes can be laid side by side."""
     with Database.open(tables=[]) as database:
         [(bits,)] = database.query(f"SELECT {bitmap_sql('n', (-3, 17))} FROM (SELECT unnest([-3, 0, 17]) AS n)")
     assert bits == (1 << 26 | 1 << 23 | 1 << 6).to_bytes(4, "big")
@@ -94,7 +94,7 @@ def test_the_engine_makes_bitmaps_that_begin_where_a_byte_does() -> None:
     ],
 )
 def test_what_holds_no_distinct_values_is_refused(column: pa.ChunkedArray, field: pa.Field) -> None:
-    """A4: a node that sends it is named by whoever asked it."""
+    """A node that sends it is named by whoever asked it."""
     with pytest.raises(PartialAnswerError):
         united([column], [field], KnownDictionaries())
     texts, of_texts = as_lists([["a"]], pa.string())
@@ -112,7 +112,7 @@ PARTS = st.lists(st.tuples(st.integers(0, 2), TEXTS), min_size=1, max_size=4)
 def test_texts_that_nodes_number_are_counted_whatever_of_them_is_known(
     answers: list[list[tuple[int, list[Any]]]], bytes_max: int
 ) -> None:
-    """AA1: a dictionary grows from answer to answer, each text of it is sent once, and one node sends plain texts."""
+    """A dictionary grows from answer to answer, each text of it is sent once, and one node sends plain texts."""
     nodes, known = [OwnDictionaries(0), OwnDictionaries(0), None], KnownDictionaries()
     sent: dict[int, list[str]] = {0: [], 1: []}
     for answer in answers:
@@ -140,7 +140,7 @@ def came_along(field: pa.Field) -> list[str]:
 
 
 def test_a_dictionary_that_there_is_no_room_for_comes_with_every_answer() -> None:
-    """A13: what is kept is bounded, and no answer depends on it."""
+    """What is kept is bounded, and no answer depends on it."""
     known = KnownDictionaries(bytes_max=1)
     for word in ("a", "b", "c"):
         column, field = as_lists([[word, "x"]], pa.string())
@@ -151,7 +151,7 @@ def test_a_dictionary_that_there_is_no_room_for_comes_with_every_answer() -> Non
 
 
 def test_numbers_that_their_dictionary_does_not_have_are_refused() -> None:
-    """A4: also where the dictionary is one that is not known here."""
+    """Also where the dictionary is one that is not known here."""
     node, known = OwnDictionaries(0), KnownDictionaries()
     column, field = as_lists([["a", "b"], ["b"]], pa.string())
     numbered, told = node.numbered("word", column.combine_chunks(), field, {})

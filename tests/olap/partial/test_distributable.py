@@ -1,4 +1,4 @@
-"""AA1: what several nodes cannot answer together is known before anybody asks, with the reason and what to do."""
+"""What several nodes cannot answer together is known before anybody asks, with the reason and what to do."""
 
 from __future__ import annotations
 
@@ -63,14 +63,14 @@ def measures() -> Mapping[str, Measure]:
 def test_a_measure_says_why_several_nodes_cannot_answer_it(
     measures: Mapping[str, Measure], name: str, reason: str | None
 ) -> None:
-    """AA1: never a wrong number: it is concealed, or the data cube is refused."""
+    """Never a wrong number: it is concealed, or the data cube is refused."""
     told = distributable(measures[name], measures)
     assert told is None if reason is None else told is not None and told.startswith(reason)
     assert told is None or told.endswith("conceal it, or leave it to the data nodes.")
 
 
 def test_every_aggregation_of_the_measure_language_can_be_answered_by_several_nodes() -> None:
-    """AA1: none is left to what somebody remembers to declare."""
+    """None is left to what somebody remembers to declare."""
     measures = {name: aggregating(known, "amount") for name, known in AGGREGATIONS.items()}
     definition = CubeDefinition.of("sales", base="sales", dimensions={}, measures=measures)
     with Database.open(tables=[Table("sales", columns={"amount": "bigint"})]) as database:

@@ -1,4 +1,4 @@
-"""AA1: a node that keeps groups of its rows answers from those, and what it sends merges with what others send."""
+"""A node that keeps groups of its rows answers from those, and what it sends merges with what others send."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ def hits(cube: SplitCube) -> list[int]:
 
 
 def test_groups_are_read_in_place_of_rows_where_they_cover_what_is_asked(sales: SplitCube) -> None:
-    """AA1: with filters in measures, distinct members of levels, and beside nodes that read their rows."""
+    """With filters in measures, distinct members of levels, and beside nodes that read their rows."""
     before = hits(sales)
     same_as_the_whole(sales)
     assert all(now > then for now, then in zip(hits(sales), before, strict=True))
@@ -74,7 +74,7 @@ def test_groups_are_read_in_place_of_rows_where_they_cover_what_is_asked(sales: 
 
 @pytest.mark.slow
 def test_rows_that_came_and_left_since_are_in_what_is_sent(sales: SplitCube) -> None:
-    """AA13: an answer is of one version, whether groups are brought up to it or rows are read."""
+    """An answer is of one version, whether groups are brought up to it or rows are read."""
     came = [{"shop": "d", "day": 9, "price": 100, "weight": 1.0, "word": "z"}]
     gone = Condition("shop = 'a' AND day = 0")
     for change in (Insert("facts", came), Delete("facts", gone)):

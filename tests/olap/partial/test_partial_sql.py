@@ -31,7 +31,7 @@ QUESTIONS: dict[str, dict[str, object]] = {
 def test_a_question_becomes_these_statements_of_nodes_and_this_merge(
     flights: Cube, database: Database, golden: GoldenFiles, name: str
 ) -> None:
-    """AA1: a node reads keys and parts; totals, formulas, order and limit come after the merge."""
+    """A node reads keys and parts; totals, formulas, order and limit come after the merge."""
     asked = split(flights.plan(CubeQuery.parse(QUESTIONS[name])))
     lines = []
     for cuboid in asked.asked:
@@ -46,7 +46,7 @@ def test_a_question_becomes_these_statements_of_nodes_and_this_merge(
 def test_the_rows_of_an_application_that_lacks_a_level_are_laid_out_for_each_total(
     flights: Cube, database: Database, golden: GoldenFiles
 ) -> None:
-    """AA2: at each of its members where they repeat, and once where it is rolled up."""
+    """At each of its members where they repeat, and once where it is rolled up."""
     asked = split(flights.plan(CubeQuery(measures=["flights", "distance"], levels=["origin", "month"], totals="all")))
     everything = knowing_all(flights, database, asked)
     lacking = pa.table({"Origin.Origin.origin": ["JFK"], "#0 0 distance": [1]})

@@ -44,7 +44,7 @@ QUESTION = PartialQuery(
 
 
 def test_a_question_is_the_same_after_it_travelled() -> None:
-    """AA1: levels, filters of every kind, contexts, measures, branch, version and limits."""
+    """Levels, filters of every kind, contexts, measures, branch, version and limits."""
     assert PartialQuery.parse(QUESTION.to_bytes()) == QUESTION
 
 
@@ -62,14 +62,14 @@ def test_a_question_is_the_same_after_it_travelled() -> None:
     ],
 )
 def test_a_member_travels_as_a_query_writes_it(member: object, text: object) -> None:
-    """AA1: the node that answers reads it as one of the level's own type."""
+    """The node that answers reads it as one of the level's own type."""
     cuboid = PartialCuboid(where=(Restriction("a.b.c", In((member, "x"))),))
     [arrived] = PartialQuery.parse(PartialQuery((cuboid,)).to_bytes()).cuboids
     assert arrived.where == (Restriction("a.b.c", In((text, "x"))),)
 
 
 def test_more_members_than_a_query_may_list_travel_to_a_node_that_answers_for_them() -> None:
-    """AA5: where nodes share members, each is told all those that it answers for."""
+    """Where nodes share members, each is told all those that it answers for."""
     cuboid = PartialCuboid(where=(Restriction("a.b.c", In(tuple(range(20_000)))),))
     assert PartialQuery.parse(PartialQuery((cuboid,)).to_bytes()).cuboids == (cuboid,)
 
@@ -107,7 +107,7 @@ def changed(*path: str | int, to: object) -> bytes:
     ],
 )
 def test_what_is_no_question_is_refused(data: bytes, reason: str) -> None:
-    """A4: from whomever it comes, with the reason."""
+    """From whomever it comes, with the reason."""
     with pytest.raises(PartialQueryError) as caught:
         PartialQuery.parse(data)
     assert reason in str(caught.value)

@@ -1,4 +1,4 @@
-"""AA2: applications with different hierarchies under one model, and where the values of each stand."""
+"""Applications with different hierarchies under one model, and where the values of each stand."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ PLANNING = Part(("product",), ("rows", "budget"), [PLANS])
 def test_a_value_repeats_along_a_hierarchy_that_its_application_lacks(
     replication: Replication, by_year: list[tuple[Any, ...]]
 ) -> None:
-    """AA2: at every member with `always`, at the total only otherwise; the total counts it once in any case."""
+    """At every member with `always`, at the total only otherwise; the total counts it once in any case."""
     with world_of([SELLING, PLANNING], replication) as world:
         answer = world.query(measures=["amount", "budget"], levels=["year"], totals="grand")
         assert answer.rows == by_year
@@ -53,7 +53,7 @@ def test_a_value_repeats_along_a_hierarchy_that_its_application_lacks(
 def test_a_value_repeats_along_a_slicing_hierarchy_that_its_application_lacks(
     replication: Replication, by_scenario: list[tuple[Any, ...]]
 ) -> None:
-    """AA2: at every member unless `never`, then at the default member alone."""
+    """At every member unless `never`, then at the default member alone."""
     with world_of([SELLING, PLANNING], replication) as world:
         assert world.query(measures=["amount", "budget"], levels=["scenario"]).rows == by_scenario
 
@@ -65,7 +65,7 @@ def test_a_value_repeats_along_a_slicing_hierarchy_that_its_application_lacks(
 def test_a_filter_on_what_an_application_lacks_leaves_in_what_repeats(
     replication: Replication, filtered: int | None, sliced: int | None
 ) -> None:
-    """AA2: it says nothing of values that repeat, and leaves the others out."""
+    """It says nothing of values that repeat, and leaves the others out."""
     with world_of([SELLING, PLANNING], replication) as world:
         assert world.query(measures=["budget"], where={"year": 2023}).rows == [(filtered,)]
         assert world.query(measures=["budget"], where={"scenario": "worst"}).rows == [(sliced,)]
@@ -73,7 +73,7 @@ def test_a_filter_on_what_an_application_lacks_leaves_in_what_repeats(
 
 
 def test_measures_of_several_applications_are_put_together_after_the_merge() -> None:
-    """AA2: a formula over both, a share, and a measure that both have, which is added up over them."""
+    """A formula over both, a share, and a measure that both have, which is added up over them."""
     with world_of([SELLING, PLANNING]) as world:
         answer = world.query(measures=["left", "share", "rows"], levels=["product"], totals="grand")
         assert answer.rows == [
@@ -85,14 +85,14 @@ def test_measures_of_several_applications_are_put_together_after_the_merge() -> 
 
 
 def test_a_filter_in_a_measure_leaves_out_an_application_that_lacks_its_level() -> None:
-    """AA2: as a filter of the query does."""
+    """As a filter of the query does."""
     with world_of([SELLING, PLANNING]) as world:
         answer = world.query(measures=["first_year", "budget"], levels=["product"])
         assert answer.rows == [("jam", None, None), ("pie", None, 20), ("tea", 1, 10)]
 
 
 def test_an_application_without_rows_has_no_cells_where_its_values_would_repeat() -> None:
-    """AA2: a total of no rows is nothing that could stand at a member."""
+    """A total of no rows is nothing that could stand at a member."""
     empty = Part((), ("rows", "budget"), [[], []])
     with world_of([Part(("year",), ("amount",), [SALES]), empty], "always") as world:
         assert world.query(measures=["rows"], levels=["year"]).rows == []
@@ -100,7 +100,7 @@ def test_an_application_without_rows_has_no_cells_where_its_values_would_repeat(
 
 
 def test_a_question_that_no_application_is_asked_for_has_its_one_row_of_nothing() -> None:
-    """AA2: and no cells at all by levels."""
+    """And no cells at all by levels."""
     with world_of([PLANNING], "never") as world:
         assert world.query(measures=["budget", "rows"], where={"year": 2023}).rows == [(None, 0)]
         assert world.query(measures=["budget", "words"], where={"year": 2023}, levels=["product"]).rows == []
@@ -155,7 +155,7 @@ def test_cells_of_several_applications_are_those_that_plain_python_finds(
     levels: list[str],
     chosen: dict[str, list[int]],
 ) -> None:
-    """AA2: every policy, known and unknown levels, filters on both, totals of what the levels leave."""
+    """Every policy, known and unknown levels, filters on both, totals of what the levels leave."""
     where = {level: [MEMBERS[level][i % len(MEMBERS[level])] for i in places] for level, places in chosen.items()}
     if "scenario" not in levels and "scenario" in where:
         where["scenario"] = where["scenario"][:1]  # several would be added up

@@ -1,4 +1,4 @@
-"""AA1: values of every type travel and come back as they were, and measures of every kind are put together again."""
+"""Values of every type travel and come back as they were, and measures of every kind are put together again."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from hypothesis import given, settings, strategies as st
 from app_framework.olap import CubeDefinition, CubeQuery, MeasureOverflowError
 from tests.examples import examples
 from tests.olap.partial.splitting import SplitCube, split_table
-from tests.olap.planner import test_arrays as arrays
+from tests.olap.planner import array_cube as arrays
 
 COLUMNS = {
     "small": "tinyint", "huge": "hugeint", "price": "decimal(20,4)", "weight": "double", "narrow": "float",
@@ -61,14 +61,14 @@ def values() -> Iterator[SplitCube]:
 @pytest.mark.slow
 @pytest.mark.parametrize("name", VALUES)
 def test_a_value_of_any_type_is_the_same_after_it_travelled(name: str, values: SplitCube) -> None:
-    """AA1: as a member, in an order, and in every measure that keeps its type."""
+    """As a member, in an order, and in every measure that keeps its type."""
     measures = [measure for measure in MEASURES if measure.startswith(f"{name}_")]
     agree(values, measures=measures, levels=[name], totals="all", order=[{"by": name, "descending": True}])
     agree(values, measures=measures, levels=["half"], totals="grand")
 
 
 def test_a_sum_of_parts_may_be_larger_than_any_of_its_numbers_and_what_it_cannot_hold_is_refused() -> None:
-    """AA1: parts are kept in 128 bits; the sum that does not fit int64 is refused and the measure named."""
+    """Parts are kept in 128 bits; the sum that does not fit int64 is refused and the measure named."""
     most = 2**63 - 1
     definition = CubeDefinition.of(
         "numbers", base="facts", dimensions={"Key": ["key"]}, measures={"number": {"sum": "number"}}
@@ -82,7 +82,7 @@ def test_a_sum_of_parts_may_be_larger_than_any_of_its_numbers_and_what_it_cannot
 
 
 def test_a_mean_of_numbers_that_a_double_does_not_hold_is_the_nearest_one() -> None:
-    """AA1: as that of one cube is."""
+    """As that of one cube is."""
     definition = CubeDefinition.of("numbers", base="facts", dimensions={}, measures={"mean": {"avg": "number"}})
     facts = [{"number": 2**53 + 1}, {"number": 2**53 + 3}]
     with split_table(definition, {"number": "bigint"}, facts, [0, 1]) as cube:
@@ -91,7 +91,7 @@ def test_a_mean_of_numbers_that_a_double_does_not_hold_is_the_nearest_one() -> N
 
 @pytest.mark.slow
 def test_members_in_an_order_of_their_own_and_defaults_of_slicing_hierarchies_are_those_of_the_whole() -> None:
-    """AA1: by another column, as listed, and the first member over all nodes."""
+    """By another column, as listed, and the first member over all nodes."""
     definition = CubeDefinition.of(
         "orders",
         base="facts",
@@ -140,7 +140,7 @@ TRADE = st.fixed_dictionaries({
 def test_arrays_of_several_nodes_are_put_together_element_by_element(
     facts: Sequence[tuple[Mapping[str, Any], int]], measures: list[str], levels: list[str], totals: str
 ) -> None:
-    """AA1: sums and means of arrays, what is read of them, filtered, per member and in totals."""
+    """Sums and means of arrays, what is read of them, filtered, per member and in totals."""
     with split_table(
         arrays.DEFINITION, arrays.COLUMNS, [fact for fact, _ in facts], [node for _, node in facts]
     ) as cube:
@@ -149,7 +149,7 @@ def test_arrays_of_several_nodes_are_put_together_element_by_element(
 
 @pytest.mark.slow
 def test_a_mean_of_arrays_weighs_nodes_by_their_rows() -> None:
-    """AA1: the counts travel with the sums, for each element; an element that is null is not counted."""
+    """The counts travel with the sums, for each element; an element that is null is not counted."""
     definition = CubeDefinition.of(
         "lists", base="facts", dimensions={"Key": ["key"]}, measures={"mean": {"avg": "list"}}
     )
@@ -160,7 +160,7 @@ def test_a_mean_of_arrays_weighs_nodes_by_their_rows() -> None:
 
 @pytest.mark.slow
 def test_whole_numbers_in_arrays_may_add_up_to_less_than_the_sums_of_a_node() -> None:
-    """AA1: an element is a sum too: its parts are kept in 128 bits, and what does not fit is refused."""
+    """An element is a sum too: its parts are kept in 128 bits, and what does not fit is refused."""
     most = 2**63 - 1
     definition = CubeDefinition.of("lists", base="facts", dimensions={}, measures={"list": {"sum": "list"}})
     facts = [{"list": [most, 1]}, {"list": [most, 1]}, {"list": [-most, 1]}]

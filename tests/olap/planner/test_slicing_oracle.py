@@ -15,9 +15,9 @@ from hypothesis import given, settings, strategies as st
 from app_framework.olap import CubeDefinition, CubeQuery
 from tests.examples import examples
 from tests.olap import oracle_calculations as oracle
+from tests.olap.generated_cube import same
 from tests.olap.oracle import OracleMeasure, mean, total, values
 from tests.olap.partial.splitting import split_table
-from tests.olap.test_cube_oracle import same
 
 PLAN, MONEY, SHOP, DAY = ["scenario", "version"], ["currency"], ["region", "shop"], ["month", "day"]
 COLUMNS = {

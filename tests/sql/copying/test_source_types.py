@@ -17,7 +17,7 @@ from app_framework.sql.database import read_address
 from app_framework.testing import Client, ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
 from tests.sql.conftest import MARIADB
-from tests.sql.copying.test_tables import copying, rows, run, until
+from tests.sql.copying.copied_tables import copying, rows, run, until
 
 pytestmark = pytest.mark.slow
 on_mariadb = pytest.mark.parametrize("address", [MARIADB], indirect=True)

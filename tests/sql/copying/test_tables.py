@@ -7,8 +7,7 @@ import signal
 import sqlite3
 import subprocess
 import sys
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import closing
 from decimal import Decimal
 from pathlib import Path
@@ -20,9 +19,8 @@ from alembic.operations import Operations
 from sqlalchemy import Engine, MetaData, create_engine, text
 from sqlalchemy.pool import NullPool
 
-from app_framework.boot import ApplicationContext, Status
+from app_framework.boot import Status
 from app_framework.database import Database, autoconfigure
-from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.database.errors import IncompleteTableError
 from app_framework.database.feeding import row_copy
 from app_framework.sql import Migrations, follow, unfollow
@@ -36,8 +34,7 @@ from app_framework.testing import ContextRunner, fresh_database
 from app_framework.testing.application.sql import PostgresServer
 from tests.examples import sample
 from tests.sql.conftest import MARIADB
-
-runner = ContextRunner(auto=[SqlAutoConfiguration, DatabaseAutoConfiguration])
+from tests.sql.copying.copied_tables import copying, rows, run, runner, until
 
 
 @pytest.fixture(autouse=True)
@@ -64,30 +61,6 @@ def engine(address: str) -> Iterator[Engine]:
     )
     yield engine
     engine.dispose()
-
-
-def run(engine: Engine, *statements: str) -> None:
-    with engine.begin() as connection:
-        for statement in statements:
-            connection.execute(text(statement))
-
-
-def copying(address: str, sql: str = "select * from orders", **further: Any) -> ContextRunner:
-    """Return an application whose table `orders` copies a query."""
-    source = {"sql": sql, "every": "100ms"} | further.pop("source", {})
-    table = {"source": source, "key": "id"} | further
-    return runner.properties({"sql.url": address, "database.tables.orders": table})
-
-
-def until(condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + 30
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.02)
-
-
-def rows(context: ApplicationContext, sql: str) -> list[tuple[object, ...]]:
-    return context[Database].query(sql)
 
 
 on_one_system = pytest.mark.parametrize("address", [*sample(1, ["postgresql", "sqlite"]), MARIADB], indirect=True)
@@ -497,7 +470,7 @@ import os, signal, sys, time
 from app_framework.database.feeding import row_copy
 from app_framework.sql.copying.table_feed import SqlTableFeed
 from app_framework.sql.copying.tables import SqlTables
-from tests.sql.copying.test_tables import copying
+from tests.sql.copying.copied_tables import copying
 
 row_copy.PIECE = 100
 counted = SqlTableFeed._count

@@ -19,7 +19,7 @@ from app_framework.sql import TransactionError, transaction, transactional
 from app_framework.sql.autoconfigure import SqlAutoConfiguration
 from app_framework.testing import ContextRunner
 from tests.sql.conftest import MARIADB
-from tests.sql.copying.test_tables import run
+from tests.sql.copying.copied_tables import run
 from tests.sql.mariadb import create_database, run_mariadb
 
 pytestmark = pytest.mark.slow

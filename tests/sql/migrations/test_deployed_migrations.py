@@ -10,8 +10,8 @@ from sqlalchemy import Column, Engine, Integer, MetaData, NullPool, Table, creat
 
 from app_framework.sql import MigrationError, Migrations
 from app_framework.sql.database import read_address
-from tests.sql.copying.test_tables import run, until
-from tests.sql.migrations.test_migrations import empty as empty, runner
+from tests.sql.copying.copied_tables import run, until
+from tests.sql.migrations.projects import empty as empty, runner
 
 pytestmark = pytest.mark.slow
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import importlib
 import sys
 import threading
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -18,8 +17,7 @@ from app_framework.sql.autoconfigure import SqlAutoConfiguration
 from app_framework.sql.database import read_address
 from app_framework.sql.migrations.locks import LOCKS
 from app_framework.testing import ContextRunner, fresh_database
-from tests.sql.conftest import MARIADB
-from tests.sql.mariadb import create_database
+from tests.sql.migrations.projects import empty as empty, runner
 
 
 def models(*columns: str, **info: str) -> MetaData:
@@ -34,24 +32,6 @@ def models(*columns: str, **info: str) -> MetaData:
         *(Column(name, String(50), nullable=True) for name in columns),
     )
     return found
-
-
-@pytest.fixture(params=["postgresql", "sqlite", MARIADB])
-def empty(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[str]:
-    """The address of an empty database."""
-    if request.param == "sqlite":
-        yield f"sqlite:///{tmp_path / 'test.db'}"
-        return
-    if request.param == "mariadb":
-        yield create_database(request.getfixturevalue("mariadb_server"))
-        return
-    with fresh_database(request.getfixturevalue("server")) as address:
-        yield address
-
-
-def runner(address: str, folder: Path, *sources: object) -> ContextRunner:
-    settings = {"sql.url": address, "sql.migrations": str(folder)}
-    return ContextRunner(auto=[SqlAutoConfiguration], sources=sources).properties(settings)
 
 
 def write(address: str, folder: Path, found: MetaData, message: str) -> Path:

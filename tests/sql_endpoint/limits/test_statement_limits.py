@@ -17,7 +17,7 @@ from app_framework.olap.builder.query_measures import DefinedMeasures
 from app_framework.sql_endpoint.translation import cube_statements
 from app_framework.sql_endpoint.typing.dialect import parse
 from app_framework.testing import ContextRunner
-from tests.sql_endpoint.test_node import AUTO
+from tests.sql_endpoint.starters import AUTO
 
 MODEL = """
 server: {port: 0}

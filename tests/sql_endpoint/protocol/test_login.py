@@ -15,34 +15,9 @@ import pytest
 from sqlalchemy import URL, MetaData, Table, create_engine, func, inspect, select
 
 from app_framework.boot import ApplicationContext
-from app_framework.database.autoconfigure import DatabaseAutoConfiguration
-from app_framework.olap.autoconfigure import OlapAutoConfiguration
-from app_framework.security.autoconfigure import SecurityAutoConfiguration
-from app_framework.sql_endpoint.autoconfigure import SqlEndpointAutoConfiguration
-from app_framework.testing import ContextRunner
-from app_framework.web.autoconfigure import WebAutoConfiguration
 from tests.certificates import Certificates
+from tests.sql_endpoint.protocol.secured_node import MODEL, runner
 
-AUTO = [
-    WebAutoConfiguration,
-    OlapAutoConfiguration,
-    DatabaseAutoConfiguration,
-    SecurityAutoConfiguration,
-    SqlEndpointAutoConfiguration,
-]
-MODEL = """
-database: {tables: {sales: {source: {csv: sales.csv}}}}
-schemas:
-  Shop:
-    base: sales
-    cubes:
-      sales:
-        dimensions: {Region: [region]}
-        measures: {revenue: {sum: revenue}, customers: {count_distinct: customer}}
-      secrets:
-        dimensions: {Region: [region]}
-        measures: {orders: {count: "*"}}
-"""
 USERS = """
 security:
   users:
@@ -58,14 +33,7 @@ security:
     - {path: /cubes/secrets/**, role: admin}
 """
 SHOWN = {"management.endpoints.web.exposure.include": "*", "management.endpoint.health.show-details": "always"}
-ROWS = "region,customer,revenue\nEU,ann,1\nEU,bob,2\nUS,ann,4\n"
 REVENUE = "SELECT MEASURE(revenue) FROM sales"
-
-
-def runner(folder: Path, model: str, **properties: Any) -> ContextRunner:
-    (folder / "sales.csv").write_text(ROWS)
-    (folder / "application.yml").write_text(model)
-    return ContextRunner(AUTO).directory(folder).properties({"server.port": 0, **properties})
 
 
 @pytest.fixture(scope="module")

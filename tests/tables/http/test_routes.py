@@ -79,7 +79,7 @@ def test_a_table_with_columns_answers_on_every_route(client: Client) -> None:
 
 
 def test_a_missing_entry_is_not_found(client: Client) -> None:
-    """SA8: on `/tables`, a read and a removal alike."""
+    """On `/tables`, a read and a removal alike."""
     assert client.get(f"{ENTRIES}/none").json()["code"] == "NOT_FOUND"
     assert client.delete(f"{ENTRIES}/none").status_code == 404
     client.put(f"{ENTRIES}/one", json={"value": 1})
@@ -218,7 +218,7 @@ def test_keys_are_listed_by_their_beginning(client: Client) -> None:
 
 
 def test_tuples_on_streams_update_read_and_delete(client: Client) -> None:
-    """S2 to S6, SA8: what does not exist is a tuple of nulls."""
+    """What does not exist is a tuple of nulls."""
 
     def send(stream: str, **fields: object) -> dict[str, Any]:
         answer: dict[str, Any] = client.post(f"/tables/entries/streams/{stream}", json=fields).json()

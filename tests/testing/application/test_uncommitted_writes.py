@@ -16,7 +16,7 @@ from app_framework import Autowired, component
 from app_framework.security import Authenticator, Principal, UnauthenticatedError, login_watch
 from app_framework.sql.autoconfigure import SqlAutoConfiguration
 from app_framework.testing import Client, ContextRunner, rolled_back
-from tests.olap.access.test_cube_rules import AUTO
+from tests.olap.access.ruled_shop import AUTO
 
 pytestmark = pytest.mark.slow
 MODEL = """

@@ -57,7 +57,7 @@ def test_nothing_is_derived_that_is_not_wanted() -> None:
 
 
 def test_a_refusal_is_the_products_own() -> None:
-    """FA2: the spelling that was meant is in it."""
+    """The spelling that was meant is in it."""
     with CubeTester.of({"sales": ROWS}) as sales:
         error = sales.error(["sold.sum"], ["citty"])
         assert isinstance(error, QueryError)
@@ -145,7 +145,7 @@ def test_a_database_that_is_there_can_be_asked() -> None:
 
 
 def test_no_thread_is_begun() -> None:
-    """AA12: what runs beside a test can make it depend on chance."""
+    """What runs beside a test can make it depend on chance."""
     before = {*threading.enumerate()}
     with CubeTester.of({"sales": ROWS}) as sales:
         sales.add("sales", [{"city": "Graz"}])

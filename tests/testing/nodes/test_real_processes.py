@@ -12,7 +12,7 @@ from app_framework.testing.real_distribution import RealDistribution, RealNode, 
 
 
 def test_values_have_the_types_of_their_columns() -> None:
-    """AA11: an answer over HTTP is compared with one of the same process."""
+    """An answer over HTTP is compared with one of the same process."""
     kinds = {
         "day": "date",
         "at": "timestamp[UTC]",

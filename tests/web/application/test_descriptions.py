@@ -14,8 +14,8 @@ from fastapi.security import OAuth2PasswordBearer
 from pydantic import BaseModel, create_model
 from starlette.routing import Mount
 
-from tests.web.application.test_own_users import EVERYTHING, guarded, of, serving as secured, show_token
-from tests.web.application.test_ownership import mine, serving
+from tests.web.application.own_routes import mine, serving
+from tests.web.application.own_users import EVERYTHING, guarded, of, serving as secured, show_token
 
 
 def shop(field: str, **options: Any) -> FastAPI:

@@ -11,7 +11,7 @@ import pytest
 from fastapi import APIRouter, FastAPI
 
 from app_framework.testing import Client, ContextRunner
-from tests.web.application.test_ownership import mine
+from tests.web.application.own_routes import mine
 
 PORTS = {"server.port": 0, "management.server.port": 0, "management.endpoint.health.probes.add-additional-paths": True}
 

@@ -4,60 +4,28 @@ from __future__ import annotations
 
 import logging
 import re
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
-from typing import Annotated, Any
+from typing import Any
 
 import pytest
-from fastapi import APIRouter, Depends, FastAPI, Request, WebSocket
+from fastapi import APIRouter, FastAPI, WebSocket
 from starlette.middleware import Middleware
-from starlette.routing import Mount
 from starlette.testclient import TestClient, WebSocketDenialResponse
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from app_framework.security import AccessRules, Authenticator, Principal, Role, UnauthenticatedError
+from app_framework.security import AccessRules, Principal, Role
 from app_framework.testing import Client, ContextRunner
 from app_framework.web import WebApp, requires
+from tests.web.application.own_users import (
+    EVERYTHING,
+    guarded,
+    of,
+    runner_of,
+    serving,
+    show_token,
+)
 
 EITHER = pytest.mark.parametrize("kind", [APIRouter, FastAPI])
-MODEL = """
-server: {enabled: false}
-management: {endpoints: {web: {exposure: {include: "*"}}}}
-database: {tables: {sales: {columns: {city: varchar, amount: bigint}}}}
-schemas: {Sales: {base: sales, cubes: {sales: {dimensions: {City: [city]}, measures: {total: {sum: amount}}}}}}
-"""
 QUERY, ROWS = {"measures": ["total"]}, "/database/tables/sales/rows"
-EVERYTHING = {"path": "/**", "role": "anyone"}
-
-
-class Users(Authenticator):
-    """Takes a token for the names of its groups. `root` is an administrator of the node."""
-
-    async def authenticate(self, authorization: bytes) -> Principal:
-        name = authorization.decode().removeprefix("Bearer ")
-        if name in ("unknown", "guessed"):
-            raise UnauthenticatedError("invalid username or password", "root" if name == "guessed" else "")
-        return Principal.of(name, ["admin"] if name == "root" else [], groups=name.split("+"))
-
-
-def of(name: str) -> dict[str, str]:
-    return {"Authorization": f"Bearer {name}"}
-
-
-def runner_of(sources: list[object], *rules: Mapping[str, object], has_cubes: bool = False) -> ContextRunner:
-    runner = ContextRunner(sources=[Users, *sources]).only("web", "security", *(["database", "olap"] * has_cubes))
-    runner = runner.yaml(MODEL) if has_cubes else runner.properties({"server.enabled": False})
-    return runner.properties({"security.access-rules": list(rules)})
-
-
-@contextmanager
-def serving(sources: list[object], *rules: Mapping[str, object], has_cubes: bool = False) -> Iterator[Client]:
-    with runner_of(sources, *rules, has_cubes=has_cubes).run() as context, Client(context) as client:
-        yield client
-
-
-def show_token(request: Request) -> str:
-    return request.headers.get("authorization", "")
 
 
 def blog(kind: Any = APIRouter, path: str = "/api/articles") -> Any:
@@ -150,25 +118,6 @@ def test_a_wrong_password_of_a_user_is_audited_on_an_open_path(caplog: pytest.Lo
             'reason="invalid username or password"'
         )
     ]
-
-
-def editor(user: Annotated[Principal, requires("editor", "owner")]) -> str:
-    return user.name
-
-
-def guarded(place: str) -> object:
-    guard = [requires("editor", "owner")]
-    router = APIRouter(dependencies=guard if place == "router" else [])
-    router.post("/articles", dependencies={"route": guard, "nested": [Depends(editor)]}.get(place))(show_token)
-    if place in ("route", "router", "nested"):
-        outer = APIRouter()
-        outer.include_router(router, prefix="/v1")
-        return outer
-    own = FastAPI(dependencies=guard if place != "include" else [])
-    own.include_router(
-        router, prefix="" if place == "mount" else "/v1", dependencies=guard if place == "include" else []
-    )
-    return Mount("/v1", own) if place == "mount" else own
 
 
 @pytest.mark.parametrize("place", ["route", "nested", "router", "include", "application", "mount"])

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import AsyncIterator, Iterator
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import asynccontextmanager
 from pathlib import Path
 from types import ModuleType
 from typing import Annotated, Any
@@ -21,20 +21,9 @@ from starlette.staticfiles import StaticFiles
 
 from app_framework import Autowired, bean, component
 from app_framework.testing import Client, ContextRunner
-from app_framework.web.autoconfigure import WebAutoConfiguration
+from tests.web.application.own_routes import RUNNER, mine, serving
 
-RUNNER = ContextRunner([WebAutoConfiguration]).properties({"server.enabled": False})
 EITHER = pytest.mark.parametrize("kind", [APIRouter, FastAPI])
-
-
-@contextmanager
-def serving(*sources: object) -> Iterator[Client]:
-    with RUNNER.sources(*sources).run() as context, Client(context) as client:
-        yield client
-
-
-def mine() -> str:
-    return "mine"
 
 
 def refuse() -> None:

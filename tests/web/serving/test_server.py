@@ -101,7 +101,7 @@ def test_the_port_is_free_after_the_stop(listening: ContextRunner) -> None:
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux names the owner of a port")
-def test_fa6_a_taken_port_is_explained_with_its_owner(listening: ContextRunner) -> None:
+def test_a_taken_port_is_explained_with_its_owner(listening: ContextRunner) -> None:
     """Which port, who has it, what to do; nothing of the application is left running."""
     with process_with_a_port() as (port, pid):
         failure = listening.properties({"server.port": port}).fails()
@@ -179,7 +179,7 @@ def test_loopback_addresses_are_kept(address: str, caplog: pytest.LogCaptureFixt
     assert not caplog.records
 
 
-def test_fa6_requests_in_flight_finish_before_components_stop(listening: ContextRunner) -> None:
+def test_requests_in_flight_finish_before_components_stop(listening: ContextRunner) -> None:
     """New connections are refused while the answer that had begun is sent to its end."""
     router = APIRouter()
     entered, release = asyncio.Event(), asyncio.Event()
@@ -399,7 +399,7 @@ def test_a_refused_body_leaves_a_server_that_answers(listening: ContextRunner) -
             assert client.post("/body", json={"a": "b"}).json() == 1
 
 
-def test_fa7_two_applications_listen_in_one_loop(listening: ContextRunner) -> None:
+def test_two_applications_listen_in_one_loop(listening: ContextRunner) -> None:
     """Each on its own port, stopped one without the other."""
 
     async def both() -> list[int]:
