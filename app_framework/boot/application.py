@@ -1,6 +1,6 @@
 """The `Application` class: describes an application and runs it as a process.
 
-app = Application(name="sample", sources=[Greeter])
+app = Application(name="shop", scan="shop")
 
 if __name__ == "__main__":
     raise SystemExit(app.run())
@@ -20,6 +20,7 @@ from dataclasses import replace
 from functools import cached_property
 from logging import getLogger
 from pathlib import Path
+from types import ModuleType
 from typing import TYPE_CHECKING, Any, TypeVar, overload
 
 from app_framework._internal.files.disk import is_full, temporary_files
@@ -27,6 +28,7 @@ from app_framework._internal.system.event_loops import create_runner
 from app_framework.boot.actuator import EndpointRegistry
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.boot.context import ApplicationContext
+from app_framework.boot.graph.scanning import read_scans
 from app_framework.boot.management.startup import StarterLine, startup_summary
 from app_framework.boot.process_end import ProcessEnd
 from app_framework.boot.run_options import RunOptions
@@ -48,8 +50,11 @@ class Application:
 
     Args:
         name: the application's name if ``app.name`` is not configured.
-        sources: the user's components: component classes, `@configuration` classes, `@bean` functions, modules (the
-            marked classes and functions that they define, without submodules), or instances such as routers.
+        sources: single components: classes, `@bean` functions, instances such as routers, and modules. A module stands
+            for its routers and the marked classes and functions that it defines. A package stands for its
+            `__init__.py`, and only if that has none of these, for the modules below it.
+        scan: one or more packages, or their names. All their modules and folders are read, except tests, migrations
+            and `__main__`. A name with a leading dot starts beside the calling module.
         exclude: ids of auto-configurations to leave out.
         directory: the folder with the `application.yml` that is part of the application; by default, the folder of
             the calling module.
@@ -63,13 +68,15 @@ class Application:
         name: str = "application",
         sources: Iterable[object] = (),
         *,
+        scan: str | ModuleType | Iterable[str | ModuleType] = (),
         exclude: Iterable[str] = (),
         directory: Path | None = None,
     ) -> None:
+        caller = sys._getframe(1).f_globals
         self.name = name
-        self.sources = tuple(sources)
+        self.sources = (*sources, *read_scans(scan, caller.get("__package__") or ""))
         self.exclude = tuple(exclude)
-        self.directory = directory or _folder_of_caller()
+        self.directory = directory or _find_folder(caller)
         self._units = UnitRegistry()
         self._command_line: RunOptions | None = None  # the options of `af exec`, while it runs
 
@@ -306,9 +313,8 @@ def _report(context: ApplicationContext, error: Exception, debug: bool, write: C
     sys.stderr.flush()
 
 
-def _folder_of_caller() -> Path | None:
+def _find_folder(caller: Mapping[str, Any]) -> Path | None:
     """Return the folder of the module that creates the application, which may contain an `application.yml`."""
-    frame = sys._getframe(2)
-    name = frame.f_globals.get("__file__")
-    inside = frame.f_globals.get("__name__", "").startswith("app_framework.")
+    name = caller.get("__file__")
+    inside = caller.get("__name__", "").startswith("app_framework.")
     return Path(name).resolve().parent if name and not inside else None

@@ -47,6 +47,7 @@ from app_framework.boot.graph.assembly import Assembly, Requirement, assemble, m
 from app_framework.boot.graph.container import AbsentComponentError, ComponentStore
 from app_framework.boot.graph.definition import Definition, FactoryKind, is_ours, type_name
 from app_framework.boot.graph.report import ConditionReport
+from app_framework.boot.graph.scanning import import_scanned
 from app_framework.boot.graph.wiring import Binding, NoSuchComponentError, Wiring, binding_of, wire
 from app_framework.boot.lifecycle import LateStartError, LifecycleRunner, StopFailure
 from app_framework.boot.management.availability import APPLICATION, Availability
@@ -142,6 +143,7 @@ class ApplicationContext:
             self.installed = self._discover()
         auto = self.installed.auto_configurations
         with self.startup.step("configuration"):
+            import_scanned(options.sources)  # now, because its modules may add units of work
             given = {"name": options.name, **({"data-dir": str(options.data_dir)} if options.data_dir else {})}
             defaults: list[tuple[str, Mapping[str, object]]] = [(GIVEN_IN_CODE, {"app": given})]
             defaults += [(f"defaults of {each.id}", each.mark.defaults) for each in auto if each.mark.defaults]

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cache, lru_cache, partial
 from pkgutil import resolve_name
-from types import FunctionType
+from types import FunctionType, ModuleType
 from typing import TYPE_CHECKING, Any, TypeGuard, get_args, get_origin
 
 from app_framework.boot.autowiring.annotations import UnresolvableHintError, read_annotations, read_hints
@@ -47,11 +47,14 @@ from app_framework.boot.graph.conditions import Condition, ConditionContext, Out
 from app_framework.boot.graph.definition import Definition, Definitions, FactoryKind, is_ours, locate, type_name
 from app_framework.boot.graph.ordering import order_auto_configurations
 from app_framework.boot.graph.report import ConditionReport, ReportEntry
+from app_framework.boot.graph.scanning import Scan, import_scanned
 from app_framework.boot.graph.sources import (
     Candidate,
     ConfigurationSource,
     InvalidSourceError,
+    candidates_of,
     read_beans,
+    read_scanned,
     read_sources,
     value_definition,
 )
@@ -197,12 +200,13 @@ def property_models(
         found.update(dict.fromkeys(_models_in_hints(auto.target)))
     readers = [read for auto in auto_configurations for read in _marked(auto.target, RequirementReaderMark)]
     for source in _readable(sources, auto_configurations):
-        candidates = source.candidates if isinstance(source, ConfigurationSource) else (source,)
-        definitions = [candidate.definition for candidate in candidates]
+        definitions = [candidate.definition for candidate in candidates_of(source)]
         found.update(_models_of(definitions, _requirements(definitions, readers, Assembly())))
         marks = [mark for each in definitions for _, mark in marked_attributes(each.provided_class, ScheduledMark)]
         keys.update(dict.fromkeys(key for mark in marks for key in mark.keys))
     found.update(dict.fromkeys(source for source in sources if is_model(source)))
+    for module in import_scanned(sources):
+        found.update({each: None for each in vars(module).values() if _is_model_of(module, each)})
     shape = shape_of_models(found) if keys else Shape()
     return (*found, *(model_of_key(key) for key in keys if shape.at(segments(key)) is None))
 
@@ -337,6 +341,21 @@ def _read(
     sources: Sequence[object], auto_configurations: Sequence[AutoConfiguration], assembly: Assembly
 ) -> list[Candidate | ConfigurationSource]:
     instance_types = [name for auto in auto_configurations for name in auto.mark.instances]
+    listed = _read_each((each for each in sources if not isinstance(each, Scan)), instance_types, assembly)
+    known = [candidate.definition.target for each in listed for candidate in candidates_of(each)]
+    known += [*sources, *(auto.target for auto in auto_configurations)]
+    scanned = read_scanned(import_scanned(sources), known, instance_types, assembly.warnings)
+    # The order of scanned modules is an accident of their names, so conditions on components wait for the others.
+    return [*listed, *sorted(_read_each(scanned, instance_types, assembly), key=_looks_at_components)]
+
+
+def _looks_at_components(source: Candidate | ConfigurationSource) -> bool:
+    return any(condition.late for each in (source, *candidates_of(source)) for condition in each.conditions)
+
+
+def _read_each(
+    sources: Iterable[object], instance_types: Sequence[str], assembly: Assembly
+) -> list[Candidate | ConfigurationSource]:
     found: list[Candidate | ConfigurationSource] = []
     for source in sources:
         if is_model(source):
@@ -620,6 +639,10 @@ def _models_in_hints(target: type) -> tuple[type[ConfigProperties], ...]:
             words = re.findall(r"\w+", hint) if isinstance(hint, str) else ()
             models += filter(is_model, (hint, *get_args(hint), *(function.__globals__.get(word) for word in words)))
     return tuple(models)
+
+
+def _is_model_of(module: ModuleType, candidate: object) -> bool:
+    return issubclass(type(candidate), type) and is_model(candidate) and candidate.__module__ == module.__name__
 
 
 def is_model(candidate: object) -> TypeGuard[type[ConfigProperties]]:

@@ -42,6 +42,8 @@ from app_framework.errors import UserError
 if TYPE_CHECKING:
     from app_framework.boot.config.environment import Environment
 
+_TABLES = "sqlalchemy.sql.schema:MetaData"
+
 
 @dataclass(eq=False)
 class InvalidSourceError(UserError):
@@ -97,6 +99,11 @@ class ConfigurationSource:
     candidates: tuple[Candidate, ...]
 
 
+def candidates_of(source: Candidate | ConfigurationSource) -> tuple[Candidate, ...]:
+    """Return the candidates of a source that has been read."""
+    return source.candidates if isinstance(source, ConfigurationSource) else (source,)
+
+
 def read_sources(
     sources: Iterable[object], instance_types: Iterable[str], warnings: list[str]
 ) -> Iterator[Candidate | ConfigurationSource]:
@@ -116,6 +123,35 @@ def read_sources(
             yield from _read_module(source, wanted, warnings)
         else:
             yield _read_source(source)
+
+
+def read_scanned(
+    modules: Iterable[types.ModuleType],
+    listed: Iterable[object],
+    instance_types: Iterable[str],
+    warnings: list[str],
+) -> Iterator[object]:
+    """Yield the sources in scanned modules, each once. Those that the application has in another way are left out.
+
+    Args:
+        modules: the scanned modules.
+        listed: the classes and functions of the other sources and of starters.
+        instance_types: types (``module:Class``) whose instances are used.
+        warnings: receives a sentence for each mark in a module that has no effect.
+    """
+    seen, wanted = {id(each) for each in listed}, frozenset(instance_types)
+    for module in modules:
+        warnings += idle_marks_of_module(module)
+        for name, attribute in list(vars(module).items()):
+            if id(attribute) in seen:
+                continue
+            if _is_marked_in(module, attribute):
+                seen.add(id(attribute))
+                yield attribute
+            elif wanted & _type_names(type(attribute)):
+                yield _instance_candidate(module, name, attribute)
+            elif (tables := _find_tables(module, attribute)) is not None:
+                yield tables
 
 
 def read_beans(owner: type, owner_id: str | None = None) -> tuple[Candidate, ...]:
@@ -157,14 +193,32 @@ def _read_names(
 ) -> Iterator[Candidate | ConfigurationSource]:
     warnings += idle_marks_of_module(module)
     for name, attribute in list(vars(module).items()):
-        marked = any(mark_of(attribute, kind) for kind in (ComponentMark, ConfigurationMark, FunctionMark))
-        if marked and getattr(attribute, "__module__", None) == module.__name__:
+        if _is_marked_in(module, attribute):
             yield _read_source(attribute)
         elif instance_types & _type_names(type(attribute)):
-            yield Candidate(value_definition(f"{module.__name__.rpartition('.')[2]}_{name}", attribute))
+            yield _instance_candidate(module, name, attribute)
+
+
+def _is_marked_in(module: types.ModuleType, attribute: object) -> bool:
+    """Return whether something is a marked class or function that a module defines, and does not only import."""
+    is_marked = any(mark_of(attribute, kind) for kind in (ComponentMark, ConfigurationMark, FunctionMark))
+    return is_marked and getattr(attribute, "__module__", None) == module.__name__
+
+
+def _instance_candidate(module: types.ModuleType, name: str, instance: object) -> Candidate:
+    return Candidate(value_definition(f"{module.__name__.rpartition('.')[2]}_{name}", instance))
+
+
+def _find_tables(module: types.ModuleType, attribute: object) -> object:
+    """Return the `MetaData` of SQLAlchemy that an attribute of a module is, or to which it adds a mapped class."""
+    if issubclass(type(attribute), type) and attribute.__module__ == module.__name__:
+        attribute = getattr(vars(attribute).get("__table__"), "metadata", None)
+    return attribute if _TABLES in _type_names(type(attribute)) else None
 
 
 def _read_source(source: object) -> Candidate | ConfigurationSource:
+    if isinstance(source, Candidate):
+        return source
     cls = get_origin(source) or source
     if isinstance(cls, type):
         return _read_class(source, cls)

@@ -48,8 +48,11 @@ def command(selection: Selection) -> None:
     Commands are functions with @app.cli.command(). Without COMMAND, they are listed. The application is main:app of
     the current folder, unless you name another one. Options and settings of af go before COMMAND.
     """
+    from app_framework.boot.graph.scanning import import_scanned
+
     selection = replace(selection, target=selection.target or MAIN_MODULE)
     application = selection.application()
+    import_scanned(application.sources)  # they may add commands
     if not application.cli.commands:
         raise CommandError(f"{selection.target} has no commands.", "Mark a function with @app.cli.command().")
     context = application.context(

@@ -10,6 +10,7 @@ from typing import Any
 
 from app_framework._internal.installation import install_command
 from app_framework.boot import Application, Environment, RunOptions
+from app_framework.boot.graph.scanning import import_scanned
 from app_framework.boot.starters import discover_starters
 from app_framework.errors import UserError
 
@@ -52,6 +53,7 @@ class ClusterSettings:
                 f"`cluster` needs an Application, not a {type(app).__name__}; write Application(sources=[…]) around it"
             )
         self.app = app
+        self.scanned = import_scanned(app.sources)  # before a simulation replaces the clock and the locks
         self.overrides = overrides
         self.names = _names_of(nodes)
         self.profiles = (profiles,) if isinstance(profiles, str) else tuple(profiles)

@@ -84,7 +84,8 @@ class SimulatedCluster(ApplicationCluster):
             }
             self._replace_framework_parts(exits)
             shared = settings.overrides.values()
-            self.modules = ModuleState(exits, self.code, settings.app.sources, shared, machine.replaced)
+            sources = (*settings.app.sources, *settings.scanned)
+            self.modules = ModuleState(exits, self.code, sources, shared, machine.replaced)
             self._exits = exits.pop_all()
         network._latency, network._on_message = Faults(LATENCY_S), self._record
 

@@ -1,0 +1,42 @@
+"""Projects of several files, which a test writes, imports and prepares."""
+
+from __future__ import annotations
+
+import importlib
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from textwrap import dedent
+from typing import Any
+
+from app_framework.testing import ContextRunner
+
+HEADER = "from app_framework import *\n"
+"""The first line of each module, so that the text of a test begins at line 2."""
+
+
+@dataclass
+class Project:
+    """The working folder, whose modules can be imported."""
+
+    folder: Path
+
+    def write(self, files: Mapping[str, str]) -> None:
+        """Write files by their relative paths."""
+        for name, text in files.items():
+            path = self.folder / name
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_text(HEADER * name.endswith(".py") + dedent(text).lstrip("\n"), encoding="utf-8")
+        importlib.invalidate_caches()
+
+    def load(self, module: str = "main") -> Any:
+        """Import a module."""
+        return importlib.import_module(module)
+
+    def runner(self, module: str = "main") -> ContextRunner:
+        """Return a runner for the `app` of a module, without starters."""
+        return ContextRunner.of(self.load(module).app).auto()
+
+    def web_runner(self) -> ContextRunner:
+        """Return a runner for `main:app` with routes, but without a port."""
+        return ContextRunner.of(self.load().app).only("web").properties({"server.enabled": False})
