@@ -7,9 +7,12 @@ of a hidden file.
 from __future__ import annotations
 
 import json
+import keyword
+import sys
 from collections.abc import Iterator
 from importlib.resources import files
 from importlib.resources.abc import Traversable
+from importlib.util import find_spec
 from pathlib import Path, PurePosixPath
 from string import Template
 from typing import Literal
@@ -32,6 +35,9 @@ _FOLDERS: dict[Kind, tuple[str, ...]] = {
     "starter": ("starter",),
 }
 """The folders of templates for each kind of project."""
+
+_RESERVED = ("build", "config", "data", "dist", "env", "main", "migrations", "tests", "venv", "wheels")
+"""Names that a project, or its `.dockerignore`, uses for something else."""
 
 _ABOUT_CUBE = """
 The cube `orders` has them two seconds later at most:
@@ -62,7 +68,7 @@ def write_project(folder: Path, name: str, kind: Kind = "cubes") -> Iterator[Pat
         "scalar": scalar(name),
         "title": name.replace("-", " ").capitalize(),
         "range": _compatible(__version__),
-        "module": f"{name.replace('-', '_')}_starter",  # it never hides a library, and is never a keyword
+        "module": _name_package(name, kind),
         "about_cube": _ABOUT_CUBE if kind == "sql-cubes" else "",
     }
     wheels = write_wheels(folder / "wheels", starters=kind != "starter")
@@ -87,6 +93,15 @@ def write_project(folder: Path, name: str, kind: Kind = "cubes") -> Iterator[Pat
                 Template(template.read_text(encoding="utf-8")).substitute(values), encoding="utf-8", newline="\n"
             )
             yield path
+
+
+def _name_package(name: str, kind: Kind) -> str:
+    """Return the name of a project's package. It is no keyword, and hides no library and no other folder."""
+    package = name.replace("-", "_")
+    if kind == "starter":
+        return f"{package}_starter"
+    is_library = package in sys.stdlib_module_names or getattr(find_spec(package), "origin", None) is not None
+    return f"{package}_app" if is_library or keyword.iskeyword(package) or package in _RESERVED else package
 
 
 def _write_sources(names: list[str], paths: dict[str, str]) -> str:

@@ -1,7 +1,8 @@
 """NYC Ops on one node, and on three with a simulated network and clock: no ports, and no sleeping."""
 
 import pytest
-from main import Pager, app
+from main import app
+from nyc_ops.delays import Pager
 
 from app_framework.testing import Client, ContextRunner, DistributionTestHelper
 

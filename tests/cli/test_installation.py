@@ -190,7 +190,7 @@ def test_an_image_has_all_modules_of_the_project_and_no_secrets(tmp_path: Path) 
         (project / name).touch()
     assert ("COPY", ". ./") in steps_of(project / "Dockerfile")
     copied = {file.as_posix() for file in build_context(project)}
-    assert copied >= {*needed, "main.py", "models.py", "application.yml", "application-prod.yml"}
+    assert copied >= {*needed, "main.py", "shop/models.py", "application.yml", "application-prod.yml"}
     assert copied.isdisjoint(private)
 
 

@@ -39,7 +39,8 @@ assert kernel.GenerateConsoleCtrlEvent(0, 0)
 """
 WITH_EVENTS = """
 import asyncio, sys
-from main import *
+from shop.orders import *
+from app_framework import Application
 from app_framework.messaging import Messages, message, on_message
 
 @message("orders.wanted")
@@ -62,7 +63,7 @@ async def start_subprocess() -> str:
     except NotImplementedError as error:
         return str(error)
 
-app = Application(name="shop", sources=[Base.metadata, Orders, Clerk, router])
+app = Application(name="shop", sources=[Clerk], scan="shop")
 """
 
 

@@ -28,7 +28,7 @@ _WORDS_OF_YAML = ("false", "null", "true")
 def command(name: str, starter: bool, sql: bool) -> None:
     """Create a project.
 
-    The folder NAME gets an application.yml with a cube over a small CSV file, a component and a route in main.py,
+    The folder NAME gets an application.yml with a cube over a small CSV file, a package with a component and a route,
     tests, and a Dockerfile. Without the starter for cubes, it gets no cube. With --sql, the rows of the cube are in
     a relational database, and the project has a model and its migration.
     """

@@ -434,7 +434,7 @@ class Migrations:
 
     async def _require_comparable(self, *, accepts_skipped: bool = False) -> None:
         if not self._models:
-            raise MigrationError("no source of the application is a MetaData. Add `Base.metadata` to its sources")
+            raise MigrationError("no source of the application is a MetaData. Scan the models, or list `Base.metadata`")
         if not self._scripts():
             return
         applied = await self._inspect()

@@ -102,6 +102,16 @@ def test_every_name_is_that_of_the_application(server: Af, folder: Path, name: s
     assert json.loads(shown.stdout)["app.name"]["value"] == name
 
 
+@pytest.mark.parametrize(
+    ("name", "package"),
+    [("corner-shop", "corner_shop"), *((each, f"{each}_app") for each in ("yaml", "json", "class", "main", "data"))],
+)
+def test_the_scanned_package_hides_nothing(folder: Path, name: str, package: str) -> None:
+    list(write_project(folder / name, name, "web"))
+    assert f'scan="{package}"' in (folder / name / "main.py").read_text()
+    assert (folder / name / package / "greetings.py").is_file()
+
+
 @pytest.mark.processes
 def test_the_project_runs_and_answers(project: Path, environ: Environ) -> None:
     """As its README says: `af run main:app`, then a question to the cube and one to the route."""

@@ -88,7 +88,7 @@ def test_without_models_nothing_is_compared(sqlite_address: str, tmp_path: Path)
     """Every table would be dropped."""
     with runner(sqlite_address, tmp_path / "migrations").run() as context:
         for work in (context[Migrations].check(), context[Migrations].create("drop all")):
-            with pytest.raises(MigrationError, match=r"Add `Base\.metadata` to its sources"):
+            with pytest.raises(MigrationError, match=r"Scan the models, or list `Base\.metadata`"):
                 context.call(work)
 
 
