@@ -2,7 +2,7 @@
 
 `cells` are aggregated once for all filters and totals. A measure that reads neighbouring cells becomes a window over
 the cells of its grouping. A measure that reads another grouping, fewer rows or finer cells becomes a join on the
-members, where null equals null.
+members, where null equals null. Measures that read the same cell share it.
 """
 
 # ruff: noqa: S608 - names are quoted, values are bound
@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from types import MappingProxyType
 from typing import Protocol
 
@@ -76,6 +77,7 @@ from app_framework.olap.planner.cells import (
     with_rowless_members,
 )
 from app_framework.olap.planner.cuboids import GROUPING, Cuboid, CuboidView, is_unfiltered, target
+from app_framework.olap.planner.joins import SharedJoins
 from app_framework.olap.planner.listed_cells import find_finer, write_listed
 from app_framework.olap.planner.missing_members import with_all, with_moved, write_periods
 from app_framework.olap.planner.requirements import CalculationPlan, CuboidNeeds, name_found
@@ -98,6 +100,7 @@ from app_framework.olap.planner.window_distinct import (
 )
 from app_framework.olap.planner.windows import (
     CellReading,
+    aggregate_finer,
     by_grouping,
     cell_join,
     counts_nothing,
@@ -107,6 +110,7 @@ from app_framework.olap.planner.windows import (
     keys_of,
     lookup_join,
     lookup_table,
+    lookup_value,
     member_joins,
     members_before,
     merged_over,
@@ -199,7 +203,8 @@ class StageWriter:
         self._facts = facts
         self._source = source
         self._table_of = table
-        self._lookups: dict[Lookup, str] = {}
+        self._lookups: dict[Lookup, tuple[str, list[str]]] = {}
+        self._shifted_members: dict[str, str] = {}
         self._run_functions = run_functions
         self._applications = 0
         merged = [needs.aggregates[key].state for needs in plan.cuboids.values() for key in needs.merged]
@@ -692,54 +697,75 @@ class StageWriter:
 
     def _joined(self, view: CuboidView, measures: Sequence[CalculatedMeasure], name: str) -> str:
         """Write the table with the measures that join others."""
-        joins, columns = [], ["c.*"]
-        for i, measure in enumerate(measures, 1):
-            join, value = self._join(view, measure, name, f"j{i}")
-            joins.append(join)
-            columns.append(f"{value} AS {quote(measure.name)}")
-            if isinstance(measure.calculation, AtEnd) and measure.calculation.last.whole:
-                columns.append(f"j{i}.{quote(GROUPING)} IS NOT NULL AS {name_found(measure.name)}")
-        source = "\n".join([f"{self._read(name)} AS c", *joins])
+        joins, columns = SharedJoins(self._read), ["c.*"]
+        for measure in measures:
+            if isinstance(measure.calculation, AtEnd):
+                columns += self._join_end(view, measure.calculation, measure, name, joins)
+            else:
+                columns.append(f"{self._join(view, measure, name, joins)} AS {quote(measure.name)}")
+        source = "\n".join([f"{self._read(name)} AS c", *joins.write()])
         return self._table("step", f"SELECT{listed(columns)}\nFROM {source}")
 
-    def _join(self, view: CuboidView, measure: CalculatedMeasure, own: str, alias: str) -> tuple[str, str]:
-        """Write the join with the table that a measure reads, and the value of the measure."""
+    def _join(self, view: CuboidView, measure: CalculatedMeasure, own: str, joins: SharedJoins) -> str:
+        """Join the table that a measure reads, and return the value of the measure."""
         calculation, cuboid, groupings = measure.calculation, view.cuboid, self._groupings(view)
         if isinstance(calculation, Lookup):
-            return lookup_join(calculation, measure.type, self._read(self._lookup(calculation)), alias, cuboid)
+            table, columns = self._lookup(calculation)
+            alias = joins.add(partial(lookup_join, calculation, table, cuboid), table)
+            return lookup_value(calculation, measure.type, alias, columns.index(calculation.column), cuboid)
         assert not isinstance(calculation, FunctionCall | Signed)
         inner = view.of(calculation)
-        table = self._read(own if inner == view else self._end(inner))
+        table = own if inner == view else self._end(inner)
         if isinstance(calculation, Per | ExtremeMember):
-            of = self._plan.measure(calculation.of)
-            there = ""
-            is_open = isinstance(calculation, Per) and inner.cuboid.has_vanished
-            if is_open and (looking := self._plan.along_time(inner, of.name)):
-                known = (f"{quote(name)} IS NOT NULL" for name in looking)
-                there = f"{quote(EMPTY)} IS NULL OR {' OR '.join(known)}"
-            return finer_join(calculation, of, table, alias, cuboid, inner.cuboid, groupings, there)
-        if isinstance(calculation, AtEnd):
-            ends = self._read(self._last_members(cuboid, calculation.last))
-            join = join_last_cell(calculation.last, (ends, table), alias, cuboid, inner.cuboid, groupings)
-            return join, self._at_end(view, calculation, measure, alias, groupings)
+            return self._join_finer(view, calculation, table, joins)
         if isinstance(calculation, Shift):
             members = cuboid.only(cuboid.path(calculation.level))
-            before = self._table("members", members_before(calculation, members, self._read(self._cells(members))))
-            return member_joins(calculation, table, self._read(before), alias, cuboid, members, groupings)
+            before = self._members_before(calculation, members)
+            write = partial(member_joins, calculation, table, before, cuboid, members, groupings)
+            return f"{joins.add(write, table, before)}.{quote(calculation.of)}"
         assert isinstance(calculation, CellReading)
-        join = cell_join(calculation, table, alias, cuboid, groupings)
+        alias = joins.add(partial(cell_join, calculation, table, cuboid, groupings), table)
         if isinstance(calculation, Unfiltered):
-            return join, self._walked(view, calculation, measure, alias, groupings)
+            return self._walked(view, calculation, measure, alias, groupings)
         value = f"{alias}.{quote(calculation.of)}"
         if isinstance(calculation, Cumulative):
-            return join, f"CAST({value} AS {measure.type.sql})"
+            return f"CAST({value} AS {measure.type.sql})"
         if isinstance(calculation, Earlier):
-            value = f"{alias}.{quote(calculation.read)}"
-            return join, self._or_own(view, calculation.of, value, groupings)
+            return self._or_own(view, calculation.of, f"{alias}.{quote(calculation.read)}", groupings)
         if isinstance(calculation, Ancestor) and calculation.share:
             part = f"CAST(c.{quote(calculation.of)} AS DOUBLE)"
-            return join, f"{part} / nullif(CAST({value} AS DOUBLE), 0)"
-        return join, value
+            return f"{part} / nullif(CAST({value} AS DOUBLE), 0)"
+        return value
+
+    def _join_finer(self, view: CuboidView, calculation: Per | ExtremeMember, table: str, joins: SharedJoins) -> str:
+        """Join the finer cells of a table, and return their aggregate."""
+        inner, of, there = view.of(calculation), self._plan.measure(calculation.of), ""
+        is_open = isinstance(calculation, Per) and inner.cuboid.has_vanished
+        if is_open and (looking := self._plan.along_time(inner, of.name)):
+            known = (f"{quote(name)} IS NOT NULL" for name in looking)
+            there = f"{quote(EMPTY)} IS NULL OR {' OR '.join(known)}"
+        write = partial(finer_join, calculation, table, view.cuboid, self._groupings(view))
+        value = joins.add_aggregate(write, table, aggregate_finer(calculation, of, inner.cuboid, there))
+        is_count = isinstance(calculation, Per) and calculation.aggregation.name in COUNTS
+        return f"coalesce({value}, 0)" if is_count else value
+
+    def _join_end(self, view: CuboidView, end: AtEnd, measure: Measure, own: str, joins: SharedJoins) -> list[str]:
+        """Join the cell at the last member, and return the columns of the measure."""
+        inner, groupings = view.of(end), self._groupings(view)
+        table = own if inner == view else self._end(inner)
+        tables = self._last_members(view.cuboid, end.last), table
+        alias = joins.add(partial(join_last_cell, end.last, tables, view.cuboid, inner.cuboid, groupings), *tables)
+        found = [f"{alias}.{quote(GROUPING)} IS NOT NULL AS {name_found(measure.name)}"] if end.last.whole else []
+        return [f"{self._at_end(view, end, measure, alias, groupings)} AS {quote(measure.name)}", *found]
+
+    def _members_before(self, shift: Shift, members: Cuboid) -> str:
+        """Write the members of a level with those that a strict shift reads, unless that table exists."""
+        cells = self._cells(members)
+        sql = members_before(shift, members, cells)
+        if sql not in self._shifted_members:
+            self._read(cells)
+            self._shifted_members[sql] = self._table("members", sql)
+        return self._shifted_members[sql]
 
     def _at_end(self, view: CuboidView, end: AtEnd, measure: Measure, alias: str, groupings: Sequence[int]) -> str:
         """Write the value at the last member, or in the cell itself where it shows the level."""
@@ -762,12 +788,16 @@ class StageWriter:
             filtered = f"c.{quote(walk.of)}"
         return by_grouping(groupings, lambda one: found if is_unfiltered(walk, view.cuboid, one) else filtered, "c.")
 
-    def _lookup(self, lookup: Lookup) -> str:
-        """Write the table of a lookup, unless it exists."""
-        if lookup not in self._lookups:
-            sql = lookup_table(lookup, self._table_of(lookup.table))
-            self._lookups[lookup] = self._table("lookup", sql)
-        return self._lookups[lookup]
+    def _lookup(self, lookup: Lookup) -> tuple[str, list[str]]:
+        """Write the table with all columns that lookups read in the same row, unless it exists, and return both."""
+        row = replace(lookup, column="")
+        if row not in self._lookups:
+            measures = (measure for view in self._plan.views.values() for measure in view.values())
+            calculations = (each.calculation for each in measures if isinstance(each, CalculatedMeasure))
+            columns = sorted({e.column for e in calculations if isinstance(e, Lookup) and replace(e, column="") == row})
+            sql = lookup_table(lookup, columns, self._table_of(lookup.table))
+            self._lookups[row] = self._table("lookup", sql), columns
+        return self._lookups[row]
 
     def _groupings(self, view: CuboidView) -> list[int]:
         return sorted(self._plan.needs(view.cuboid).groupings)

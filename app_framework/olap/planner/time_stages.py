@@ -409,7 +409,7 @@ def write_empty_ends(
 
 
 def join_last_cell(
-    last: LastMember, tables: tuple[str, str], alias: str, cuboid: Cuboid, finer: Cuboid, groupings: Sequence[int]
+    last: LastMember, tables: tuple[str, str], cuboid: Cuboid, finer: Cuboid, groupings: Sequence[int], alias: str
 ) -> str:
     """Write the joins of a cell with its last member and with the finer cell there, given the tables of both."""
     ends, cells = tables

@@ -37,6 +37,7 @@ from app_framework.olap.model.dimension import Hierarchy
 from app_framework.olap.planner.along_time import TimeOrder, needs_order
 from app_framework.olap.planner.cells import EMPTY, in_level_order, sort_key
 from app_framework.olap.planner.cuboids import GROUPING, Cuboid, Key, target
+from app_framework.olap.planner.joins import name_value
 from app_framework.olap.planner.window_distinct import PLACE, place_in
 
 Groupings = Sequence[int]
@@ -305,7 +306,7 @@ CellReading = Ancestor | At | Cumulative | DateShift | Earlier | Filtered | Unfi
 """A calculation that reads one other cell."""
 
 
-def cell_join(calculation: CellReading, table: str, alias: str, cuboid: Cuboid, groupings: Groupings) -> str:
+def cell_join(calculation: CellReading, table: str, cuboid: Cuboid, groupings: Groupings, alias: str) -> str:
     """Write the join with the one cell that a calculation reads, which may have another grouping."""
     level = calculation.level if isinstance(calculation, DateShift) else None
     path = cuboid.path(level) if level is not None and level.part is not None else ()
@@ -355,39 +356,34 @@ def _shifted(calculation: CellReading, key: Key) -> str:
 
 def finer_join(
     calculation: Per | ExtremeMember,
-    of: Measure,
     table: str,
-    alias: str,
     cuboid: Cuboid,
-    finer: Cuboid,
     groupings: Groupings,
-    there: str,
-) -> tuple[str, str]:
-    """Write the join with finer cells, aggregated to the cells of the cuboid, and the value.
-
-    `there` is the condition for the finer cells that count, if there is one.
-    """
+    alias: str,
+    aggregates: Sequence[str],
+) -> str:
+    """Write the join with finer cells, aggregated to the cells of the cuboid."""
     pairs = [(grouping, target(calculation, cuboid, grouping)) for grouping in groupings]
     columns = [f"up.{quote('#cell')} AS {quote(GROUPING)}"]
     for i, key in enumerate(cuboid.keys):
         name = quote(key.name)
         hidden = any(cell >> i & 1 and not read >> i & 1 for cell, read in pairs)
         columns.append(f"CASE WHEN up.{quote('#cell')} & {1 << i} = 0 THEN {name} END AS {name}" if hidden else name)
-    columns.append(f"{_put_together(calculation, of, finer)} AS {quote('#value')}")
+    columns += aggregates
     values = ", ".join(f"({cell}, {read})" for cell, read in pairs)
     pairing = f"(VALUES {values}) AS up({quote('#cell')}, {quote('#finer')}) ON {quote(GROUPING)} = {quote('#finer')}"
-    kept = f"\n  WHERE {there}" if there else ""
-    cells = f"(\n  SELECT {', '.join(columns)}\n  FROM {table}\n  JOIN {pairing}{kept}\n  GROUP BY ALL\n)"
+    cells = f"(\n  SELECT {', '.join(columns)}\n  FROM {table}\n  JOIN {pairing}\n  GROUP BY ALL\n)"
     names = [GROUPING, *(key.name for key in cuboid.keys)]
     conditions = [f"{alias}.{quote(name)} IS NOT DISTINCT FROM c.{quote(name)}" for name in names]
-    empty = isinstance(calculation, Per) and calculation.aggregation.name in COUNTS
-    value = f"{alias}.{quote('#value')}"
-    return left_join(cells, alias, conditions), f"coalesce({value}, 0)" if empty else value
+    return left_join(cells, alias, conditions)
 
 
-def _put_together(calculation: Per | ExtremeMember, of: Measure, finer: Cuboid) -> str:
+def aggregate_finer(calculation: Per | ExtremeMember, of: Measure, finer: Cuboid, there: str) -> str:
+    """Write the aggregate over the finer cells of a cell. `there` is the condition for those that count, if any."""
     if isinstance(calculation, Per):
-        return calculation.aggregation.render([Argument(quote(of.name), of.type)], ())
+        # As with a filtered measure, the other cells give null. A WHERE would need a join for each condition.
+        value = calculation.aggregation.render([Argument(only_if(there, quote(of.name)), of.type)], ())
+        return only_if(there and f"bool_or({there})", value)
     key = next(key for key in finer.keys if key.level.full_name == calculation.level.full_name)
     best = finite(of)
     order = ", ".join([f"{best}{' DESC' if calculation.largest else ''}", *in_level_order(key.name, key.level)])
@@ -409,9 +405,9 @@ def members_before(calculation: Shift, members: Cuboid, cells: str) -> str:
 
 
 def member_joins(
-    calculation: Shift, table: str, before: str, alias: str, cuboid: Cuboid, members: Cuboid, groupings: Groupings
-) -> tuple[str, str]:
-    """Write the joins with the member that a strict shift reads and with the cell of that member, and the value."""
+    calculation: Shift, table: str, before: str, cuboid: Cuboid, members: Cuboid, groupings: Groupings, alias: str
+) -> str:
+    """Write the joins with the member that a strict shift reads and with the cell of that member."""
 
     def place(grouping: int) -> str:
         return str(cuboid.projected(grouping, members)) if cuboid.path(calculation.level, grouping) else "NULL"
@@ -424,20 +420,20 @@ def member_joins(
     for key in (key for key in cuboid.keys if key not in beside):
         there = f"{step}.{quote(_before(key.name))}" if key in members.keys else f"c.{quote(key.name)}"
         to_cell.append(f"{alias}.{quote(key.name)} IS NOT DISTINCT FROM {there}")
-    joins = [left_join(before, step, to_member), left_join(table, alias, to_cell)]
-    return "\n".join(joins), f"{alias}.{quote(calculation.of)}"
+    return f"{left_join(before, step, to_member)}\n{left_join(table, alias, to_cell)}"
 
 
-def lookup_table(lookup: Lookup, source: str) -> str:
-    """Return the query for the values of a lookup and the columns that they are found by."""
+def lookup_table(lookup: Lookup, values: Sequence[str], source: str) -> str:
+    """Return the query for some columns of the rows that a lookup finds, and for those that they are found by."""
     keys = [quote(column.name) for _, column in lookup.by]
     columns = [f"{key} AS {quote(_key(i))}" for i, key in enumerate(keys)]
-    columns += [f"first({quote(lookup.column)}) AS {quote('#value')}", f"count(*) AS {quote('#rows')}"]
+    columns += [f"first({quote(value)}) AS {name_value(i)}" for i, value in enumerate(values)]
+    columns.append(f"count(*) AS {quote('#rows')}")
     return f"SELECT {', '.join(columns)}\nFROM {source}\nWHERE {found_by(lookup)}\nGROUP BY {', '.join(keys) or '()'}"
 
 
-def lookup_join(lookup: Lookup, kind: DataType, table: str, alias: str, cuboid: Cuboid) -> tuple[str, str]:
-    """Return the join with the row found by the members of a cell, and the value. A missing member finds no row."""
+def lookup_join(lookup: Lookup, table: str, cuboid: Cuboid, alias: str) -> str:
+    """Write the join with the row found by the members of a cell. A missing member finds no row."""
     keys = keys_of(lookup, cuboid)
     columns = [column for _, column in lookup.by]
     same = [
@@ -446,15 +442,20 @@ def lookup_join(lookup: Lookup, kind: DataType, table: str, alias: str, cuboid: 
         else equals(f"{alias}.{quote(_key(i))}", column.type, f"c.{quote(key.name)}", key.level.type)
         for i, (column, key) in enumerate(zip(columns, keys, strict=True))
     ]
+    return f"{'ASOF ' if lookup.latest else ''}{left_join(table, alias, same or ['true'])}"
+
+
+def lookup_value(lookup: Lookup, kind: DataType, alias: str, position: int, cuboid: Cuboid) -> str:
+    """Write the value at a position of the joined row. Several rows are an error."""
+    keys, columns = keys_of(lookup, cuboid), [column for _, column in lookup.by]
     members = ", ', ', ".join(f"c.{quote(key.name)}" for key in keys)
     start = literal(f"table {lookup.table} has several rows with ({', '.join(c.name for c in columns)}) = (")
     only_one = literal(f"table {lookup.table} has several rows, and a lookup without `by` needs one.")
     reason = f"concat({start}, {members}, ').')" if keys else only_one
-    value = (
+    return (
         f"CASE WHEN {alias}.{quote('#rows')} > 1 THEN error({reason})"
-        f" ELSE CAST({alias}.{quote('#value')} AS {kind.sql}) END"
+        f" ELSE CAST({alias}.{name_value(position)} AS {kind.sql}) END"
     )
-    return f"{'ASOF ' if lookup.latest else ''}{left_join(table, alias, same or ['true'])}", value
 
 
 def keys_of(lookup: Lookup, cuboid: Cuboid) -> tuple[Key, ...]:

@@ -19,7 +19,7 @@ WITH cells AS MATERIALIZED (
   GROUP BY "flights"."origin", "flights"."carrier"
 ), cells_2 AS (
   SELECT f."origin" AS "origin", 0 AS "#grouping" FROM cells AS f WHERE f."#grouping" = 0 GROUP BY ALL
-), step AS MATERIALIZED (
+), step AS (
   SELECT
     *,
     (flights * delay) AS "product"
@@ -27,23 +27,16 @@ WITH cells AS MATERIALIZED (
 ), step_2 AS (
   SELECT
     c.*,
-    j1."#value" AS "busiest",
-    j2."#value" AS "leaf"
+    j1."#value 1" AS "busiest",
+    j1."#value 2" AS "leaf"
   FROM cells_2 AS c
   LEFT JOIN (
-    SELECT up."#cell" AS "#grouping", "origin", first("#Carrier.Carrier.carrier" ORDER BY "flights" DESC, "#Carrier.Carrier.carrier" NULLS LAST) FILTER (WHERE "flights" IS NOT NULL) AS "#value"
+    SELECT up."#cell" AS "#grouping", "origin", first("#Carrier.Carrier.carrier" ORDER BY "flights" DESC, "#Carrier.Carrier.carrier" NULLS LAST) FILTER (WHERE "flights" IS NOT NULL) AS "#value 1", sum("product") AS "#value 2"
     FROM step
     JOIN (VALUES (0, 0)) AS up("#cell", "#finer") ON "#grouping" = "#finer"
     GROUP BY ALL
   ) AS j1 ON j1."#grouping" IS NOT DISTINCT FROM c."#grouping"
     AND j1."origin" IS NOT DISTINCT FROM c."origin"
-  LEFT JOIN (
-    SELECT up."#cell" AS "#grouping", "origin", sum("product") AS "#value"
-    FROM step
-    JOIN (VALUES (0, 0)) AS up("#cell", "#finer") ON "#grouping" = "#finer"
-    GROUP BY ALL
-  ) AS j2 ON j2."#grouping" IS NOT DISTINCT FROM c."#grouping"
-    AND j2."origin" IS NOT DISTINCT FROM c."origin"
 )
 SELECT
   "origin",
