@@ -1,11 +1,12 @@
 """Benchmarks of the framework against the libraries that it is built on, and against other frameworks and engines.
 
-    make bench                                # everything, in less than 30 minutes; writes benchmarks/results.md
+    make bench                                # everything; writes benchmarks/results.md and the README's figures
     make bench ARGS="--only start,routes"     # some benchmarks; only prints the results
     make bench ARGS="--only start --update"   # also replaces their rows in benchmarks/results.md
     make bench ARGS="--only start --accept"   # also records their ratios, even if they are worse
     make bench ARGS="--only cluster --quick"  # one section, with fewer rounds, trials and rows
     make bench ARGS="--only suite --rows 600000"
+    make bench ARGS="--only many-users --baseline ../other"  # against another checkout, instead of the release
 
 A run fails on a wrong answer, or on a regression against the records of the results page (`records.py`).
 

@@ -17,6 +17,7 @@ from functools import partial
 from pathlib import Path
 from typing import NoReturn
 
+from benchmarks.baseline import RELEASE
 from benchmarks.comparison import measure
 from benchmarks.facts import ROWS, Ground
 from benchmarks.machine import machine_facts, name_processors
@@ -57,7 +58,7 @@ def main(arguments: Sequence[str], *, timeout_s: int | None = None) -> int:
         tell(f"{name} took {time.perf_counter() - begun:.0f} s")
         print("", *(measurement.errors or page.render_tables([name])), "", sep="\n", flush=True)
 
-    with Ground(options.rows) as ground:
+    with Ground(options.rows, baseline=options.baseline) as ground:
         for number, name in enumerate(options.only, start=1):
             tell(f"{name} ({number} of {len(options.only)})")
             run(name, _shorten(benchmarks[name]) if time.perf_counter() - started > LATE_AFTER_S else benchmarks[name])
@@ -74,6 +75,8 @@ def main(arguments: Sequence[str], *, timeout_s: int | None = None) -> int:
         page.headlines |= judge.headlines
         if output := options.output or (RESULTS if options.update else None):
             output.write_text(page.render(sections, fact_rows=options.rows), encoding="utf-8")
+        if options.update and not options.output and (readme := RESULTS.parents[1] / "README.md").exists():
+            readme.write_text(page.insert_headlines(readme.read_text(encoding="utf-8")), encoding="utf-8")
     print(*_summarize(judge, options), sep="\n")
     return 1 if judge.list_failures() else 0
 
@@ -94,7 +97,7 @@ def _summarize(judge: Judge, options: argparse.Namespace) -> Iterator[str]:
     for name, labels in judge.unmatched.items():
         yield from (f"{name} no longer has a row for this record: {label}" for label in labels)
     if not options.is_comparable:
-        yield "The ratios were not compared with the records, which need the full size and enough rounds."
+        yield "The ratios were not compared with the records, which need the full size, enough rounds and the release."
     yield from judge.list_failures() or ["Passed."]
     if regressed := ",".join(filter(judge.regressions.get, options.only)):
         yield f'If that is intended: make bench ARGS="--only {regressed} --accept"'
@@ -158,6 +161,9 @@ def _parse_options(arguments: Sequence[str]) -> argparse.Namespace:
     parser.add_argument(
         "--quick", action="store_true", help=f"{QUICK_ROUNDS} rounds, {QUICK_TRIALS} trial and {QUICK_ROWS:,} rows"
     )
+    parser.add_argument(
+        "--baseline", type=_parse_checkout, help=f"a checkout to compare with, instead of release {RELEASE}"
+    )
     parser.add_argument("--output", type=Path, help="the file for the page; a whole run writes benchmarks/results.md")
     parser.add_argument("--update", action="store_true", help="replace the rows of these benchmarks in results.md")
     parser.add_argument(
@@ -168,9 +174,9 @@ def _parse_options(arguments: Sequence[str]) -> argparse.Namespace:
         options.rounds, options.trials = options.rounds or QUICK_ROUNDS, options.trials or QUICK_TRIALS
     options.rows = options.rows or (QUICK_ROWS if options.quick else ROWS)
     options.is_whole = options.only == _list_defaults()
-    options.is_comparable = options.rows == ROWS and (options.rounds or ROUNDS) >= ROUNDS_MIN
+    options.is_comparable = options.rows == ROWS and not options.baseline and (options.rounds or ROUNDS) >= ROUNDS_MIN
     if (options.update or options.accept) and not options.is_comparable:
-        parser.error(f"--update and --accept need {ROWS:,} rows and at least {ROUNDS_MIN} rounds")
+        parser.error(f"--update and --accept need {ROWS:,} rows and at least {ROUNDS_MIN} rounds, and no --baseline")
     options.update |= options.accept or (options.is_whole and options.is_comparable)
     return options
 
@@ -179,6 +185,12 @@ def _parse_count(text: str) -> int:
     if not text.isdecimal() or int(text) < 1:
         raise argparse.ArgumentTypeError(f"{text} is not a positive whole number")
     return int(text)
+
+
+def _parse_checkout(text: str) -> Path:
+    if not Path(text, "app_framework", "__init__.py").exists():
+        raise argparse.ArgumentTypeError(f"{text} does not contain the package app_framework")
+    return Path(text).resolve()
 
 
 def _parse_names(text: str) -> list[str]:

@@ -25,6 +25,7 @@ from app_framework.database.properties import DatabaseProperties
 from app_framework.olap import Cube, build_cubes, read_model
 from app_framework.olap.aggregates.limits import AggregateLimits
 from app_framework.olap.properties import OlapProperties
+from benchmarks.baseline import Baseline, open_baseline
 from benchmarks.processes import ROOT, Served, af, served
 from benchmarks.start import READY
 
@@ -190,17 +191,24 @@ class Ground:
     Args:
         rows: how many facts.
         cache: where their Parquet files stay.
+        baseline: the checkout to compare with, instead of the release.
     """
 
-    def __init__(self, rows: int = ROWS, cache: Path = CACHE) -> None:
+    def __init__(self, rows: int = ROWS, cache: Path = CACHE, baseline: Path | None = None) -> None:
         self.rows = rows
-        self._cache = cache
+        self.cache = cache
+        self._baseline = baseline
         self._stack = contextlib.ExitStack()
 
     @cached_property
     def files(self) -> Path:
         """The folder of the Parquet files."""
-        return made(self.rows, self._cache)
+        return made(self.rows, self.cache)
+
+    @cached_property
+    def baseline(self) -> Baseline:
+        """The earlier state of the framework."""
+        return self._stack.enter_context(open_baseline(self._baseline, self.cache))
 
     @cached_property
     def node(self) -> Served:

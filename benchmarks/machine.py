@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import math
 import os
 import platform
 import sys
@@ -29,6 +30,8 @@ LIBRARIES = (
 )
 PROCESS_CLOCK = 2
 """The kind of clock of `clock_getcpuclockid`: of a whole process, by its scheduler."""
+IDLE_SHARE = 0.05
+"""A process that uses less of a core than this has no work left."""
 
 
 def machine_facts() -> list[str]:
@@ -73,6 +76,19 @@ def read_processor_time_s(pid: int) -> float:
     return time.clock_gettime(~pid << 3 | PROCESS_CLOCK)
 
 
+def wait_until_idle(pid: int, *, calm_s: float = 0.15, at_most_s: float = 120) -> None:
+    """Wait until a process has been idle for some time, which means that its background work is done."""
+    deadline_s, before_s = time.monotonic() + at_most_s, -math.inf
+    while (now_s := read_processor_time_s(pid)) - before_s > calm_s * IDLE_SHARE and time.monotonic() < deadline_s:
+        before_s = now_s
+        time.sleep(calm_s)
+
+
+def read_peak_memory_mb(pid: int) -> float:
+    """Return the most memory that a process has had."""
+    return _status_kb(pid, "VmHWM") / 1000
+
+
 def resident_memory_mb(pid: int) -> float:
     """Return how much memory a process has now.
 
@@ -90,7 +106,7 @@ def most_memory_mb(pid: int) -> Iterator[Callable[[], float]]:
         FileNotFoundError: there is none, or the system does not tell it.
     """
     Path(f"/proc/{pid}/clear_refs").write_text("5", encoding="ascii")  # the peak becomes what it has now
-    yield lambda: _status_kb(pid, "VmHWM") / 1000
+    yield lambda: read_peak_memory_mb(pid)
 
 
 def _status_kb(pid: int, name: str) -> int:

@@ -49,13 +49,14 @@ def python(*arguments: str) -> list[str]:
 
 
 @contextlib.contextmanager
-def served(command: Sequence[str], path: str, folder: Path = ROOT) -> Iterator[Served]:
+def served(command: Sequence[str], path: str, folder: Path = ROOT, *, checkout: Path = ROOT) -> Iterator[Served]:
     """Start a server, wait until it answers, and end it.
 
     Args:
         command: the command line; ``{port}`` in it becomes a free port.
         path: what is asked until the answer is 200.
         folder: its working folder.
+        checkout: the folder whose package `app_framework` it imports.
 
     Raises:
         RuntimeError: it ended or did not answer in time; with what it said.
@@ -63,7 +64,7 @@ def served(command: Sequence[str], path: str, folder: Path = ROOT) -> Iterator[S
     port = free_port()
     with tempfile.TemporaryFile() as said:
         started = time.perf_counter()
-        process = _start([each.format(port=port) for each in command], said, folder)
+        process = _start([each.format(port=port) for each in command], said, folder, checkout)
         try:
             _wait_for_answer(process, port, path, said)
             yield Served(port, (time.perf_counter() - started) * 1000, process.pid)
@@ -109,12 +110,14 @@ def free_port() -> int:
         return port
 
 
-def _start(command: Sequence[str], said: IO[bytes], folder: Path = ROOT) -> subprocess.Popen[bytes]:
+def _start(
+    command: Sequence[str], said: IO[bytes], folder: Path = ROOT, checkout: Path = ROOT
+) -> subprocess.Popen[bytes]:
     """Start a process in a session of its own, so that ending it ends its children too."""
     return subprocess.Popen(
         command,
         cwd=folder,
-        env=environment(),
+        env={**environment(), **({} if checkout == ROOT else {"PYTHONPATH": str(checkout)})},
         stdin=subprocess.DEVNULL,
         stdout=said,
         stderr=subprocess.STDOUT,

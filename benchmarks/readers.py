@@ -22,12 +22,11 @@ from statistics import median
 import duckdb
 import pyarrow as pa
 
-from benchmarks.answers import ARROW
 from benchmarks.facts import Ground
 from benchmarks.processes import af, served
 from benchmarks.start import READY
 from benchmarks.trials import Bound, Figure, Tell, merge_trials
-from benchmarks.wire import KeepAlive, post, post_bytes
+from benchmarks.wire import KeepAlive, post, post_arrow
 
 BUCKETS = 31
 CHANNELS = ("partner", "phone", "shop", "web")
@@ -88,16 +87,6 @@ def batch_table(per_cell: int) -> pa.Table:
         "quantity": pa.array([bucket + 1 for bucket in buckets], pa.int32()),
         "price": [bucket / 8 for bucket in buckets],
     })  # fmt: skip
-
-
-def batch(per_cell: int) -> bytes:
-    """Return them as the body of a request."""
-    table = batch_table(per_cell)
-    sink = pa.BufferOutputStream()
-    with pa.ipc.new_stream(sink, table.schema) as writer:
-        writer.write_table(table)
-    body: bytes = sink.getvalue().to_pybytes()
-    return body
 
 
 @dataclass(frozen=True, slots=True)
@@ -220,7 +209,7 @@ class Load:
             self.seen.append(Seen(buckets, version, document["rows"], took_ms))
 
     def _write(self, batches_per_s: float, stop: threading.Event) -> None:
-        request = post_bytes(ROWS_PATH, batch(self.batch_per_cell), ARROW)
+        request = post_arrow(ROWS_PATH, batch_table(self.batch_per_cell))
         started, sent = time.monotonic(), 0
         with KeepAlive(self.port) as connection:
             while not stop.wait(max(0.0, started + sent / batches_per_s - time.monotonic())):
@@ -260,7 +249,7 @@ def _start_node(rows: int, batch_rows: int = 0) -> Iterator[Load]:
         with served(command, READY) as node:
             load = Load(node.port, per_cell + 1, math.ceil(batch_rows / CELLS))
             with KeepAlive(node.port) as connection:  # the first commit and the first query import modules
-                connection.p50_ms([post_bytes(ROWS_PATH, batch(1), ARROW)])
+                connection.p50_ms([post_arrow(ROWS_PATH, batch_table(1))])
             load.capacity(WARM_UP_S)
             yield load
 

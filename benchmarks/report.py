@@ -20,6 +20,7 @@ RECORDED_ON = "The records are from "
 HEADS = ("benchmark", "ours, ms", "reference", "reference, ms", "ratio", "rounds", "target", "status", "record", "name")
 FIGURE_HEADS = ("experiment", "median", "highest", "samples", "target", "status", "record", "name")
 HEADLINE_HEADS = ("benchmark", "result", "compared with", "target", "status")
+README_HEADS = HEADLINE_HEADS[:3]
 
 METHOD = f"""\
 **Benchmarks** are measured in rounds. Each round runs our side and its references back to back, in random order. Before
@@ -84,6 +85,13 @@ class Page:
                 name = row.pop("name") or name
                 self.rows.setdefault(name, []).append(row)
 
+    def insert_headlines(self, readme: str) -> str:
+        """Return a README with the headline figures in place of its table of figures."""
+        rows = (self.headlines[title] for title in HEADLINES.values() if title in self.headlines)
+        lines = [README_HEADS, ["---"] * len(README_HEADS), *([row[head] for head in README_HEADS] for row in rows)]
+        head, *body = (f"| {' | '.join(cells)} |\n" for cells in lines)
+        return re.sub(rf"{re.escape(head)}(\|.*\n)*", lambda _: "".join([head, *body]), readme)
+
     def render(self, sections: Sequence[Section], *, fact_rows: int) -> str:
         """Return the page as Markdown."""
         headlines = [self.headlines[title] for title in HEADLINES.values() if title in self.headlines]
@@ -116,7 +124,8 @@ def select_headlines(results: Sequence[Line | Figure]) -> dict[str, Row]:
             name, cells = each.case.name, (result, each.reference, str(each.target or ""), each.verdict)
         else:
             _, middle, *_, target, _ = _figure_row(each)
-            name, cells = each.name, (middle, "", target, each.verdict)
+            result = f"{ratio_text(median(each.values))} times the time" if each.unit == "x" else middle
+            name, cells = each.name, (result, each.reference, target, each.verdict)
         if title := HEADLINES.get(name):
             found.setdefault(title, dict(zip(HEADLINE_HEADS, (title, *cells), strict=True)))
     return found

@@ -68,6 +68,7 @@ class Figure:
         unit: in which.
         bound: what it is judged by; None for a figure that is only known.
         name: identifies a headline figure.
+        reference: what a headline figure is compared with.
     """
 
     title: str
@@ -75,6 +76,7 @@ class Figure:
     unit: Unit = "s"
     bound: Bound | None = None
     name: str = ""
+    reference: str = ""
 
     @property
     def verdict(self) -> Verdict:

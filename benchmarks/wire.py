@@ -13,6 +13,8 @@ from dataclasses import dataclass
 from statistics import median
 from types import TracebackType
 
+import pyarrow as pa
+
 TIMEOUT_S = 30.0
 IDLE_S_MAX = 3.0
 """Servers close a connection that nobody uses, Node.js after five seconds; between two rounds there may be a minute."""
@@ -143,6 +145,14 @@ def request(method: str, path: str) -> bytes:
 def post(path: str, document: object) -> bytes:
     """Return a POST request with a JSON document as it goes over the wire."""
     return post_bytes(path, json.dumps(document).encode(), "application/json")
+
+
+def post_arrow(path: str, table: pa.Table) -> bytes:
+    """Return a POST request with rows as it goes over the wire."""
+    sink = pa.BufferOutputStream()
+    with pa.ipc.new_stream(sink, table.schema) as writer:
+        writer.write_table(table)
+    return post_bytes(path, sink.getvalue().to_pybytes(), "application/vnd.apache.arrow.stream")
 
 
 def post_bytes(path: str, body: bytes, media_type: str) -> bytes:

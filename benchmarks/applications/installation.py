@@ -19,7 +19,13 @@ def install_starter(name: str, folder: Path) -> str:
         if not each.name.startswith("app_framework_starter_") and each.suffix != ".pth":
             (libraries / each.name).symlink_to(each)
     (libraries / "app_framework.pth").write_text(str(ROOT), encoding="utf-8")
-    project = tomllib.loads((ROOT / "starters" / name / "pyproject.toml").read_text(encoding="utf-8"))["project"]
+    announce_starter(ROOT / "starters" / name, libraries)
+    return str(folder / "bin" / "python")
+
+
+def announce_starter(source: Path, libraries: Path) -> None:
+    """Write the metadata by which a node finds the starter of a source folder among some libraries."""
+    project = tomllib.loads((source / "pyproject.toml").read_text(encoding="utf-8"))["project"]
     starter = libraries / f"{project['name'].replace('-', '_')}-{project['version']}.dist-info"
     starter.mkdir()
     metadata = f"Metadata-Version: 2.1\nName: {project['name']}\nVersion: {project['version']}\n"
@@ -27,4 +33,3 @@ def install_starter(name: str, folder: Path) -> str:
     with (starter / "entry_points.txt").open("w", encoding="utf-8") as file:
         for group, points in project["entry-points"].items():
             print(f"[{group}]", *(f"{key} = {target}" for key, target in points.items()), sep="\n", file=file)
-    return str(folder / "bin" / "python")

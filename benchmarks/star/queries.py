@@ -12,9 +12,6 @@ from benchmarks.star.data import FOREIGN_KEYS, KEYS
 from benchmarks.star.warehouse import Query, open_warehouse
 from benchmarks.wire import post
 
-TRAINING_PASSES = 8
-"""Enough passes over the queries for the cube to choose its aggregates twice."""
-
 SUMS = {
     "discounts": "CAST(lo_extendedprice AS BIGINT) * lo_discount",
     "revenue": "lo_revenue",
@@ -69,27 +66,14 @@ FLIGHTS: Sequence[tuple[str, Sequence[tuple[str, Filters]]]] = (
 
 @contextlib.contextmanager
 def compare_star_queries(ground: Ground) -> Iterator[Sequence[Case]]:
-    """Yield the comparisons of a cube that reads the rows, and of one that has chosen its aggregates."""
-    cubes = {name: {**CUBE, "aggregates": setting} for name, setting in (("plain", "none"), ("automatic", "auto"))}
-    plain, automatic = map(list_queries, cubes)
-    with open_warehouse(ground.rows, cubes, is_sorted=False) as warehouse:
-
-        def from_aggregates() -> float:
-            mean_ms = _time_all(warehouse.time_node_ms, automatic)()
-            warehouse.wait_until_idle()  # the cube may choose again, which must not count for the next sample
-            return mean_ms
-
-        for _ in range(TRAINING_PASSES):
-            from_aggregates()
-        for query in (*plain, *automatic):
+    """Yield the comparison of a cube that reads the rows. Aggregates would be built for the very queries it times."""
+    queries = list_queries("plain")
+    with open_warehouse(ground.rows, {"plain": {**CUBE, "aggregates": "none"}}, is_sorted=False) as warehouse:
+        for query in queries:
             warehouse.check(query)
-        warehouse.wait_until_idle()
-        references = {"SQL in DuckDB alone": _time_all(warehouse.time_sql_ms, plain)}
-        title = f"Star Schema Benchmark, geometric mean of {len(plain)} queries"
-        yield [
-            Case("ssb", title, _time_all(warehouse.time_node_ms, plain), references),
-            Case("ssb-automatic", "… with automatic aggregates", from_aggregates, references),
-        ]
+        references = {"SQL in DuckDB alone": _time_all(warehouse.time_sql_ms, queries)}
+        title = f"Star Schema Benchmark, geometric mean of {len(queries)} queries"
+        yield [Case("ssb", title, _time_all(warehouse.time_node_ms, queries), references)]
 
 
 def list_queries(cube: str) -> list[Query]:

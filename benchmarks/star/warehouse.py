@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import json
-import math
 import time
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
@@ -15,15 +14,11 @@ import duckdb
 import yaml
 
 from benchmarks.cube import is_same_answer
-from benchmarks.machine import read_processor_time_s
+from benchmarks.machine import read_processor_time_s, wait_until_idle
 from benchmarks.processes import af, served
 from benchmarks.star.data import FOREIGN_KEYS, KEYS, define_tables
 from benchmarks.start import READY
 from benchmarks.wire import KeepAlive
-
-IDLE_LOOK_S = 0.25
-IDLE_SHARE = 0.05
-"""A node that uses less of a core than this has no work left."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,13 +64,6 @@ class Warehouse:
         self.raw.execute(query.sql).fetchall()
         return (time.process_time() - before_s) * 1000
 
-    def wait_until_idle(self) -> None:
-        """Wait until the node has finished its background work, such as building aggregates."""
-        before_s = -math.inf
-        while (now_s := read_processor_time_s(self.pid)) - before_s > IDLE_LOOK_S * IDLE_SHARE:
-            before_s = now_s
-            time.sleep(IDLE_LOOK_S)
-
     def _send(self, query: Query) -> bytes:
         answer = self.node.exchange(query.request)
         if answer.status != 200:
@@ -103,8 +91,10 @@ def open_warehouse(rows: int, cubes: Mapping[str, object], *, is_sorted: bool) -
         for name, sql in tables.items():
             raw.execute(f"CREATE TABLE {name} AS {sql}")
             raw.table(name).write_parquet(f"{folder}/{name}.parquet")
+        raw.execute("CHECKPOINT")  # only this compresses tables in memory
         # JSON has no anchors, which YAML would write for what the cubes share.
         Path(folder, "application.yml").write_text(yaml.safe_dump(json.loads(json.dumps(model)), sort_keys=False))
         command = af("run", f"--config={folder}", "--server.port={port}", f"--app.data-dir={folder}/.app")
         with served(command, READY) as node, KeepAlive(node.port) as connection:
+            wait_until_idle(node.pid, calm_s=1.5)
             yield Warehouse(node.pid, connection, raw)

@@ -1,0 +1,53 @@
+"""The earlier state of the framework that some benchmarks compare with. It runs on the libraries of this Python."""
+
+from __future__ import annotations
+
+import contextlib
+import shutil
+import subprocess
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from benchmarks.applications.installation import announce_starter
+from benchmarks.processes import ROOT
+
+RELEASE, COMMIT = "0.6.0", "b68f82db"
+
+
+@dataclass(frozen=True, slots=True)
+class Baseline:
+    """A folder for `PYTHONPATH`, whose framework and starter hide the installed ones."""
+
+    name: str
+    folder: Path
+
+
+@contextlib.contextmanager
+def open_baseline(checkout: Path | None, cache: Path) -> Iterator[Baseline]:
+    """Yield the framework of a checkout, or that of the release."""
+    name, checkout = ("the baseline", checkout) if checkout else (RELEASE, _extract_release(cache))
+    with TemporaryDirectory(prefix="benchmark-baseline-") as folder:
+        Path(folder, "app_framework").symlink_to(checkout / "app_framework")
+        announce_starter(checkout / "starters" / "server", Path(folder))
+        yield Baseline(name, Path(folder))
+
+
+def _extract_release(cache: Path) -> Path:
+    """Write the release from the history of the repository into a cache, unless it is there, and return its folder.
+
+    Raises:
+        RuntimeError: the repository does not have it.
+    """
+    folder = cache / f"release-{COMMIT}"
+    if not folder.exists():
+        cache.mkdir(parents=True, exist_ok=True)
+        with TemporaryDirectory(dir=cache) as unfinished:
+            archive, files = Path(unfinished, "release.zip"), Path(unfinished, "files")
+            command = ["git", "archive", "--output", str(archive), COMMIT, "app_framework", "starters"]
+            if subprocess.run(command, cwd=ROOT, capture_output=True, check=False).returncode:
+                raise RuntimeError(f"the history of the repository lacks {RELEASE}; name a checkout with --baseline")
+            shutil.unpack_archive(archive, files)
+            files.rename(folder)
+    return folder

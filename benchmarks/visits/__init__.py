@@ -1,0 +1,1 @@
+"""What users of a pivot table wait for, on fresh nodes with default settings."""
