@@ -1,19 +1,18 @@
-"""Queries that an aggregate answers, against the same SQL over the same groups in a route written by hand."""
+"""Queries that an aggregate answers, against plain SQL over a summary table in a route written by hand."""
 
 from __future__ import annotations
 
 import contextlib
 import json
 import random
-import re
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from itertools import repeat
 
 import duckdb
 
 from benchmarks.comparison import Case, Target
 from benchmarks.concurrency import CLIENTS, all_at_once
+from benchmarks.cube import is_same_answer
 from benchmarks.facts import Ground
 from benchmarks.processes import python, served
 from benchmarks.wire import KeepAlive, post
@@ -23,10 +22,10 @@ EXPLAIN = "/cubes/covered/explain"
 FACTS = "/cubes/facts/query"
 CHANNELS = ["partner", "phone", "shop", "web"]
 GROUPS = """CREATE TABLE groups AS
-SELECT {levels}, count(*) AS lines, sum(quantity)::BIGINT AS quantity, sum(revenue) AS revenue
+SELECT region, year, month, channel, count(*) AS lines, sum(quantity)::BIGINT AS quantity, sum(revenue) AS revenue
 FROM sales GROUP BY ALL"""
 BY_HAND = """SELECT region, year, sum(lines)::BIGINT, sum(quantity)::BIGINT, sum(revenue) FROM groups
-WHERE month IN (SELECT unnest(?)) AND channel IN (SELECT unnest(?)) GROUP BY region, year ORDER BY region, year"""
+WHERE month IN {month} AND channel IN {channel} GROUP BY region, year ORDER BY region, year"""
 BLOCK = 60
 FACTS_BLOCK = 5
 CLIENTS_EACH = 25
@@ -37,21 +36,20 @@ LOOK_AGAIN_S = 0.05
 
 @contextlib.contextmanager
 def covered_queries(ground: Ground) -> Iterator[Sequence[Case]]:
-    """Ask a node until it has an aggregate for the queries, and write the same groups into a table of its own.
+    """Ask a node until it has an aggregate for the queries, and write a summary table for them.
 
     Raises:
         RuntimeError: the node does not build an aggregate in time.
     """
     with contextlib.ExitStack() as stack:
         connection = stack.enter_context(KeepAlive(ground.node.port))
-        levels = until_covered(connection, covered_question)
+        until_covered(connection, covered_question)
         file = ground.copied_file()
         with duckdb.connect(str(file)) as database:
-            database.execute(GROUPS.format(levels=", ".join(levels)))
+            database.execute(GROUPS)
         command = python("-m", "benchmarks.subjects.bare_facts", "{port}", str(file))
         bare = stack.enter_context(KeepAlive(stack.enter_context(served(command, "/health")).port))
         _expect_equal(connection, bare)
-        same = post(QUERY, covered_question())
         yield [
             Case(
                 "covered",
@@ -61,7 +59,6 @@ def covered_queries(ground: Ground) -> Iterator[Sequence[Case]]:
                     "FastAPI + DuckDB with a summary table": lambda: bare.p50_ms(
                         [post("/rows", _by_hand(covered_question())) for _ in range(BLOCK)]
                     ),
-                    "a cached response": lambda: connection.p50_ms(repeat(same, BLOCK)),
                     "the same query from the rows": lambda: connection.p50_ms(
                         [_request(FACTS) for _ in range(FACTS_BLOCK)]
                     ),
@@ -76,8 +73,8 @@ def covered_queries(ground: Ground) -> Iterator[Sequence[Case]]:
         ]
 
 
-def until_covered(connection: KeepAlive, question: Callable[[], Mapping[str, object]]) -> Sequence[str]:
-    """Ask a node until an aggregate answers the queries, and return the levels of the aggregate.
+def until_covered(connection: KeepAlive, question: Callable[[], Mapping[str, object]]) -> None:
+    """Ask a node until an aggregate answers the queries.
 
     Raises:
         RuntimeError: the node does not build one in time.
@@ -86,8 +83,8 @@ def until_covered(connection: KeepAlive, question: Callable[[], Mapping[str, obj
     while time.monotonic() < deadline:
         connection.p50_ms([post(QUERY, question()) for _ in range(WARM_UP)])
         plan = json.loads(connection.post(EXPLAIN, question()).body)["plan"]
-        if found := re.search(r"Scan aggregate (.+), [\d,]+ rows", plan):
-            return found[1].split(" x ")
+        if "Scan aggregate" in plan:
+            return
         time.sleep(LOOK_AGAIN_S)
     raise RuntimeError(f"no aggregate of the cube `covered` answers queries such as {question()}")
 
@@ -105,12 +102,12 @@ def _request(path: str = QUERY) -> bytes:
 def _by_hand(question: Mapping[str, object]) -> Mapping[str, object]:
     where = question["where"]
     assert isinstance(where, dict)
-    return {"sql": BY_HAND, "parameters": [where["month"], where["channel"]]}
+    return {"sql": BY_HAND.format_map({level: tuple(members) for level, members in where.items()}), "parameters": []}
 
 
 def _expect_equal(connection: KeepAlive, bare: KeepAlive) -> None:
     question = covered_question()
     ours = json.loads(connection.post(QUERY, question).body)["rows"]
     theirs = json.loads(bare.post("/rows", _by_hand(question)).body)
-    if [row[:4] for row in ours] != [row[:4] for row in theirs]:
+    if not is_same_answer(theirs, ours):
         raise RuntimeError(f"the node answers {ours[:2]}, and the table of groups {theirs[:2]}")

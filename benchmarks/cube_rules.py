@@ -1,4 +1,4 @@
-"""What a cube rule costs a query, against the same filter in `where`, and what access rules cost."""
+"""What a cube rule costs a query, against the same filter in `where`."""
 
 from __future__ import annotations
 
@@ -6,15 +6,13 @@ import contextlib
 import json
 import random
 import secrets
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from itertools import repeat
+from collections.abc import Iterator, Mapping, Sequence
 from statistics import median
 
 import httpx
 
 from benchmarks.comparison import Case, Target
 from benchmarks.facts import Ground
-from benchmarks.wire import KeepAlive, post
 
 ASKED = 5
 """The number of queries of which the p50 is one sample."""
@@ -48,30 +46,6 @@ def restricted_queries(ground: Ground) -> Iterator[Sequence[Case]]:
                 Target(1.1),
             )
         ]
-
-
-@contextlib.contextmanager
-def many_access_rules(ground: Ground) -> Iterator[Sequence[Case]]:
-    """A reader repeats a query on two nodes, one of which has a rule for the documents of each of 100 teams."""
-    token = secrets.token_urlsafe(24)
-    login = f"--security.tokens={_escaped({'ana': {'token': token, 'roles': ['reader']}})}"
-    rules = [{"path": f"/databases/team{n}/**", "role": "writer", "groups": [f"team{n}"]} for n in range(100)]
-    request = post("/cubes/facts/query", {"measures": ["revenue"], "levels": ["region"]})
-    request = request.replace(b"\r\n", f"\r\nAuthorization: Bearer {token}\r\n".encode(), 1)
-    with contextlib.ExitStack() as stack:
-
-        def start(*settings: str) -> Callable[[], float]:
-            node = stack.enter_context(ground.fresh_node(login, *settings))
-            return lambda: _repeat_ms(node.port, request)
-
-        ruled, plain = start(f"--security.access-rules={_escaped(rules)}"), start()
-        title = "Cached response on a node with 100 access rules"
-        yield [Case("access-rules", title, ruled, {"the same without rules": plain}, Target(1.2))]
-
-
-def _repeat_ms(port: int, request: bytes) -> float:
-    with KeepAlive(port) as connection:
-        return connection.p50_ms(repeat(request, 200))
 
 
 def _query_ms(client: httpx.Client, token: str, where: Mapping[str, object]) -> float:

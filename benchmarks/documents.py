@@ -1,4 +1,4 @@
-"""Document databases: writes and new copies against bare SQLite, reads against a bare route, idle databases."""
+"""Document databases: writes and new copies against bare SQLite, reads against a bare route, replication."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from pathlib import Path
 from statistics import median
 
 from app_framework.cluster.store.sqlite import LocalConsensusStore
-from app_framework.documents import DocumentDatabases, change_of
+from app_framework.documents import DocumentDatabases
 from app_framework.documents.storage.database_file import Change, DatabaseFile
 from benchmarks.bare_rows import created, inserted_ms, written_ms
 from benchmarks.cluster_nodes import NAMES, Trio
@@ -30,7 +30,6 @@ KEYS = 20_000
 COPIED = 100_000
 BATCH = 5_000
 READS = 500
-DATABASES = 200
 PATH = "/databases/Spade/docs/users/1"
 TOPOLOGY = "/databases/Spade/topology"
 SEEN = 50
@@ -211,44 +210,3 @@ def _written_beside(port: int) -> Iterator[None]:
     finally:
         over.set()
         thread.join()
-
-
-def idle_databases(trials: int, tell: Tell) -> Sequence[Figure]:
-    """Many databases on one node that nobody uses: their open files, and the time to open them."""
-    with tempfile.TemporaryDirectory(prefix="benchmark-idle-") as name:
-        folder = Path(name)
-        asyncio.run(_create_many(folder))
-        opened = []
-        for number in range(1, trials + 1):
-            opened.append(asyncio.run(_open_many(folder)))
-            tell(f"idle databases {number}: {opened[-1][0]:.2f} s, {opened[-1][1]:.0f} files")
-    return [
-        Figure(f"Open {DATABASES} document databases at a start", [each[0] for each in opened], "s"),
-        Figure("Open files of an idle database", [each[1] for each in opened], ""),
-    ]
-
-
-async def _create_many(folder: Path) -> None:
-    databases = DocumentDatabases("a", folder, lambda: LocalConsensusStore(folder / "decisions.db"))
-    await databases.open()
-    for number in range(DATABASES):
-        await databases.create(f"database-{number}")
-        await databases[f"database-{number}"].write([change_of("users/1", DOCUMENT)])
-    await databases.close()
-
-
-async def _open_many(folder: Path) -> tuple[float, float]:
-    """Return the seconds until all databases are open, and the open files for each."""
-    before_files, started = _open_files(), time.perf_counter()
-    databases = DocumentDatabases("a", folder, lambda: LocalConsensusStore(folder / "decisions.db"))
-    await databases.open()
-    while len(databases) < DATABASES:  # noqa: ASYNC110 (what somebody outside would see)
-        await asyncio.sleep(0.01)
-    seconds = time.perf_counter() - started
-    files = _open_files() - before_files
-    await databases.close()
-    return seconds, files / DATABASES
-
-
-def _open_files() -> int:
-    return sum(1 for _ in Path("/proc/self/fd").iterdir())

@@ -1,13 +1,11 @@
-"""Cubes over ClickHouse: what they add to its official client, and whether they keep the event loop of a node free."""
+"""Cubes over ClickHouse: what they add to its official client, and the memory of their nodes."""
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
-from statistics import quantiles
 from tempfile import TemporaryDirectory
 from typing import Any
 from unittest.mock import patch
@@ -36,8 +34,6 @@ DATA = ROOT / "sample_app/data/nycflights13"
 FLIGHTS = 336_776
 COPIES = 18
 """The number of times that an engine has each flight of the sample for a single query."""
-CLIENTS = 20
-TICK_S = 0.001
 QUESTION = {
     "measures": ["flights", "distance", "avg_dep_delay"],
     "levels": ["airline", "origin"],
@@ -69,26 +65,6 @@ def ask_cube(context: ApplicationContext, question: Mapping[str, object]) -> Non
     context[Manager].query_sync("flights", CubeQuery.parse(question))
 
 
-def engine_load(trials: int, tell: Tell) -> Sequence[Figure]:
-    """Count the queries that ClickHouse gets for an answer, and measure how late the event loop is."""
-    trips, delays_ms = [], []
-    with _sample(1) as (context, _, sent):
-        for trial in range(trials):
-            tell(f"clients of a cube over ClickHouse {trial + 1} of {trials}")
-            before = len(sent)
-            delays_ms.append(context.call(_delay_ms(context)))
-            trips.append((len(sent) - before) / CLIENTS)
-    return [
-        Figure("Queries to ClickHouse for one answer with subtotals", trips, "", Bound(1)),
-        Figure(
-            f"Event loop delay during {CLIENTS} concurrent ClickHouse queries, p99",
-            delays_ms,
-            "ms",
-            Bound(20, noisy=True),
-        ),
-    ]
-
-
 def engine_memory(trials: int, tell: Tell) -> Sequence[Figure]:
     """Measure a node of its own after the same answers over few and over many facts."""
     sizes = []
@@ -115,19 +91,6 @@ def compare_memory(engine: str, few_mb: Sequence[float], many_mb: Sequence[float
         Figure(f"Memory of a node over {FLIGHTS:,} rows in {engine}", few_mb, "MB"),
         Figure(f"… over {COPIES * FLIGHTS:,} rows", many_mb, "MB", Bound(round(1.1 * max(few_mb)))),
     ]
-
-
-async def _delay_ms(context: ApplicationContext) -> float:
-    """Return the delay that 99 of 100 callbacks of the event loop stay below while clients wait for answers."""
-    cube = context[Manager].cube("flights")
-    answers = asyncio.gather(*(cube.query(CubeQuery.parse(QUESTION)) for _ in range(CLIENTS)))
-    delays_s, last_s = [], time.perf_counter()
-    while not answers.done():
-        await asyncio.sleep(TICK_S)
-        delays_s.append(time.perf_counter() - last_s - TICK_S)
-        last_s = time.perf_counter()
-    await answers
-    return quantiles(delays_s, n=100)[-1] * 1000
 
 
 @contextlib.contextmanager

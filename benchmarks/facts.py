@@ -23,7 +23,6 @@ from app_framework.boot import Environment
 from app_framework.database import Database
 from app_framework.database.properties import DatabaseProperties
 from app_framework.olap import Cube, build_cubes, read_model
-from app_framework.olap.aggregates.limits import AggregateLimits
 from app_framework.olap.properties import OlapProperties
 from benchmarks.baseline import Baseline, open_baseline
 from benchmarks.processes import ROOT, Served, af, served
@@ -179,9 +178,9 @@ class Model:
             str(stored.path), tables=stored.declared(), references=stored.references, limits=stored.limits()
         )
 
-    def build(self, database: Database, limits: AggregateLimits | None = None) -> Mapping[str, Cube]:
+    def build(self, database: Database) -> Mapping[str, Cube]:
         """Return the cubes."""
-        built = build_cubes(read_model(self.cubes.schemas, self.cubes.catalogs).cubes, database, limits=limits)
+        built = build_cubes(read_model(self.cubes.schemas, self.cubes.catalogs).cubes, database)
         return {cube.name: cube for cube in built}
 
 
@@ -221,28 +220,9 @@ class Ground:
         return self._stack.enter_context(Model.of(self._copy()).open())
 
     @cached_property
-    def cubes(self) -> Mapping[str, Cube]:
-        """The cubes over that: `facts` reads the rows, `covered` keeps aggregates of what it is asked."""
-        return self.cubes_of(self.database)
-
-    @property
     def cube(self) -> Cube:
-        """The cube `facts`."""
-        return self.cubes["facts"]
-
-    def cubes_of(self, database: Database, limits: AggregateLimits | None = None) -> Mapping[str, Cube]:
-        """Return the cubes over a database."""
-        return Model.of(self._folder).build(database, limits)
-
-    @contextlib.contextmanager
-    def fresh_database(self) -> Iterator[Database]:
-        """Open a database of this process that may be changed."""
-        folder = self._copy()
-        try:
-            with Model.of(folder).open() as database:
-                yield database
-        finally:
-            shutil.rmtree(folder)
+        """The cube `facts` over that, which has no aggregates."""
+        return Model.of(self._folder).build(self.database)["facts"]
 
     @cached_property
     def raw(self) -> duckdb.DuckDBPyConnection:

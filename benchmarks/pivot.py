@@ -79,7 +79,7 @@ def pivot_changes(ground: Ground) -> Iterator[Sequence[Case]]:
         yield [
             Case(
                 "pivot",
-                "Pivot table in Chromium, from a change until the new rows are shown",
+                "Pivot table in Chromium that aggregates cover, from a change until the new rows are shown",
                 lambda: median(changes()),
                 target=Target(200, of="ms"),
             ),

@@ -72,25 +72,6 @@ def served(command: Sequence[str], path: str, folder: Path = ROOT, *, checkout: 
             _end(process)
 
 
-def until_ready_ms(command: Sequence[str], ready: Path) -> float:
-    """Start a node, wait for its ready file, end it, and return how long the start took.
-
-    Raises:
-        RuntimeError: it ended or was not ready in time; with what it said.
-    """
-    with tempfile.TemporaryFile() as said:
-        started = time.perf_counter()
-        process = _start(command, said)
-        try:
-            while not ready.exists():
-                if process.poll() is not None or time.perf_counter() - started > START_TIMEOUT_S:
-                    raise _not_up(process, said)
-                time.sleep(LOOK_AGAIN_S)
-            return (time.perf_counter() - started) * 1000
-        finally:
-            _end(process)
-
-
 def run_ms(command: Sequence[str]) -> float:
     """Run a command to its end and return how long that took.
 

@@ -10,28 +10,19 @@ from functools import partial
 from benchmarks import cluster
 from benchmarks.aggregates import covered_queries
 from benchmarks.answers import drillthrough_memory, large_answers
-from benchmarks.applications.contexts import time_test_contexts
-from benchmarks.applications.cube_tests import compare_cube_tests
 from benchmarks.applications.development import compare_web_start, request_during_reloads
-from benchmarks.applications.jobs import compare_delayed_events, compare_hanging_listeners, compare_job_queues
-from benchmarks.applications.listeners import compare_backlogs, compare_durable_events, compare_typed_messages
-from benchmarks.applications.probes import compare_probes, probe_during_description
+from benchmarks.applications.jobs import compare_job_queues
+from benchmarks.applications.listeners import compare_durable_events, compare_typed_messages
 from benchmarks.applications.routes import compare_with_frameworks
-from benchmarks.applications.studio import time_first_page
 from benchmarks.calendar_table import compare_with_sums
 from benchmarks.comparison import Case
-from benchmarks.component_queries import component_queries
 from benchmarks.concurrency import dashboard, kept_answers, many_clients
-from benchmarks.configuration import large_configuration
-from benchmarks.covered import kept_aggregates
-from benchmarks.cube import cube_queries
-from benchmarks.cube_rules import many_access_rules, restricted_queries
+from benchmarks.cube_rules import restricted_queries
 from benchmarks.cubejs import cubejs
 from benchmarks.distribution import two_nodes
-from benchmarks.distribution_streams import large_partials
-from benchmarks.distribution_trials import helper_tests, late_nodes
-from benchmarks.documents import documents, idle_databases, replication_lag
-from benchmarks.engines import engine_load, engine_memory, engine_queries
+from benchmarks.distribution_trials import late_nodes
+from benchmarks.documents import documents, replication_lag
+from benchmarks.engines import engine_memory, engine_queries
 from benchmarks.facts import Ground
 from benchmarks.ingest import ingestion
 from benchmarks.live.commits import compare_commits
@@ -47,15 +38,13 @@ from benchmarks.query_cubes import processor_time
 from benchmarks.readers import readers_and_writer
 from benchmarks.relational import relational_copy
 from benchmarks.relational_request import relational_request
-from benchmarks.request import autowired_request
 from benchmarks.shapes.timing import compare_shapes
 from benchmarks.small_query import compare_small_queries
 from benchmarks.spark import compare_with_spark
 from benchmarks.sql_answers import idle_connections, sql_over_the_wire
 from benchmarks.star.pivots import compare_pivots
 from benchmarks.star.queries import compare_star_queries
-from benchmarks.start import help_page, lone_node, node_start, relational_start, small_start
-from benchmarks.streamed import streamed_answers
+from benchmarks.start import help_page, node_start
 from benchmarks.suite import each_question, engine_suite
 from benchmarks.tables import table_recovery, tables
 from benchmarks.totals import subtotals_and_distinct
@@ -64,7 +53,6 @@ from benchmarks.trials import Figure, Tell
 from benchmarks.vectors import compare_with_numpy
 from benchmarks.visits import pressure, work
 from benchmarks.visits.shop import LAYOUTS, Layout
-from benchmarks.wiring import many_components
 
 
 @dataclass(frozen=True, slots=True)
@@ -158,20 +146,11 @@ launching the process to the first answer of a cube, or of the same SQL in a rou
 with the first answer of a route. The fixed costs of a start have no target: tests cap its modules and components.""",
         {
             "routes": Comparison(lambda _: compare_with_frameworks(), 25),
-            "request": Comparison(lambda _: autowired_request()),
             "session": Comparison(lambda _: relational_request()),
-            "liveness": Comparison(lambda _: compare_probes()),
             "web-start": Comparison(lambda _: compare_web_start(), 18),
             "start": Comparison(lambda _: node_start(), 25),
-            "small": Comparison(lambda _: small_start(), 18),
-            "sql-start": Comparison(lambda _: relational_start()),
             "help": Comparison(lambda _: help_page()),
-            "test-context": Comparison(lambda _: time_test_contexts()),
-            "cube-tests": Comparison(lambda _: compare_cube_tests()),
-            "configuration": Comparison(lambda _: large_configuration()),
-            "wiring": Comparison(lambda _: many_components()),
             "small-memory": Experiment(memory_after_a_small_start, 1),
-            "openapi": _without_facts(probe_during_description, 2),
             "reload": _without_facts(request_during_reloads),
         },
     ),
@@ -207,33 +186,27 @@ of the quickest shapes.""",
         "engine",
         "Cube queries",
         """\
-The fact table has {rows} rows and 27 columns, is sorted by date, and is stored in a database file. The queries on
-flights use the sample application instead. An uncached query has a random filter, so that the response cache does not
-help. Polars, DataFusion and chdb hold the same data in the form that suits each of them best. Spark is one process
-that reads Parquet files, and needs Java 17.""",
+The fact table has {rows} rows and 27 columns, and is sorted by date. Unlike a default node, these keep it in a database
+file, and have no aggregates unless a row says so. The small query reads the flights of the sample application instead.
+An uncached query has a random filter, so that the response cache does not help. Polars, DataFusion and chdb hold the
+same data in the form that suits each of them best. Spark is one process that reads Parquet files, and needs
+Java 17.""",
         {
-            "cube": Comparison(lambda _: cube_queries(), 30),
             "small-query": Comparison(lambda _: compare_small_queries()),
             "suite": Comparison(engine_suite, 25),
             "dashboard": Comparison(dashboard),
             "totals": Comparison(subtotals_and_distinct),
-            "streamed": Comparison(streamed_answers),
             "clients": Comparison(many_clients, 25),
             "kept": Comparison(kept_answers),
             "covered": Comparison(covered_queries),
             "cube-rules": Comparison(restricted_queries),
-            "access-rules": Comparison(many_access_rules),
-            "component-query": Comparison(lambda _: component_queries()),
             "answers": Comparison(large_answers, 20),
             "sql": Comparison(sql_over_the_wire),
             "clickhouse": Comparison(lambda _: engine_queries()),
             "pivot": Comparison(pivot_changes),
-            "studio": Comparison(lambda _: time_first_page()),
-            "aggregates": Experiment(kept_aggregates, 2),
             "rows-memory": Experiment(drillthrough_memory),
             "node-memory": Experiment(memory_after_the_suite, 1),
             "sql-connections": Experiment(idle_connections, 1),
-            "clickhouse-load": _without_facts(engine_load),
             "clickhouse-memory": _without_facts(engine_memory),
             "spark": _without_facts(compare_with_spark, 5),
         },
@@ -295,7 +268,6 @@ thread. The processor time of the node includes HTTP, and that of DuckDB does no
         {
             "documents": Comparison(lambda _: documents(), 20),
             "tables": Comparison(lambda _: tables(), 20),
-            "idle-databases": _without_facts(idle_databases, 2),
             "replication-lag": _without_facts(replication_lag),
             "table-recovery": _without_facts(table_recovery, 1),
         },
@@ -316,9 +288,7 @@ simulated nodes, and their reference is a fourth one without placement.""",
             "placed-nodes": Experiment(placed_nodes, 3),
             "whole-copies": Comparison(whole_copies),
             "copied-nodes": Experiment(copied_nodes, 3),
-            "partials": Comparison(large_partials),
             "late-node": Experiment(late_nodes, 2),
-            "helper-tests": Experiment(helper_tests, 1),
         },
     ),
     Section(
@@ -327,11 +297,10 @@ simulated nodes, and their reference is a fourth one without placement.""",
         """\
 All times are processor time of the one process that publishes and listens, without that of servers. Typed messages go
 through the same NATS server on both sides. A durable event is an order and its invoice, each written in a transaction
-with the injected session; orders are placed one after the other. The backlogs have 1,000 keys.""",
+with the injected session; orders are placed one after the other.""",
         {
             "typed-messages": Comparison(lambda _: compare_typed_messages(), 6),
             "durable-events": Comparison(lambda _: compare_durable_events(), 20),
-            "event-backlog": Comparison(lambda _: compare_backlogs()),
         },
     ),
     Section(
@@ -339,12 +308,9 @@ with the injected session; orders are placed one after the other. The backlogs h
         "Durable listeners as a job queue",
         """\
 A job inserts one row through an `AsyncSession`, in every queue. Its time is the processor time of the worker and of
-PostgreSQL together, without publishing and without fsync. Four jobs run at once, with PgQueuer up to 20. The time of
-the route is wall time.""",
+PostgreSQL together, without publishing and without fsync. Four jobs run at once, with PgQueuer up to 20.""",
         {
             "job-queues": Comparison(lambda _: compare_job_queues()),
-            "delayed-events": Comparison(lambda _: compare_delayed_events()),
-            "hanging-listeners": Comparison(lambda _: compare_hanging_listeners()),
         },
     ),
     Section(
@@ -358,7 +324,6 @@ the time between two successful responses. Idle load is measured for 20 s, with 
         {
             "node-death": _without_facts(cluster.node_death),
             "machine-death": _without_facts(cluster.machine_death),
-            "alone": Comparison(lambda _: lone_node(), 18),
             "messenger": Comparison(lambda _: messenger_request()),
             "formation": _without_facts(cluster.formation, 2),
             "handover": _without_facts(cluster.handover),

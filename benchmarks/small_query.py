@@ -34,6 +34,7 @@ def compare_small_queries() -> Iterator[Sequence[Case]]:
         duckdb.connect(config={"threads": 1}) as alone,
     ):
         load(alone)
+        alone.execute("CHECKPOINT")  # only this compresses tables in memory
         cube = Cube.of(DEFINITION, database)
 
         def ask_cube(month: int, day: int) -> Sequence[Sequence[object]]:

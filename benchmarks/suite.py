@@ -8,13 +8,10 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from statistics import geometric_mean
 
-from app_framework.olap import Cube
 from benchmarks.comparison import NOT_INSTALLED, Case, Side, Target
 from benchmarks.facts import Ground
 from benchmarks.peers import PEERS, Peer, open_peer
 from benchmarks.questions import SUITE, Checksum, SuiteQuestion
-
-ASKED_BEFORE = 3
 
 
 @contextlib.contextmanager
@@ -23,13 +20,8 @@ def engine_suite(ground: Ground) -> Iterator[Sequence[Case]]:
     with _opened(ground) as (peers, absent):
         ours = _side(lambda question: ground.cube.query_sync(question.asked))
         references = {name: _side(peer.run) for name, peer in peers.items()}
-        title = f"{len(SUITE)} pivot queries in process, geometric mean"
-        kept = _side(lambda question: ground.cubes["covered"].query_sync(question.asked))
-        _let_choose(ground.cubes["covered"])
-        yield [
-            Case("suite", title, ours, references, Target(0.9, every=True), absent),
-            Case("suite-kept", "… with automatic aggregates", kept, {"without aggregates": ours}),
-        ]
+        title = f"{len(SUITE)} pivot queries over a database file, in process, geometric mean"
+        yield [Case("suite", title, ours, references, Target(0.9, every=True), absent)]
 
 
 @contextlib.contextmanager
@@ -63,16 +55,6 @@ def _opened(ground: Ground) -> Iterator[tuple[Mapping[str, Peer], Mapping[str, s
             stack.callback(peers[name].close)
             _compare(name, peers[name], expected)
         yield peers, absent
-
-
-def _let_choose(cube: Cube) -> None:
-    """Ask everything a few times, and let the cube keep what it then finds worth it."""
-    for _ in range(ASKED_BEFORE):
-        for question in SUITE:
-            cube.query_sync(question.asked)
-    cube.aggregates.choose().result()
-    for question in SUITE:
-        cube.query_sync(question.asked)
 
 
 def _side(run: Callable[[SuiteQuestion], object]) -> Side:

@@ -1,4 +1,4 @@
-"""Durable listeners as a job queue on PostgreSQL: against other queues, beside delayed events, and while they hang."""
+"""Durable listeners as a job queue on PostgreSQL, against other queues."""
 
 import asyncio
 import contextlib
@@ -6,38 +6,26 @@ import importlib.util
 import time
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from datetime import timedelta
-from statistics import median
 from typing import Any
 
 import psycopg
 import sqlalchemy as sa
-from fastapi import APIRouter
 from pydantic import BaseModel
 from sqlalchemy.ext.asyncio import AsyncEngine, AsyncSession
 
-from app_framework import ApplicationContext, Autowired, after_commit, component
+from app_framework import ApplicationContext, after_commit, component
 from app_framework.messaging import Messages, message, on_message
 from app_framework.messaging.autoconfigure import MessagingAutoConfiguration
-from app_framework.outbox.tables import delayed
 from app_framework.sql import transaction
 from app_framework.sql.autoconfigure import SqlAutoConfiguration
-from app_framework.testing import Client, ContextRunner, fresh_database, postgres
+from app_framework.testing import ContextRunner, fresh_database, postgres
 from app_framework.web.autoconfigure import WebAutoConfiguration
 from benchmarks.comparison import NOT_INSTALLED, Case, Side, Target
 
 JOBS = 250
 UNTIMED = 20
 """The first jobs of a round, in which a worker starts."""
-DELAYED = 100_000
-REQUESTS = 60
 INSERT = sa.text("INSERT INTO done VALUES (:number)")
-
-router = APIRouter()
-
-
-@router.get("/catalog")
-async def read_catalog(session: Autowired[AsyncSession]) -> None:
-    await session.execute(sa.text("SELECT 1"))
 
 
 @message("jobs.wanted")
@@ -98,25 +86,6 @@ class Worker:
         return used_s
 
 
-@component
-class Partners:
-    async def hang(self, session: AsyncSession) -> None:
-        await read_catalog(session)
-        await asyncio.Event().wait()
-
-    @on_message(durable="mail")
-    async def mail(self, job: Job, session: AsyncSession) -> None:
-        await self.hang(session)
-
-    @on_message(durable="crm")
-    async def crm(self, job: Job, session: AsyncSession) -> None:
-        await self.hang(session)
-
-    @on_message(durable="carrier")
-    async def carrier(self, job: Job, session: AsyncSession) -> None:
-        await self.hang(session)
-
-
 @contextlib.contextmanager
 def compare_job_queues() -> Iterator[Sequence[Case]]:
     with postgres() as server, contextlib.ExitStack() as stack:
@@ -129,39 +98,6 @@ def compare_job_queues() -> Iterator[Sequence[Case]]:
             else:
                 absent[name] = NOT_INSTALLED
         yield [Case("job-insert", "A job with one INSERT", _time_jobs(context), references, Target(1.0), absent)]
-
-
-@contextlib.contextmanager
-def compare_delayed_events() -> Iterator[Sequence[Case]]:
-    with postgres() as server, contextlib.ExitStack() as stack:
-        context = _open(stack, server, Worker)
-        context[Messages].publish(Job(number=0), delay=timedelta(days=1))
-        columns = [each for each in delayed.c if each.name != "id"]
-        copies = sa.select(*columns).join(sa.func.generate_series(2, DELAYED).table_valued("n"), sa.true())
-        with context[sa.Engine].begin() as connection:
-            connection.execute(delayed.insert().from_select(columns, copies))
-        references = {"without them": _time_jobs(_open(stack, stack.enter_context(postgres()), Worker))}
-        yield [Case("job-delayed", "A job beside 100,000 delayed events", _time_jobs(context), references, Target(1.2))]
-
-
-@contextlib.contextmanager
-def compare_hanging_listeners() -> Iterator[Sequence[Case]]:
-    with postgres() as server, contextlib.ExitStack() as stack:
-
-        def time_route(events: int) -> Side:
-            client = stack.enter_context(Client(context := _open(stack, server, Partners, router)))
-            for number in range(events):
-                context[Messages].publish(Job(number=number))
-
-            def request_ms() -> float:
-                began_s = time.perf_counter()
-                assert client.get("/catalog").status_code == 200
-                return (time.perf_counter() - began_s) * 1000
-
-            return lambda: median(request_ms() for _ in range(REQUESTS))
-
-        title = "A SQL route beside three listeners that hang"
-        yield [Case("job-hanging", title, time_route(8), {"beside idle ones": time_route(0)}, Target(1.3))]
 
 
 def _open(stack: contextlib.ExitStack, server: str, *sources: object) -> ApplicationContext:

@@ -154,27 +154,6 @@ def compare_durable_events() -> Iterator[Sequence[Case]]:
         yield cases
 
 
-@contextlib.contextmanager
-def compare_backlogs() -> Iterator[Sequence[Case]]:
-    with postgres() as server, contextlib.ExitStack() as stack:
-
-        def fill(system: str, waiting: int) -> Side:
-            context = _open_shop(stack, system, server)
-            context.call(context[Shop].fill(waiting))
-            return _side(context, context[Shop], context[Shop].admit)
-
-        yield [
-            Case(
-                f"backlog-{system.lower()}",
-                f"Deliver one of 100,000 waiting events on {system}",
-                fill(system, 100_000),
-                {"one of 10,000": fill(system, 10_000)},
-                Target(1.2),
-            )
-            for system in ("SQLite", "PostgreSQL")
-        ]
-
-
 def _open_shop(stack: contextlib.ExitStack, system: str, server: str) -> ApplicationContext:
     if system == "SQLite":
         address = f"sqlite:///{stack.enter_context(TemporaryDirectory())}/shop.db"

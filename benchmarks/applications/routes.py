@@ -7,7 +7,7 @@ import json
 from collections.abc import Iterator, Sequence
 from importlib.util import find_spec
 
-from benchmarks.comparison import NOT_INSTALLED, Case, Side
+from benchmarks.comparison import NOT_INSTALLED, Case, Side, Target
 from benchmarks.concurrency import CLIENTS, all_at_once
 from benchmarks.machine import read_processor_time_s
 from benchmarks.processes import af, python, served
@@ -17,7 +17,7 @@ from benchmarks.wire import KeepAlive, get
 REQUESTS_EACH = 150
 """The requests of one connection for one sample."""
 OURS = af("run", "benchmarks.subjects.shop.autowired:app", "--server.port={port}", "--server.access-log=false")
-FRAMEWORKS = {"FastAPI with `Depends`": "fastapi", "FastAPI with dishka": "dishka", "Litestar": "litestar"}
+FRAMEWORKS = {"FastAPI with dishka": "dishka", "Litestar": "litestar", "FastAPI with `Depends`": "fastapi"}
 
 
 @contextlib.contextmanager
@@ -32,7 +32,7 @@ def compare_with_frameworks(each: int = REQUESTS_EACH) -> Iterator[Sequence[Case
             target = f"benchmarks.subjects.shop.with_{library}:app"
             references[name] = _serve(stack, python("-m", "uvicorn", target, "--port={port}", "--no-access-log"), each)
         title = "Route with three components, processor time of the server per request"
-        yield [Case("routes", title, _serve(stack, OURS, each), references, absent=absent)]
+        yield [Case("routes", title, _serve(stack, OURS, each), references, Target(1.1, every=True), absent)]
 
 
 def _serve(stack: contextlib.ExitStack, command: Sequence[str], each: int) -> Side:

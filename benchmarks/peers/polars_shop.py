@@ -59,4 +59,4 @@ class PolarsShop:
         days, members = split_filters(pivot)
         if days:
             rows = rows.filter(_DAY.is_between(*days, closed="left"))
-        return rows.filter(pl.col(level) == member for level, member in members.items()) if members else rows
+        return rows.filter(**members) if members else rows

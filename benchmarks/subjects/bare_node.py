@@ -11,8 +11,7 @@ from pathlib import Path
 import duckdb
 import orjson
 import uvicorn
-from fastapi import FastAPI, Request, Response
-from fastapi.concurrency import run_in_threadpool
+from fastapi import FastAPI, Response
 
 
 def main(port: int, folder: Path) -> None:
@@ -28,16 +27,9 @@ def main(port: int, folder: Path) -> None:
 
     @api.get("/rows")
     def read_rows(sql: str) -> Response:
-        return Response(orjson.dumps({"rows": fetch(sql, [])}), media_type="application/json")
-
-    @api.post("/sql")
-    async def sql(request: Request) -> Response:
-        question = orjson.loads(await request.body())
-        rows = await run_in_threadpool(fetch, question["sql"], question["parameters"])
-        return Response(orjson.dumps({"rows": rows}), media_type="application/json")
-
-    def fetch(text: str, parameters: list[object]) -> list[tuple[object, ...]]:
-        return connection.cursor().execute(text, parameters).fetchall()
+        return Response(
+            orjson.dumps({"rows": connection.cursor().execute(sql).fetchall()}), media_type="application/json"
+        )
 
     uvicorn.run(api, host="127.0.0.1", port=port, timeout_keep_alive=75)
 

@@ -37,7 +37,8 @@ def measure_visits(layout: Layout, ground: Ground, trials: int, tell: Tell) -> S
 
 
 def _time_visits(layout: Layout, node: Node, references: Mapping[str, Side], tell: Tell) -> Sequence[Figure]:
-    sides, started_ms = {OURS: partial(_ask_node, node), **references}, node.read_processor_ms()
+    sides: Mapping[str, Side] = {OURS: partial(_ask_node, node), **references}
+    started_ms = node.read_processor_ms()
     times: list[Mapping[str, float]] = []
     work_ms = []  # of the node, until the end of each visit
     for number, visit in enumerate(generate_visits(VISITS), start=1):
@@ -68,7 +69,7 @@ def measure_twelve(layout: Layout, ground: Ground, trials: int, tell: Tell) -> S
     """Ask twelve pivots of a node without aggregates or cached answers. A trial is a round over all of them."""
     shop = Shop.generate(ground, layout)
     with open_sql(shop) as sql, start_node(shop, "--server.answer-cache=0", options=NO_AGGREGATES) as node:
-        sides = {OURS: partial(_ask_node, node), **_open_references(sql)}
+        sides: Mapping[str, Side] = {OURS: partial(_ask_node, node), **_open_references(sql)}
         first, *rounds = ([_time_step([pivot], sides) for pivot in TWELVE] for _ in range(trials + 1))
     for pivot, *times in zip(TWELVE, *rounds, strict=True):
         each = ", ".join(f"{side} {_average(times, side):.0f} ms" for side in sides)

@@ -1,4 +1,4 @@
-"""The part of distributed cubes measures what it says: right answers, whole transfers; no time is judged."""
+"""The part of distributed cubes measures what it says: right answers; no time is judged."""
 
 from __future__ import annotations
 
@@ -7,17 +7,13 @@ from functools import partial
 
 import pytest
 
-from app_framework.olap.partial import PartialAnswer
 from benchmarks import (
     __main__ as program,
     distribution,
-    distribution_streams as streams,
     distribution_trials as trials,
 )
 from benchmarks.comparison import measure
-from benchmarks.distribution_streams import large_partials
 from benchmarks.facts import Ground
-from benchmarks.subjects import streaming
 
 QUIET: Callable[[str], None] = lambda _: None  # noqa: E731
 ROWS = 4_000
@@ -29,21 +25,6 @@ def ground(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Ground]:
         yield ground
 
 
-def test_a_large_partial_is_one_and_about_as_large_as_it_says() -> None:
-    """Both sides send the pieces of an answer, as nodes make them."""
-    chunks = streaming.partial(1)
-    assert 0.9 < sum(map(len, chunks)) / streaming.MB < 1.1
-    assert PartialAnswer.read(chunks).version == 1
-
-
-@pytest.mark.processes
-def test_both_ways_of_a_large_partial_bring_all_of_it(ground: Ground, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Between two processes, over NATS with a direct connection and over bare TCP; less than all is no time."""
-    monkeypatch.setattr(streams, "BLOCKS", {1: 1})
-    (line,) = measure([partial(large_partials, ground)], rounds=1, time_limit_s=60, tell=QUIET)
-    assert (line.case.name, line.reference) == ("partial-1", "the same bytes over asyncio TCP")
-
-
 def test_distributed_cubes_are_measured_alone_when_they_are_named() -> None:
     chosen = program._parse_options(["--only", "distribution"]).only
     assert chosen == [
@@ -53,9 +34,7 @@ def test_distributed_cubes_are_measured_alone_when_they_are_named() -> None:
         "placed-nodes",
         "whole-copies",
         "copied-nodes",
-        "partials",
         "late-node",
-        "helper-tests",
     ]
 
 
@@ -75,14 +54,3 @@ def test_a_late_data_node_is_seen_with_all_its_rows(ground: Ground) -> None:
     """A trial is a stop, a start, an end, and another process; whatever it took, it came."""
     process, started = trials.late_nodes(ground, 1, QUIET)
     assert (len(process.values), len(started.values)) == (1, 1)
-
-
-@pytest.mark.acceptance
-def test_the_tests_that_are_timed_pass(ground: Ground, monkeypatch: pytest.MonkeyPatch) -> None:
-    """One that fails is no time."""
-    monkeypatch.setattr(trials, "TESTS", 2)
-    (figure,) = trials.helper_tests(ground, 1, QUIET)
-    assert figure.title == "2 tests with `DistributionTestHelper` in one pytest run"
-    monkeypatch.setattr(trials, "TEST", trials.TEST.replace("== distribution", "!= distribution"))
-    with pytest.raises(RuntimeError, match="the tests failed"):
-        trials.helper_tests(ground, 1, QUIET)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import random
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from functools import partial
@@ -11,7 +10,7 @@ from pathlib import Path
 import duckdb
 import pytest
 
-from benchmarks import __main__ as program, covered, peers, readers
+from benchmarks import __main__ as program, peers, readers
 from benchmarks.answers import large_answers
 from benchmarks.comparison import Case, Line, Samples, Target, measure
 from benchmarks.concurrency import dashboard, many_clients
@@ -171,20 +170,6 @@ def test_a_round_measures_every_case(ground: Ground) -> None:
     openings = (many_clients, dashboard, subtotals_and_distinct, large_answers)
     lines = measure([partial(each, ground) for each in openings], rounds=1, time_limit_s=60, tell=QUIET)
     assert {line.case.name for line in lines} >= {"clients", "dashboard", "totals", "distinct", "cells", "drill"}
-
-
-@pytest.mark.acceptance
-def test_what_aggregates_gain_is_compared_answer_by_answer(ground: Ground, monkeypatch: pytest.MonkeyPatch) -> None:
-    """On few questions; none of the answers differs from what the facts say."""
-    monkeypatch.setattr(covered, "QUESTIONS", 20)
-    monkeypatch.setattr(covered, "COMMITS", 1)
-    figures = {figure.title: figure for figure in covered.kept_aggregates(ground, 1, QUIET)}
-    assert figures["… answers that differ"].values == [0]
-    assert len(figures) == 6
-
-
-def test_a_workload_is_the_same_for_the_same_seed() -> None:
-    assert covered.workload(random.Random(7), 5) == covered.workload(random.Random(7), 5)
 
 
 @pytest.mark.acceptance

@@ -12,7 +12,6 @@ import pytest
 
 from benchmarks.__main__ import main
 from benchmarks.comparison import OURS, Case, Line, Samples, Target, measure
-from benchmarks.configuration import large_yaml
 from benchmarks.processes import python, served
 from benchmarks.report import Page, format_rows, select_headlines
 from benchmarks.sections import HEADLINES, ON_REQUEST, SECTIONS, Comparison, Section
@@ -76,7 +75,7 @@ def test_a_ratio_compares_within_rounds() -> None:
 
 def test_the_page_is_a_table_with_its_rules() -> None:
     lines = [line([12.0, 14.0, 13.0], [10.0, 10.0, 10.0], Target(1.1))]
-    section = Section("some", "Some cases", "On {rows} rows.", {"routes": SECTIONS[0].benchmarks["routes"]})
+    section = Section("some", "Some cases", "On {rows} rows.", {"routes": SECTIONS[2].benchmarks["routes"]})
     text = Page("", ["2 cores"], rows={"routes": format_rows(lines)}).render([section, SECTIONS[1]], fact_rows=6_000)
     assert "| A case | 13.0 (12.0) | the reference | 10.0 (10.0) | 1.30 (1.20) | 3 | ≤ 1.10 | missed |" in squeeze(text)
     assert "- 2 cores" in text
@@ -100,10 +99,6 @@ def test_the_page_begins_with_the_headline_figures() -> None:
 def test_every_benchmark_and_section_has_a_name_of_its_own() -> None:
     names = [name for section in (*SECTIONS, ON_REQUEST) for name in (section.name, *section.benchmarks)]
     assert len(set(names)) == len(names)
-
-
-def test_the_configuration_has_as_many_lines_as_it_says() -> None:
-    assert 1990 <= len(large_yaml(2000).splitlines()) <= 2010
 
 
 def test_a_server_ends_with_its_block() -> None:

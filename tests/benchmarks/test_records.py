@@ -11,6 +11,7 @@ import pytest
 
 from benchmarks import __main__ as program
 from benchmarks.comparison import NOT_INSTALLED, Case, Target
+from benchmarks.processes import ROOT
 from benchmarks.records import label_rows
 from benchmarks.report import Page
 from benchmarks.sections import SECTIONS, Comparison, Experiment, Section
@@ -56,7 +57,8 @@ class Bench:
 @pytest.fixture
 def bench(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Bench:
     """It has recorded the ratio 2."""
-    bench = Bench(tmp_path / "results.md")
+    bench = Bench(tmp_path / "benchmarks" / "results.md")
+    bench.file.parent.mkdir()
     section = Section("all", "All", "", {"routes": Comparison(bench.open), "writes": Experiment(bench.write)})
     monkeypatch.setattr(program, "SECTIONS", [section])
     monkeypatch.setattr(program, "RESULTS", bench.file)
@@ -129,8 +131,19 @@ def test_some_benchmarks_update_only_their_rows_and_only_on_request(bench: Bench
     assert bench.file.read_text() == before.replace("1.00 x", "1.10 x")
 
 
-@pytest.mark.parametrize("options", ["--quick", "--rows 1000"])
-def test_other_sizes_are_neither_compared_nor_recorded(bench: Bench, options: str) -> None:
+def test_an_update_also_writes_the_figures_of_the_readme(bench: Bench, tmp_path: Path) -> None:
+    readme = tmp_path / "README.md"
+    readme.write_text("Before\n\n| benchmark | result | compared with |\n| --- | --- | --- |\n| old | 1 | |\n\nAfter\n")
+    assert bench.run(2.1, options="--only routes --update") == 0
+    row = "| Route with three components | 2.10 times the time (2.10 ms) | bare |"
+    assert readme.read_text().splitlines()[3:] == ["| --- | --- | --- |", row, "", "After"]
+
+
+@pytest.mark.parametrize("options", ["--quick", "--rows 1000", "--baseline ."])
+def test_other_sizes_are_neither_compared_nor_recorded(
+    bench: Bench, options: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(ROOT)
     before = bench.file.read_text()
     assert bench.run(9, options=options) == 0
     with pytest.raises(SystemExit):
@@ -145,3 +158,9 @@ def test_each_record_of_the_project_belongs_to_one_row_of_a_benchmark() -> None:
     for rows in page.rows.values():
         labels = [label for label, row in zip(label_rows(rows), rows, strict=True) if row["record"]]
         assert len(set(labels)) == len(labels)
+
+
+def test_the_readme_of_the_project_has_the_headlines_of_its_results() -> None:
+    page = Page.parse(program.RESULTS.read_text(encoding="utf-8"))
+    readme = (ROOT / "README.md").read_text(encoding="utf-8")
+    assert page.insert_headlines(readme) == readme != Page().insert_headlines(readme)
