@@ -40,7 +40,7 @@ from app_framework.boot.config.environment import Environment
 from app_framework.boot.config.missing_starters import OIDC
 from app_framework.boot.config.properties import ConfigProperties
 from app_framework.boot.decorators import ListenerMark, MethodMark, RunnerMark, ScheduledMark, marked_attributes
-from app_framework.boot.deferred_calls import CURRENT_WORK
+from app_framework.boot.deferred_calls import CURRENT_WORK, begin_lazy_work
 from app_framework.boot.events import AddressBound, Events, Ready, Started, Stopping
 from app_framework.boot.failure import FailureReport, analyze_failure
 from app_framework.boot.graph.assembly import Assembly, Requirement, assemble, method_requirements, property_models
@@ -563,6 +563,7 @@ class ApplicationContext:
     async def request_scope(self) -> AsyncIterator[RequestScope]:
         """Open the scope of one request. Its components end with it and receive the exception that was raised in it."""
         scope = RequestScope(self.store, self.wiring, self.binding_of)
+        begin_lazy_work()
         outer = CURRENT_WORK.get()
         CURRENT_WORK.set(weakref.ref(scope))
         try:
@@ -583,6 +584,7 @@ class ApplicationContext:
         await self._require(self.wiring.in_every_unit)
         if CURRENT_USER.get() is NoUser.UNKNOWN:  # a job. Inside a request, a unit keeps its user
             CURRENT_USER.set(NoUser.APPLICATION)
+        begin_lazy_work()
         outer = contextvars.copy_context()
         try:
             async with self.request_scope() as scope:

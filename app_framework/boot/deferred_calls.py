@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable
 from contextvars import ContextVar
 from dataclasses import dataclass
 from logging import getLogger
-from typing import Any, Protocol, TypeVar, cast
+from typing import Any, Protocol, Self, TypeVar, cast
 
 from app_framework._internal.error_monitors import report_error
 from app_framework.boot.autowiring.annotations import read_signature
@@ -28,6 +28,55 @@ class Work(Protocol):
 
     def defer(self, call: Callable[[], object]) -> bool:
         """Make a call when the work has succeeded. False if it has ended, so that the caller makes the call."""
+
+
+class UnitTransaction(Work, Protocol):
+    """The transaction of a unit of work."""
+
+    @property
+    def has_failed(self) -> bool:
+        """Whether it is rolled back because of an error."""
+
+    @property
+    def is_in_block(self) -> bool:
+        """Whether the running code is inside of a block that is a part of it."""
+
+    def begin(self) -> None:
+        """Let the running code use it."""
+
+    async def end(self, error: BaseException | None) -> None:
+        """Commit, or roll back after an error."""
+
+
+class LazyWork:
+    """A unit of work whose transaction begins when its code first needs one. It is its own value of `CURRENT_WORK`.
+
+    Attributes:
+        outer: returns the work around it, which makes the delayed calls.
+        transaction: its transaction; None until that has begun.
+    """
+
+    __slots__ = ("outer", "transaction")
+    outer: Callable[[], Work | None]
+    transaction: UnitTransaction | None
+
+    def __call__(self) -> Self:
+        """Return the work."""
+        return self
+
+    def begin(self) -> UnitTransaction | None:
+        """Return the transaction, which the first call begins. None if the work has ended without one."""
+        raise NotImplementedError
+
+    @property
+    def has_failed(self) -> bool:
+        """Whether it has ended with an error."""
+        raise NotImplementedError
+
+    def defer(self, call: Callable[[], object]) -> bool:
+        """Make a call when the work has succeeded, and drop it if the work has failed."""
+        work = self.begin() or self.outer()
+        return self.has_failed or (work is not None and work.defer(call))
 
 
 CURRENT_WORK: ContextVar[Callable[[], Work | None]] = ContextVar("current work", default=lambda: None)
@@ -76,6 +125,12 @@ def after_commit(method: F) -> F:
     if mark_of(method, object) is None and len(read_signature(method).parameters) == 2:
         mark(delayed, ListenerMark(is_implied=True))
     return cast(F, delayed)
+
+
+def begin_lazy_work() -> None:
+    """Begin the transaction of the running code, so that work which it opens knows what waits for it."""
+    if isinstance(work := CURRENT_WORK.get(), LazyWork) and (transaction := work.begin()) is not None:
+        transaction.begin()
 
 
 async def make_deferred(calls: Iterable[Callable[[], object]]) -> None:

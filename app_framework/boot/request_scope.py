@@ -16,7 +16,7 @@ from types import TracebackType
 from typing import Any, TypeVar
 
 from app_framework._internal.concurrency.uninterrupted import CancelledAfterSuccessError, in_thread
-from app_framework.boot.deferred_calls import PendingCall, make_deferred
+from app_framework.boot.deferred_calls import PendingCall, UnitTransaction, make_deferred
 from app_framework.boot.graph.container import (
     CURRENT_REQUEST,
     LOCAL_RESOURCES,
@@ -115,6 +115,15 @@ class RequestScope:
         _LISTENING.set(weakref.ref(self))
         for name in self._store.wiring.in_every_unit:
             await self._resolve(self._store.wiring.definitions[name])
+
+    def _adopt(self, transaction: UnitTransaction) -> None:
+        """Take a transaction that has begun at its first use. It ends last, as if it had been the first component."""
+        self._made.update(dict.fromkeys(self._store.wiring.in_every_unit, transaction))
+        self._exits.insert(0, lambda _kind, error, _traceback: transaction.end(error))
+
+    def _is_in_block(self) -> bool:
+        """Return whether the running code is inside of a block of the transaction, such as one around a `yield`."""
+        return any(self._made[name].is_in_block for name in self._store.wiring.in_every_unit if name in self._made)
 
     def give(self, name: str, value: object) -> None:
         """Add a component that the caller has created, such as the request itself."""

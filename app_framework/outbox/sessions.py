@@ -85,7 +85,8 @@ class Sessions:
     async def join(self, work: Callable[Concatenate[Connection, P], T], *args: P.args, **kwargs: P.kwargs) -> T:
         """Call a function in the current transaction, or in a new one."""
         if (running := current_transaction()) is None:
-            return await self.commit(work, *args, **kwargs)
+            async with transaction():
+                return await self.join(work, *args, **kwargs)
         self._require_one_writer(running.whole)
 
         def call(session: Session) -> T:

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Iterable, Mapping
+from collections.abc import AsyncIterator, Callable, Iterable
 from pathlib import Path
-from typing import Any, cast
+from typing import cast
 
 from app_framework._internal.files.recovery import PendingRestore
 from app_framework._internal.lazy_exports import lazy_exports
@@ -31,7 +31,7 @@ from app_framework.boot.failure import raised_at
 from app_framework.boot.graph.container import CURRENT_REQUEST
 from app_framework.boot.lifecycle import uncounted_time
 from app_framework.database.properties import DatabaseProperties, SourceProperties
-from app_framework.errors import RepeatRequestError, ServiceUnavailableError
+from app_framework.errors import ServiceUnavailableError
 from app_framework.sql.properties import MAIN, SECTION, SqlProperties, section_of
 
 with lazy_exports(globals()):
@@ -202,8 +202,10 @@ class SqlAutoConfiguration:
     @bean(scope="request")
     async def request_transaction(self) -> AsyncIterator[RequestTransaction]:
         """The transaction of a request. A WebSocket has none, because it can be open for hours."""
+        from app_framework.sql.transactions import RequestTransaction
+
         given = CURRENT_REQUEST.get()
-        transaction = _transaction_of(getattr(given.get("http_request"), "scope", {}))
+        transaction = RequestTransaction.for_request(getattr(given.get("http_request"), "scope", {}))
         is_websocket = "http_connection" in given and "http_request" not in given
         if not is_websocket:
             transaction.begin()
@@ -215,7 +217,8 @@ class SqlAutoConfiguration:
         else:
             await transaction.end(None)
 
-    # With `Lazy`, a request that can use the session gets a transaction before its handler runs.
+    # With `Lazy`, the transaction begins before whatever receives the session, so that it ends after it. Requests
+    # that reach the session in another way, such as through a listener, begin it at its first use.
 
     @bean(_NO_ASYNC_MODEL_SESSION, each=async_databases("session"))
     def async_session(
@@ -374,16 +377,6 @@ def _folder_of(name: str, context: ApplicationContext) -> Path:
 
 def _models_of(name: str, models: Iterable[MetaData]) -> list[MetaData]:
     return [each for each in models if each.info.get("database", MAIN) == name]
-
-
-def _transaction_of(request: Mapping[str, Any]) -> RequestTransaction:
-    """Return the transaction for the ASGI scope of a request, whose method and handler tell whether it writes."""
-    from app_framework.sql.transactions import READS_ONLY, RequestTransaction
-
-    if request.get("method") in ("GET", "HEAD", "OPTIONS", "QUERY") and not request.get(RepeatRequestError.KEY):
-        return RequestTransaction(may_write=False, is_repeatable=RepeatRequestError.KEY in request)
-    reads_only = getattr(request.get("endpoint"), READS_ONLY, False) and not request.get(RepeatRequestError.KEY)
-    return RequestTransaction(may_write=not reads_only)
 
 
 def _urls(environment: Environment) -> list[tuple[str, URL]]:

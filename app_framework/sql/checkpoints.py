@@ -44,6 +44,10 @@ class Checkpoints:
         self._latest: dict[FollowedSession, Savepoint] = {}
         self._pending: list[PendingCall] = []  # the calls since the last `commit()`
 
+    def follow(self, sessions: Collection[FollowedSession]) -> None:
+        """Go on with the sessions of another transaction."""
+        self._sessions = sessions
+
     def guard(self, call: Callable[[], object]) -> PendingCall:
         """Return a call that does nothing if the changes around it are rolled back."""
         conditions = [savepoint for session in tuple(self._sessions) for savepoint in session.savepoints]

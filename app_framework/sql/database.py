@@ -30,7 +30,7 @@ from app_framework.sql.dialects.postgresql_address import convert_for_libpq, spl
 from app_framework.sql.dialects.sqlite import READ_ONLY, WRITES_FIRST as WRITES_FIRST, SqliteFile
 from app_framework.sql.dialects.switchover import CONNECTION_AGE_S_MAX, ServerRole
 from app_framework.sql.errors import NoFreeConnectionError, TransactionError, UnreachableDatabaseError
-from app_framework.sql.savepoints import DATABASE, FollowedSession, count_write
+from app_framework.sql.savepoints import DATABASE, FollowedSession, count_write, guard_statements
 from app_framework.sql.session import SharedSession
 from app_framework.sql.session_classes import AsyncModelSession
 from app_framework.sql.session_makers import AsyncSessionMaker, SessionMaker
@@ -305,6 +305,7 @@ class SqlDatabase:
         elif engine.dialect.name in mysql.SYSTEMS:
             mysql.guard_transactions(engine, self.settings.section)
         event.listen(engine, "after_cursor_execute", count_write)
+        guard_statements(engine)
         _recognize_lost_servers(engine, self.settings.section)
         self._role.watch(engine)
         if self.settings.slow_s:

@@ -2,6 +2,7 @@
 
 FrameworkError
 ├── TransactionError               code uses a session or a transaction in a way that would lose or mix work
+│   ├── FailedWorkError            a task goes on after the work that started it has been rolled back
 │   └── AbortedTransactionError    a failed statement whose error was caught has undone the transaction
 │       ├── EndedTransactionError  the database has rolled back all of it, with its savepoints
 │       └── DiscardedChangesError  `close()` has discarded changes that were neither committed nor rolled back
@@ -31,6 +32,16 @@ SAVEPOINT_ADVICE = (
 
 class TransactionError(FrameworkError):
     """Raised when code uses a session or a transaction in a way that would lose or mix work."""
+
+
+class FailedWorkError(TransactionError):
+    """Raised when a task uses a database after the work that started it has failed."""
+
+    def __str__(self) -> str:
+        return (
+            "this task is outside of a transaction, because the request, job or block that started it has failed. "
+            "For changes that must be stored anyway, write @transactional(new=True)"
+        )
 
 
 @dataclass(eq=False)

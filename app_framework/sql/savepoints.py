@@ -4,16 +4,19 @@ from __future__ import annotations
 
 import asyncio
 import re
+import threading
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 from itertools import groupby
 from typing import TYPE_CHECKING, Any
 
-from sqlalchemy import Connection, Executable, event
+from sqlalchemy import Connection, Engine, Executable, event
 from sqlalchemy.orm import Session, SessionTransaction
 from typing_extensions import override
 
 from app_framework.sql.dialects.postgresql import refuse_aborted
+from app_framework.sql.errors import TransactionError
 
 if TYPE_CHECKING:
     ModelSession = Session
@@ -23,6 +26,7 @@ else:
 DATABASE = "app_framework.database"
 """The key in `Session.info` with the name of the database, for messages."""
 COMMENTS = r"(?:\s|(?:--|#)[^\n]*\n|/\*(?s:.*?)\*/)*+"
+ENDED = "the transaction has ended before this task could use its session. Wait for the task"
 
 _WRITES = re.compile(
     rf"{COMMENTS}(?:insert|update|delete|merge|replace|truncate|create|alter|drop|call|do|load\s+(?:data|xml)"
@@ -53,6 +57,9 @@ class FollowedSession(ModelSession):
         writes: the number of writing statements that are neither committed nor rolled back.
         is_rolled_back: whether a transaction of the session has ended without a commit.
         turn: the lock with which tasks use the session one after the other.
+        thread_turn: the same for threads.
+        is_sealed: whether its transaction has ended, so that it sends no statements any more.
+        sending: the cursors whose statements the database has not answered yet.
         entered_with_changes: for each open ``with session:``, whether there were uncommitted changes before it.
         commit_with: carries out `commit`, also for code that has found the session through `object_session`.
     """
@@ -63,6 +70,9 @@ class FollowedSession(ModelSession):
         self.writes = 0
         self.is_rolled_back = False
         self.turn = asyncio.Lock()
+        self.thread_turn = threading.RLock()
+        self.is_sealed = False
+        self.sending: list[object] = []
         self.entered_with_changes: list[bool] = []
         self.commit_with: Callable[[FollowedSession], None] = Session.commit
         self._last_rows: list[tuple[Executable, dict[str, Any]]] = []  # to be inserted just before the commit
@@ -73,6 +83,12 @@ class FollowedSession(ModelSession):
     @override
     def commit(self) -> None:
         self.commit_with(self)
+
+    @override
+    def get_bind(self, *arguments: Any, **options: Any) -> Engine | Connection:
+        if self.is_sealed:  # nobody would return the connection
+            raise TransactionError(ENDED)
+        return super().get_bind(*arguments, **options)
 
     def set_savepoint(self) -> Savepoint:
         """Flush, and begin a savepoint."""
@@ -108,6 +124,33 @@ class FollowedSession(ModelSession):
         if not self.is_active or self.writes > (since.writes_before if since else 0):
             return True
         return bool(self.new or self.deleted or any(map(self.is_modified, self.dirty)))
+
+
+def guard_statements(engine: Engine) -> None:
+    """Keep statements from following the end of their transaction, which would commit them alone or with the next.
+
+    This is for those that do not wait for the turn of the session: statements of its connection, and of a `Query`.
+    """
+    for name in ("do_execute", "do_executemany", "do_execute_no_params"):  # no event surrounds a statement
+        setattr(engine.dialect, name, partial(_send, getattr(engine.dialect, name)))
+
+
+def _send(execute: Callable[..., None], cursor: object, statement: str, *rest: Any, **options: Any) -> None:
+    connection = getattr(rest[-1], "root_connection", None) if rest else None
+    session: FollowedSession | None = None
+    if connection is not None and (users := vars(connection).get(_USERS)) is not None:
+        session = next(reversed(users), None)
+        if connection.closed:
+            raise TransactionError(ENDED)
+    if session is None:
+        return execute(cursor, statement, *rest, **options)
+    session.sending.append(cursor)  # before the check, because another thread may be sealing the session
+    try:
+        if session.is_sealed and not _SAVEPOINT.match(statement):  # closing it ends its savepoints
+            raise TransactionError(ENDED)
+        return execute(cursor, statement, *rest, **options)
+    finally:
+        session.sending.remove(cursor)
 
 
 def count_write(connection: Connection, _cursor: object, statement: str, *_: object) -> None:

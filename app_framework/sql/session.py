@@ -15,10 +15,17 @@ from sqlalchemy.orm import Session
 
 from app_framework._internal.concurrency.uninterrupted import CancelledAfterSuccessError, uninterrupted
 from app_framework.sql.checkpoints import Checkpoints
-from app_framework.sql.errors import TransactionError
-from app_framework.sql.savepoints import FollowedSession
+from app_framework.sql.errors import FailedWorkError, TransactionError
+from app_framework.sql.savepoints import ENDED, FollowedSession
 from app_framework.sql.session_classes import AsyncModelSession, ModelSession
-from app_framework.sql.transactions import AnySession, Transaction, blocking_session, current_transaction, transaction
+from app_framework.sql.transactions import (
+    AnySession,
+    Transaction,
+    blocking_session,
+    current_transaction,
+    refuse_failed_work,
+    transaction,
+)
 
 Ending: TypeAlias = Callable[[Checkpoints, FollowedSession], None]
 
@@ -68,7 +75,10 @@ class SharedSession:
             raise TransactionError("the connection belongs to the transaction. Use `rollback`, not `invalidate`")
         running, session = self._find()
         found = getattr(session, name)
-        return partial(_call_in_turn, running, session, found) if self._members[name] else found
+        if self._members[name]:
+            return partial(_call_in_turn, running, session, found)
+        is_blocking = self._kind is Session and inspect.ismethod(found)
+        return partial(_call_in_thread_turn, running, session, found) if is_blocking else found
 
     def begin(self, nested: bool = False) -> Any:
         """Return a block that ends with `commit()`, or a savepoint."""
@@ -118,7 +128,7 @@ class SharedSession:
     def _end(self, ending: Ending) -> None:
         if ending is Checkpoints.commit or current_transaction() is not None:
             running, session = self._find()
-            running.control(ending, blocking_session(session))
+            _call_in_thread_turn(running, session, running.control, ending, blocking_session(session))
 
     async def _end_async(self, ending: Ending) -> None:
         if ending is Checkpoints.commit or current_transaction() is not None:
@@ -133,6 +143,7 @@ class SharedSession:
     def _find(self) -> tuple[Transaction, AnySession]:
         running = current_transaction()
         if running is None:
+            refuse_failed_work()
             raise TransactionError(
                 "the session is used outside of a transaction. Mark the method with @transactional, or write "
                 "`async with transaction():` around the statements"
@@ -191,9 +202,24 @@ async def _call_in_turn(
 ) -> Any:
     """Let the tasks of a transaction, such as GraphQL resolvers, use its session one after the other."""
     async with blocking_session(session).turn:
-        if running.whole.is_over:
-            raise TransactionError("the transaction has ended before this task could use its session. Wait for it")
+        _refuse_ended(running)
         return await method(*args, **kwargs)
+
+
+def _call_in_thread_turn(
+    running: Transaction, session: AnySession, method: Callable[..., Any], /, *args: Any, **kwargs: Any
+) -> Any:
+    """Do the same for its threads."""
+    with blocking_session(session).thread_turn:
+        _refuse_ended(running)
+        return method(*args, **kwargs)
+
+
+def _refuse_ended(running: Transaction) -> None:
+    if running.has_failed:
+        raise FailedWorkError
+    if running.whole.is_over:
+        raise TransactionError(ENDED)
 
 
 def _leave(checkpoints: Checkpoints, session: FollowedSession, *, has_failed: bool) -> None:

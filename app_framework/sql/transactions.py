@@ -13,7 +13,7 @@ import random
 import threading
 import time
 import weakref
-from collections.abc import Callable, Coroutine, Iterator
+from collections.abc import Callable, Coroutine, Iterator, Mapping
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, suppress
 from contextvars import ContextVar, copy_context
 from logging import getLogger
@@ -26,7 +26,7 @@ from sqlalchemy.orm import Session
 
 from app_framework._internal.concurrency.uninterrupted import CancelledAfterSuccessError, in_thread, uninterrupted
 from app_framework._internal.system.event_loops import has_imported_psycopg, run_in_new_loop
-from app_framework.boot.deferred_calls import CURRENT_WORK, make_deferred
+from app_framework.boot.deferred_calls import CURRENT_WORK, LazyWork, make_deferred
 from app_framework.errors import RepeatRequestError
 from app_framework.sql.checkpoints import Checkpoints, flush
 from app_framework.sql.errors import (
@@ -34,6 +34,7 @@ from app_framework.sql.errors import (
     BusyDatabaseError,
     DiscardedChangesError,
     EndedTransactionError,
+    FailedWorkError,
     TransactionError,
 )
 from app_framework.sql.savepoints import DATABASE, FollowedSession
@@ -51,7 +52,7 @@ FIRST_PAUSE_S = 0.02
 """The longest pause before the first repetition. It doubles with each one."""
 CLOSE_AGAIN_S = 0.01
 CLOSED_WITHIN_S = 30.0
-"""The time for code that still uses a session after its transaction, such as to open a connection."""
+"""The time for code that still uses a session after its transaction, and for a commit that other tasks wait for."""
 
 
 class Transaction:
@@ -80,7 +81,7 @@ class Transaction:
         self.check_commit: Callable[[Transaction], None] = lambda _: None
         self._enclosing = _running() if outer is None else None  # the transaction around one with `new=True`
         self._owners = (object(), *current_owners()) if outer is None else ()
-        self._outer = outer
+        self._outer = self._begun_in = outer  # only the latter stays if this part is detached
         self._sessions: dict[object, AnySession] = {}  # of the whole, in the order of their first use
         self._followed: list[FollowedSession] = []  # of the whole: the same, without `AsyncSession` around them
         self._innermost: Transaction = self  # of the whole: the part that is running now
@@ -88,10 +89,17 @@ class Transaction:
         self._outer_work = CURRENT_WORK.get()
         self._deferred: list[Callable[[], object]] = []
         self._has_ended = False
+        self._has_raised = False
+        self._is_used = False  # whether its own code, or that of its parts that have ended, has used a session
+
+    @property
+    def has_failed(self) -> bool:
+        """Whether an error has ended it, or the work that it is a part of."""
+        return self._has_raised or (self._begun_in is not None and self._begun_in.has_failed)
 
     def session(self, key: object, opened: Callable[[Transaction], AnySession]) -> AnySession:
         """Return the session of a database. The first call opens it, and it ends with the transaction."""
-        sessions = self.whole._sessions
+        sessions, self._is_used = self.whole._sessions, True
         if key not in sessions:
             sessions[key] = opened(self.whole)
             self.whole._followed.append(followed := blocking_session(sessions[key]))
@@ -113,7 +121,9 @@ class Transaction:
         self._innermost.checkpoints.commit(session)
 
     def defer(self, call: Callable[[], object]) -> bool:
-        """Make a call after the commit. False if there is none to wait for any more."""
+        """Make a call after the commit, or drop it after a failure. False if there is no commit to wait for."""
+        if self.has_failed:
+            return True
         if not self._has_ended:
             self._deferred.append(self.checkpoints.guard(call))
             return True
@@ -136,11 +146,11 @@ class Transaction:
         self.whole._innermost = self
         try:
             for session in self._usable():
-                if session.in_transaction():
+                if session.in_transaction() and self._outer is not None:  # it may be detached meanwhile
                     start = await _run(session, FollowedSession.set_savepoint)
                     self.checkpoints.starts[blocking_session(session)] = start
         except BaseException:
-            self.whole._innermost = self._outer
+            self.whole._innermost = self._outer or self
             raise
 
     async def end(self, error: BaseException | None) -> None:
@@ -150,6 +160,7 @@ class Transaction:
             TransactionError: when a part is still running. Then nothing is committed.
             CancelledAfterSuccessError: when the caller was cancelled meanwhile.
         """
+        self._has_raised |= error is not None
         if error is None and self.checkpoints.is_rollback_only:
             self.checkpoints.drop_calls()
             error = TransactionError("`rollback_only()` was called")  # it is never raised
@@ -157,16 +168,57 @@ class Transaction:
             with suppress(CancelledAfterSuccessError):  # this is not a success
                 await self.end(discarded := DiscardedChangesError(self.checkpoints.discarded_in))
             raise discarded
+        if self._outer is None:
+            self.is_over = True  # at once, so that tasks that have not begun yet get their own
+            if error is None and self.checkpoints.is_unit and self._innermost is not self:
+                self._detach_running_part()
         work = self._end_whole(error) if self._outer is None else self._end_part(self._outer, error)
         if _on_event_loop():
             await uninterrupted(asyncio.create_task(work, name="end of a transaction"))
         else:
             await work
 
+    def _detach_running_part(self) -> None:
+        """Let the part of a task that outlives this unit go on alone, unless both have done work in it."""
+        parts = [self._innermost]
+        while (outer := parts[-1]._outer) is not self and outer is not None:
+            parts.append(outer)
+        heir = parts[-1]
+        if any(each._is_used or each._deferred for each in parts):
+            if self._is_used:
+                return
+            heir._sessions, self._sessions = self._sessions, {}
+            heir._followed, self._followed = self._followed, []
+            heir.check_commit = self.check_commit
+            for session in heir._followed:
+                session.commit_with = heir._commit_innermost
+        heir._owners = self._owners if heir._sessions else (object(),)
+        heir._outer, heir._innermost, self._innermost = None, self._innermost, self
+        for each in parts:
+            each.whole = heir
+            each.checkpoints.follow(heir._followed)
+
     async def _end_whole(self, error: BaseException | None) -> None:
-        self.is_over = True
-        failure = error
-        if error is None and self._innermost is not self:
+        committing = _is_committing.set(True)
+        try:
+            failure = await self._commit() if error is None else error
+            self._has_raised |= failure is not error
+            for session in list(self._sessions.values()):
+                await _close(session)  # this rolls back what was not committed
+        finally:
+            _is_committing.reset(committing)
+            self._has_ended = True
+        self._sessions.clear()
+        self._followed.clear()
+        if failure is None:
+            await self._make_deferred()
+        elif failure is not error:
+            raise failure
+
+    async def _commit(self) -> BaseException | None:
+        """Commit the sessions, and return the error if that fails."""
+        failure: BaseException | None = FailedWorkError() if self.has_failed else None
+        if self._innermost is not self:
             failure = TransactionError(
                 "a part of the transaction is still running, so nothing was committed. Wait for the task that runs "
                 "it, or give it its own transaction: @transactional(new=True)"
@@ -179,7 +231,7 @@ class Transaction:
             except BaseException as raised:
                 failure = raised
         committed: list[str] = []
-        for session in self._sessions.values():
+        for session in list(self._sessions.values()):
             if failure is None:
                 try:
                     await _run(session, Session.commit)
@@ -189,15 +241,7 @@ class Transaction:
                     if committed:
                         failed = session.info.get(DATABASE, "")
                         _logger.error("the commit in %s has failed; %s committed already", failed, _are(committed))
-        for session in self._sessions.values():
-            await _close(session)  # this rolls back what was not committed
-        self._sessions.clear()
-        self._followed.clear()
-        self._has_ended = True
-        if failure is None:
-            await self._make_deferred()
-        elif failure is not error:
-            raise failure
+        return failure
 
     async def _end_part(self, outer: Transaction, error: BaseException | None) -> None:
         failure = error
@@ -212,10 +256,15 @@ class Transaction:
                 except BaseException as raised:
                     failure = raised
             if failure is not None:
+                self._has_raised |= failure is not error
                 await self._undo()
         finally:
-            self.whole._innermost = outer
-            self.is_over = self._has_ended = True
+            self.is_over = True
+            if self._outer is None:  # it was detached meanwhile
+                await self._end_whole(failure)
+            else:
+                outer._is_used |= self._is_used
+                self.whole._innermost, self._has_ended = outer, True
         if failure is None:
             calls, self._deferred = self._deferred, []
             self._deferred = [call for call in calls if not self.defer(call)]
@@ -260,16 +309,45 @@ class Transaction:
 
 
 _current: ContextVar[Transaction | None] = ContextVar("transaction", default=None)
+_is_committing = ContextVar("inside the end of a transaction", default=False)
 
 
 def current_transaction() -> Transaction | None:
     """Return the transaction of the running code, or the innermost part of it that is running."""
-    found = _current.get()
-    if found is None or found.whole.is_over:
+    found = _find_own()
+    if found is None or found.whole.is_over or found.has_failed:
         return None
     while found.is_over and found._outer is not None:
         found = found._outer
     return found
+
+
+def refuse_failed_work() -> None:
+    """Check that the running code may use a database.
+
+    Raises:
+        FailedWorkError: when it is a task that failed work has left behind.
+    """
+    work = CURRENT_WORK.get()()
+    if isinstance(work, LazyWork | RequestTransaction | Transaction) and work.has_failed:
+        raise FailedWorkError
+
+
+def _find_own() -> Transaction | None:
+    """Return the transaction or part in which the running code was started. That of a route begins now."""
+    work = CURRENT_WORK.get()
+    if isinstance(work, LazyWork) and isinstance(begun := work.begin(), RequestTransaction):
+        return begun._transaction
+    return _current.get()
+
+
+async def _wait_for_outcome() -> None:
+    """Wait while the work that started this task is being committed, because it can still fail."""
+    found, until_s = _find_own(), time.monotonic() + CLOSED_WITHIN_S
+    if found is None or _is_committing.get():
+        return
+    while found.whole.is_over and not (found.whole._has_ended or found.has_failed) and time.monotonic() < until_s:
+        await _pause()
 
 
 def current_owners() -> tuple[object, ...]:
@@ -300,7 +378,7 @@ def note_commit() -> None:
 
 def _running() -> Transaction | None:
     """Return the whole transaction of the running code, also while it is being committed."""
-    found = _current.get()
+    found = _find_own()
     running = found.whole if found is not None else None
     while running is not None and running._has_ended:  # calls after the commit of one with `new=True`
         running = running._enclosing
@@ -316,6 +394,9 @@ class TransactionBlock(AbstractAsyncContextManager[None], AbstractContextManager
 
     async def __aenter__(self) -> None:
         outer = None if self._new else current_transaction()
+        if outer is None and not self._new:
+            await _wait_for_outcome()
+            refuse_failed_work()
         self._before = _current.get(), CURRENT_WORK.get()
         self._transaction = own = Transaction(read_only=self._read_only, outer=outer)
         await own.begin()
@@ -389,16 +470,42 @@ class RequestTransaction:
         self._transaction.may_write = may_write
         self._is_repeatable = is_repeatable
         self._request = CURRENT_WORK.get()
-        while isinstance(work := self._request(), Transaction):  # one of middleware, which ends by itself
-            self._request = work._outer_work
+        while isinstance(work := self._request(), Transaction | LazyWork):  # one of middleware ends by itself
+            self._request = work.outer if isinstance(work, LazyWork) else work._outer_work
+
+    @classmethod
+    def for_request(cls, request: Mapping[str, Any]) -> RequestTransaction:
+        """Return the transaction for the ASGI scope of a request, whose method and handler tell whether it writes."""
+        work = CURRENT_WORK.get()
+        is_repeated = request.get(RepeatRequestError.KEY)
+        outside = copy_context()  # in which creating the transaction does not begin another
+        outside.run(CURRENT_WORK.set, work.outer if isinstance(work, LazyWork) else work)
+        if request.get("method") in ("GET", "HEAD", "OPTIONS", "QUERY") and not is_repeated:
+            return outside.run(cls, may_write=False, is_repeatable=RepeatRequestError.KEY in request)
+        return outside.run(cls, may_write=bool(is_repeated) or not getattr(request.get("endpoint"), READS_ONLY, False))
+
+    @property
+    def has_failed(self) -> bool:
+        """Whether it is rolled back because of an error."""
+        return self._transaction.has_failed
+
+    @property
+    def is_in_block(self) -> bool:
+        """Whether the running code is inside of a block that is a part of it."""
+        running = current_transaction()
+        return running is not None and running is not self._transaction and running.whole is self._transaction
 
     def begin(self) -> None:
-        """Let the request use it."""
+        """Let the running code use it, and the tasks that its route has started before."""
+        if isinstance(work := CURRENT_WORK.get(), LazyWork):
+            work.transaction = self
         _current.set(self._transaction)
         CURRENT_WORK.set(lambda: self)
 
     def defer(self, call: Callable[[], object]) -> bool:
         """Make a call when the request has succeeded, unless a savepoint that is open now is rolled back."""
+        if self.has_failed:
+            return True
         request = self._request()
         return request is not None and request.defer(
             call if self._transaction.is_over else self._transaction.checkpoints.guard(call)
@@ -410,6 +517,13 @@ class RequestTransaction:
         Raises:
             RepeatRequestError: when SQLite has refused a write that succeeds if the request begins as a writer.
         """
+        try:
+            await self._end(error)
+        finally:
+            if self.has_failed:  # only other tasks stay a part of it, not exception handlers and committed calls
+                CURRENT_WORK.set(self._request)
+
+    async def _end(self, error: BaseException | None) -> None:
         transaction = self._transaction
         if self._must_repeat() and isinstance(error, Exception | None):
             await transaction.end(error or transaction.conflict)
@@ -503,35 +617,44 @@ def _on_event_loop() -> bool:
     return asyncio._get_running_loop() is not None
 
 
-async def _call(session: AnySession, method: Callable[[], Any]) -> Any:
-    """Call a method of a session. On the event loop, one that blocks runs in a thread."""
-    if isinstance(session, AsyncSession):
-        return await method()
-    return await in_thread(method, copy_context(), "transaction") if _on_event_loop() else method()
-
-
 async def _run(session: AnySession, work: Callable[..., Any], *arguments: object) -> Any:
     """Call a blocking function with a session of either kind, when no other task is using it."""
     if isinstance(session, AsyncSession):
         async with blocking_session(session).turn:
             return await session.run_sync(work, *arguments)
-    return await _call(session, functools.partial(work, session, *arguments))
+
+    def work_in_turn() -> Any:
+        with blocking_session(session).thread_turn:
+            return work(session, *arguments)
+
+    return await in_thread(work_in_turn, copy_context(), "transaction") if _on_event_loop() else work_in_turn()
 
 
 async def _close(session: AnySession) -> None:
     """Close a session. If a task that a failed request has left behind is using it now, wait for the task."""
     until_s = time.monotonic() + CLOSED_WITHIN_S
+    followed = blocking_session(session)
+    followed.is_sealed = True
+    while followed.sending and time.monotonic() < until_s:
+        await _pause()
     while True:
         try:
-            await _call(session, session.close)
+            await _run(session, Session.close)
         except IllegalStateChangeError:
-            if _on_event_loop() and time.monotonic() < until_s:
-                await asyncio.sleep(CLOSE_AGAIN_S)
+            if time.monotonic() < until_s:
+                await _pause()
                 continue
             _logger.exception("a session could not be closed, because other code is using it")
         except Exception as error:  # the connection is lost, so the database has rolled back
             _logger.debug("a session could not be closed: %s", error)
         return
+
+
+async def _pause() -> None:
+    if _on_event_loop():
+        await asyncio.sleep(CLOSE_AGAIN_S)
+    else:
+        time.sleep(CLOSE_AGAIN_S)  # noqa: ASYNC251 - a block in a thread runs its coroutines without a loop
 
 
 def _at_once(work: Coroutine[Any, Any, None]) -> None:

@@ -258,6 +258,9 @@ class WebAutoConfiguration(RequestComponents):
             sessions=sessions,
             readable=None if authenticator else rules,
             audit=Audit(rules, audited.cubes(cube_rules), writes=audited.writes == "all"),
+            create_transaction=next(
+                (context.definitions[name].provides.for_request for name in context.wiring.in_every_unit), None
+            ),
         )
         threads = limit_threads(properties.threads.max, properties.threads.max_queue_capacity, is_unanswered)
         if metrics is not None:

@@ -24,7 +24,9 @@ from typing import TYPE_CHECKING, Any
 
 from fastapi import routing
 
+from app_framework.boot.deferred_calls import CURRENT_WORK
 from app_framework.web.autowired import REQUEST_CONTEXT, HandlerComponents, Resolver
+from app_framework.web.request_scope.route_work import RouteWork
 
 if TYPE_CHECKING:
     from fastapi.dependencies.models import Dependant
@@ -46,6 +48,8 @@ def install() -> None:
     @wraps(solve)
     async def solve_dependencies(**arguments: Any) -> Any:
         request = arguments.get("request")
+        if type(work := CURRENT_WORK.get()) is RouteWork and not work.is_watched:
+            work.watch(arguments["async_exit_stack"])
         plan = _find_plan(request, arguments) if request is not None else None
         if plan is None or request is None:
             return await solve(**arguments)

@@ -16,9 +16,12 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from app_framework.errors import RepeatRequestError
 from app_framework.web.application.sources import layers_of
 from app_framework.web.autowired import REQUEST_CONTEXT
+from app_framework.web.request_scope.route_work import RouteWork
 
 if TYPE_CHECKING:
     from app_framework.web.serving.request_middleware import RequestContext
+
+_LAST_PARTS = ("http.response.body", "http.response.pathsend")
 
 
 def wrap_routers(router: Router) -> None:
@@ -71,7 +74,13 @@ class RouterLayer:
             return
         except RepeatRequestError as error:
             cause = error.__cause__ or error
-        if unchanged is None or context.scoped is None or context.scoped.has_begun or _has_body(scope):
+        if (
+            unchanged is None
+            or context.scoped is None
+            or context.scoped.has_begun
+            or context.status
+            or _has_body(scope)
+        ):
             raise cause
         scope.clear()
         scope.update(unchanged, **{RepeatRequestError.KEY: True})
@@ -82,23 +91,36 @@ class RouterLayer:
         context.scope = scope  # middleware may have copied it
         if scope["headers"] is not context.request_headers:  # middleware may have given the request an id
             context.adopt_id(scope["headers"])
+        # Routes of the node, such as the login, commit what the application's components write also if they refuse.
+        create = context.create_transaction
+        work = None if create is None or context.destination.is_node else RouteWork(context, create)
 
         async def send_or_hold(message: Message) -> None:
+            if work is not None and not work.is_watched and message.get("status", 0) >= 400:
+                work.end(has_failed=True)
             if context.scoped is not None:
                 await context.scoped.send(message, send)
                 return
-            if message["type"] == "http.response.body" and not message.get("more_body"):
+            if message["type"] in _LAST_PARTS and not message.get("more_body"):
                 context.scope = None  # later calls with `@after_commit` have nothing to wait for
             await send(message)
 
         try:
             await self._app(scope, receive, send_or_hold)
         except BaseException as error:
-            if context.scoped is not None:
-                await context.scoped.fail(error)
+            try:
+                if context.scoped is not None:
+                    await context.scoped.fail(error)
+            finally:
+                if work is not None:
+                    work.end(has_failed=True)
             raise
-        if context.scoped is not None:
-            await context.scoped.finish(send)
+        try:
+            if context.scoped is not None:
+                await context.scoped.finish(send)
+        finally:
+            if work is not None:
+                work.end(has_failed=False)
 
 
 def _has_body(scope: Scope) -> bool:

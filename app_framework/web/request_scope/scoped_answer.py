@@ -15,7 +15,9 @@ from starlette.requests import ClientDisconnect
 from starlette.types import Message, Scope, Send
 
 from app_framework.boot import RequestScope
+from app_framework.boot.deferred_calls import CURRENT_WORK
 from app_framework.errors import RolledBackError
+from app_framework.web.request_scope.route_work import RouteWork
 
 DEPENDENCIES = "fastapi_inner_astack"
 """The key of the ASGI scope under which FastAPI keeps the open dependencies. It has no public name for them."""
@@ -55,6 +57,11 @@ class ScopedAnswer:
     def has_begun(self) -> bool:
         """Whether a part of the answer has left its layer."""
         return self._has_begun
+
+    @property
+    def is_open(self) -> bool:
+        """Whether the handler has neither failed nor given all of the answer."""
+        return not (self._has_ended or self._is_complete)
 
     def watch(self, scope: Scope) -> None:
         """Learn of the handler's error before FastAPI converts it to an answer.
@@ -148,7 +155,7 @@ class ScopedAnswer:
             await self._release()
 
     async def _close_dependencies(self) -> None:
-        if not self._closes_dependencies or self._dependencies is None:
+        if self._dependencies is None or not (self._closes_dependencies or self.components._is_in_block()):
             return
         try:
             await self._dependencies.aclose()
@@ -177,6 +184,8 @@ class ScopedAnswer:
         return HTTPException(self._status) if self._dependencies is None and self._status >= 400 else None
 
     async def _end(self, error: BaseException | None) -> None:
+        if type(work := CURRENT_WORK.get()) is RouteWork and work.transaction is None:
+            work.end(has_failed=error is not None)
         self._has_ended, self._failure = True, error
         try:
             await self.components.end(error)

@@ -33,7 +33,7 @@ from app_framework._internal.current_user import CURRENT_USER, NoUser, acting_as
 from app_framework._internal.error_monitors import record_in_span, report_error
 from app_framework._internal.trace import with_traceparent
 from app_framework.boot import ApplicationContext, RequestScope
-from app_framework.boot.deferred_calls import CURRENT_WORK
+from app_framework.boot.deferred_calls import CURRENT_WORK, UnitTransaction
 from app_framework.boot.failure import raised_at
 from app_framework.boot.management.log_context import change_request_id, request_log_context, reset_request_log_context
 from app_framework.errors import FrameworkError, NoSuchNameError, ServiceUnavailableError, UserError
@@ -184,6 +184,8 @@ class MiddlewareSettings:
     application_rules: AccessRules | None = None  # the access rules for requests that the application owns
     application_login: ApplicationLogin | None = None  # admits these requests; None if nobody has to log in
     check_restored: Callable[[str], None] = lambda path: None  # refuses a path while the node restores its data
+    # returns the transaction of a request; None without a relational database
+    create_transaction: Callable[[Scope], UnitTransaction] | None = None
 
     @property
     def access_rules(self) -> AccessRules | None:
@@ -218,6 +220,7 @@ class RequestContext:
         state: that of the node's ASGI application, which a mounted one hides in the scope.
         wrong_password: the failed login of a request that was passed on without a user.
         cors_headers: the headers for pages of other sites, unless middleware of the application adds its own.
+        create_transaction: returns the transaction for a route; None without a relational database.
         request_headers: the headers as they arrived.
         former_id: the id that log lines had before the answer brought one of the application.
         written: facts about a change of data for the audit log, such as the number of rows.
@@ -229,6 +232,7 @@ class RequestContext:
         "_send",
         "_tail",
         "cors_headers",
+        "create_transaction",
         "deadline",
         "decided_for",
         "destination",
@@ -280,6 +284,7 @@ class RequestContext:
         self.state: Any = None
         self.wrong_password: UnauthenticatedError | None = None
         self.cors_headers: Sequence[tuple[bytes, bytes]] = ()
+        self.create_transaction: Callable[[Scope], UnitTransaction] | None = None
         self.scope: Scope | None = None
         self.scoped: ScopedAnswer | None = None
 
@@ -544,6 +549,7 @@ class RequestMiddleware:
     def _begin(self, scope: Scope, headers: dict[bytes, bytes], send: Send) -> RequestContext:
         context = scope[REQUEST_CONTEXT] = RequestContext(_request_id(headers, self._ids), send)
         context.middleware, context.state = self, getattr(scope.get("app"), "state", None)
+        context.create_transaction = self._settings.create_transaction
         return context
 
     def _decide(self, scope: Scope, path: str, headers: dict[bytes, bytes], context: RequestContext) -> None:
