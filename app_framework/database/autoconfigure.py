@@ -100,8 +100,7 @@ class LoadedTables(Lifecycle):
     async def start(self) -> None:
         """Log how the tables were loaded, and wait for the end of the start."""
         core_of(self._database).log_loads()
-        if core_of(self._database).writer.is_provisional:
-            await self.run_when_ready(lambda: self._database.confirm().wait())
+        await self.run_when_ready(self._end_start)
 
     async def run_when_ready(self, work: Callable[[], Awaitable[None]]) -> None:
         """Do something that cannot be undone as the last step of the start, or now if that is over."""
@@ -112,6 +111,12 @@ class LoadedTables(Lifecycle):
 
     async def stop(self) -> None:
         """Do nothing."""
+
+    async def _end_start(self) -> None:
+        core = core_of(self._database)
+        if core.writer.is_provisional:
+            await core.confirm_start().wait()
+        core.begin_compression()
 
 
 class TableFeeds(Lifecycle):

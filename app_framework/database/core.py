@@ -14,12 +14,14 @@ from app_framework._internal.clock import Clock
 from app_framework.database.commits.checkpoints import Checkpoints
 from app_framework.database.commits.commit_listener import CommitNews
 from app_framework.database.commits.commit_queue import CommitQueue, InlineCommitQueue
+from app_framework.database.commits.compression import FIRST_QUERY_S, Compression
 from app_framework.database.commits.history_check import HistoryCheck
 from app_framework.database.commits.integrity import ReferenceCheck, check_rows
 from app_framework.database.commits.key_index import KeyIndexes
 from app_framework.database.commits.request import CommitRequest, RejectsRecorder, check_few_rows
 from app_framework.database.commits.writer import Writer
 from app_framework.database.engine.inline import InlinePool
+from app_framework.database.engine.memory_guard import MemoryGuard
 from app_framework.database.engine.query_pool import PendingResult, QueryPool
 from app_framework.database.engine.scratch import Scratch
 from app_framework.database.engine.stream import RowStream
@@ -80,19 +82,22 @@ class DatabaseCore:
         builder = pool(engine, threads=1, queue_size=BACKGROUND_JOBS_MAX, name="key index")
         self._indexes = KeyIndexes(engine, self.scratch, builder)
         self.sources = SourceStatuses(self.snapshots, clock, self._tell_listeners)
+        self.pool = pool(engine, threads=limits.pool_size, queue_size=limits.queue_size, repeating=True)
+        self._background = pool(engine, threads=1, queue_size=BACKGROUND_JOBS_MAX, name="background", repeating=True)
+        self.compression = Compression(engine, self.pool)
+        self._guard = MemoryGuard(engine, () if pool is InlinePool else (self.pool, self._background))
         self.writer = Writer(
             self.tables,
             references,
             self.snapshots,
             clock,
             self._indexes,
-            Checkpoints(engine, limits.log_bytes_max),
+            Checkpoints(engine, limits.log_bytes_max, self.compression, self._guard),
             followed=FollowedTables(self.sources),
             keep=limits.versions_kept,
             branches_max=limits.branches_max,
             rejects=Rejects(rejects, limits.rejects_bytes_max, limits.rejected_rows_max) if rejects else None,
         )
-        self.pool = pool(engine, threads=limits.pool_size, queue_size=limits.queue_size, repeating=True)
         self.streams: set[RowStream] = set()
         self.commits = (
             InlineCommitQueue(engine, self.writer)
@@ -107,7 +112,6 @@ class DatabaseCore:
         self.file_id = ""  # the id in the inventory of the node, if it is listed there
         self.is_derived = True  # whether sources hold all rows, also those of branches
         self.before_commit: Callable[[], None] | None = None  # called before commits that no source has
-        self._background = pool(engine, threads=1, queue_size=BACKGROUND_JOBS_MAX, name="background", repeating=True)
         self._reports: list[str] = []
         self._files: FileReader | None = None
         self._catalog: Cursor | None = None
@@ -123,6 +127,15 @@ class DatabaseCore:
         self.is_derived = not (start.written or start.branches)
         self.writer.opened_ms = opened_ms
         self.writer.is_provisional = start.is_provisional
+        for table, rows in start.loaded_rows.items():
+            self.compression.count_rows(table, rows)
+
+    def begin_compression(self) -> None:
+        """Compress rows in memory from now on, because the start is over. Inline, nothing runs in the background."""
+        if isinstance(self.commits, CommitQueue):
+            self.compression.begin()
+            if self.compression.is_wanted:
+                self.commits.schedule_upkeep(FIRST_QUERY_S)
 
     def log_loads(self) -> None:
         """Log how the files of the tables were read. If the start fails, only its reason is logged."""
@@ -139,6 +152,7 @@ class DatabaseCore:
             self.widenings = []
 
         self.log_loads()
+        self.begin_compression()
         return self.submit_commit_job(confirm, BACKGROUND_TIMEOUT_S)  # a feed may be committing a large file
 
     def submit_job(self, job: Callable[[Cursor], T], timeout_s: float | None = None) -> PendingResult[T]:
@@ -221,6 +235,10 @@ class DatabaseCore:
         """Put a job into the writer's queue, so that no commit is made while it runs."""
         return self.commits.submit(job, timeout_s or self.limits.commit_timeout_s)
 
+    def submit_checkpoint(self) -> PendingResult[None]:
+        """Make a checkpoint without waiting for a pause. It compresses rows in memory, unless readers prevent it."""
+        return self.submit_commit_job(lambda _: self.writer.make_checkpoint(), BACKGROUND_TIMEOUT_S)
+
     def add_references(self, cursor: Cursor, references: Sequence[str | Reference]) -> None:
         """Check references against all rows, and add them. Call this inside a job of the writer.
 
@@ -259,6 +277,7 @@ class DatabaseCore:
         """Interrupt running queries, finish writing and close the file."""
         self._background.close()
         self.commits.close()
+        self._guard.close()
         self._indexes.close()
         self.writer.feed.close()
         self.pool.close()

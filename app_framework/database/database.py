@@ -144,6 +144,7 @@ class Database:
                     core.snapshots.prepare_ledger = ledger.run
                 if not provisional:
                     core.log_loads()
+                    core.begin_compression()
                 return database
             except BaseException as error:
                 undo_upgrade(engine, clock)

@@ -1,4 +1,4 @@
-"""The schedule of checkpoints. They keep the log short, which a start after a crash replays, and free removed rows."""
+"""The schedule of checkpoints. They keep the log of a file short, free removed rows, and compress rows in memory."""
 
 from __future__ import annotations
 
@@ -7,17 +7,21 @@ from collections.abc import Mapping
 from contextlib import closing
 from typing import TYPE_CHECKING
 
-from app_framework.database.versions.history import Effect, rewrite_rows
+from app_framework.database.commits.compression import PAUSE_S, Compression
+from app_framework.database.engine.memory_guard import MemoryGuard
+from app_framework.database.versions.history import HIDDEN_ROW_BYTES, Effect, rewrite_rows
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor, Engine
 
 TRANSACTIONS_MAX = 1_000
+IDLE_S = 3.0
+"""The time without a job after which the writer is idle."""
 IDLE_TRANSACTIONS_MIN = 100
 IDLE_LOG_BYTES_MIN = 1_000_000
 """A shorter log is replayed at once. Without a minimum, every rare commit would write its row group again."""
 ROWS_MAX = 1_000_000
-"""The number of removed rows after which their memory is freed. In memory, added rows count too, to be compressed."""
+"""The number of removed rows after which their memory is freed."""
 REMOVED_ROW_BYTES = 16_384
 """The most memory that a removed row keeps until the next checkpoint. The engine cannot move it to the disk."""
 HELD_SHARE_MAX = 0.25
@@ -32,10 +36,14 @@ class Checkpoints:
     Args:
         engine: the engine of the database.
         log_bytes_max: the growth of the log after which a checkpoint is due.
+        compression: knows when rows in memory need one.
+        guard: keeps memory free for it.
     """
 
-    def __init__(self, engine: Engine, log_bytes_max: int) -> None:
+    def __init__(self, engine: Engine, log_bytes_max: int, compression: Compression, guard: MemoryGuard) -> None:
         self._engine = engine
+        self._compression = compression
+        self._guard = guard
         self._log_bytes_max = log_bytes_max
         self._log_bytes_left = 0
         self._transactions = 0
@@ -46,38 +54,43 @@ class Checkpoints:
     def count_transaction(self, effects: Mapping[str, Effect]) -> None:
         """Take note of a committed transaction."""
         self._transactions += 1
-        self._rows += sum(each.removed + (each.added if self._engine.is_new else 0) for each in effects.values())
-        self.count_memory(REMOVED_ROW_BYTES * sum(each.removed for each in effects.values()))
+        for table, effect in effects.items():
+            self._rows += effect.removed
+            self._held_bytes += REMOVED_ROW_BYTES * effect.removed
+            self._compression.count_rows(table, effect.added)
 
-    def count_memory(self, held_bytes: int) -> None:
-        """Take note of memory that only a checkpoint frees."""
-        self._held_bytes += held_bytes
+    def count_widened(self, rows: int) -> None:
+        """Take note of rows that have got the hidden columns, whose memory only a checkpoint frees."""
+        self._held_bytes += HIDDEN_ROW_BYTES * rows
+        self._compression.count_widened(rows)
 
     @property
     def is_urgent(self) -> bool:
         """Whether commits may run out of memory without a checkpoint."""
         return self._held_bytes > HELD_SHARE_MAX * self._engine.memory_limit
 
-    def is_due(self, *, is_idle: bool) -> bool:
-        """Return whether a checkpoint should be made. An idle writer makes it earlier."""
-        if self.is_urgent:
+    def is_due(self, cursor: Cursor, idle_s: float) -> bool:
+        """Return whether a checkpoint should be made. A writer that has had no job for some time makes it earlier."""
+        if self._is_needed(is_idle=idle_s >= IDLE_S):
             return True
-        if self._prevented:  # each attempt delays commits, so they become rarer while a long read goes on
-            return is_idle or self._transactions >= min(RETRY_TRANSACTIONS_MIN**self._prevented, TRANSACTIONS_MAX)
-        if self._engine.has_automatic_checkpoints:
-            return False
-        grown = self._engine.log_bytes - self._log_bytes_left
-        if is_idle and (self._transactions >= IDLE_TRANSACTIONS_MIN or grown >= IDLE_LOG_BYTES_MIN):
-            return True
-        return self._transactions >= TRANSACTIONS_MAX or self._rows >= ROWS_MAX or grown >= self._log_bytes_max
+        return not self._prevented and self._compression.is_due(idle_s) and self._guard.has_room(cursor)
+
+    def find_delay_s(self) -> float | None:
+        """Return the time after which a checkpoint may be due without a further commit; None if none will be."""
+        if self._compression.is_wanted and not self._prevented:
+            return PAUSE_S
+        return IDLE_S if self._is_needed(is_idle=True) else None
 
     def make(self) -> None:
         """Make a checkpoint. If readers prevent it, it is repeated soon; if the disk does, after as many changes."""
         self._transactions = self._rows = self._held_bytes = 0
         try:
-            self._prevented = 0 if self._engine.checkpoint() else self._prevented + 1
+            with self._guard.watching():
+                self._prevented = 0 if self._engine.checkpoint() else self._prevented + 1
         finally:
             self._log_bytes_left = self._engine.log_bytes
+        if not self._prevented:
+            self._compression.forget_rows()
 
     def recover_memory(self, cursor: Cursor) -> None:
         """Free the memory and the rows that a transaction still holds after it has run out of memory.
@@ -92,3 +105,15 @@ class Checkpoints:
             with self._engine.checkpointing(), closing(self._engine.cursor()) as own, own.transaction():
                 rewrite_rows(own, deletion["table"])
         self.make()
+
+    def _is_needed(self, *, is_idle: bool) -> bool:
+        if self.is_urgent:
+            return True
+        if self._prevented:  # each attempt delays commits, so they become rarer while a long read goes on
+            return is_idle or self._transactions >= min(RETRY_TRANSACTIONS_MIN**self._prevented, TRANSACTIONS_MAX)
+        if self._engine.has_automatic_checkpoints:
+            return False
+        grown = self._engine.log_bytes - self._log_bytes_left
+        if is_idle and (self._transactions >= IDLE_TRANSACTIONS_MIN or grown >= IDLE_LOG_BYTES_MIN):
+            return True
+        return self._transactions >= TRANSACTIONS_MAX or self._rows >= ROWS_MAX or grown >= self._log_bytes_max

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import math
 import time
 from collections import OrderedDict
 from collections.abc import Callable, Sequence
@@ -27,8 +28,6 @@ _logger = logging.getLogger("app_framework.database.commit_queue")
 
 GROUP_MAX = 64
 """The largest number of commits in one transaction. The first one is acknowledged no earlier than the last."""
-IDLE_S = 3.0
-"""The time without a job after which the writer is idle."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,8 +52,8 @@ class CommitQueue(QueryPool):
         self._writer = writer
         self._timeout_s = timeout_s
         self._waiting: OrderedDict[PendingResult[Any], _Entry] = OrderedDict()
-        self._worked_s = 0.0
         self._idle_timer: DaemonTimer | None = None
+        self._wakes_s = math.inf  # the time of that timer
 
     def submit(self, job: Callable[[Cursor], T], timeout_s: float, *, own_cursor: bool = False) -> PendingResult[T]:
         """Put a job into the queue that shares no transaction."""
@@ -64,6 +63,16 @@ class CommitQueue(QueryPool):
     def submit_commit(self, request: CommitRequest, timeout_s: float) -> PendingResult[Commit]:
         """Put a commit into the queue."""
         return self._enqueue(lambda cursor: self._writer.commit(cursor, [request])[0], timeout_s, request)
+
+    def schedule_upkeep(self, delay_s: float) -> None:
+        """Run the writer's upkeep after some time at the latest."""
+        with self._lock:
+            if self._closed or self._wakes_s <= (wakes_s := time.monotonic() + delay_s):
+                return
+            if self._idle_timer is not None:
+                self._idle_timer.cancel()
+            self._wakes_s, self._idle_timer = wakes_s, DaemonTimer(delay_s, self._wake, "idle writer")
+            self._idle_timer.start()
 
     def close(self) -> None:
         """Stop the jobs, and the wait for an idle moment."""
@@ -84,7 +93,7 @@ class CommitQueue(QueryPool):
 
     def _release(self, pending: PendingResult[Any]) -> None:
         with self._lock:
-            self._pending.discard(pending)
+            super()._release(pending)
             self._waiting.pop(pending, None)
 
     def _run_next(self) -> None:
@@ -99,7 +108,6 @@ class CommitQueue(QueryPool):
                     self._fail(entry, error)
                 else:
                     self._acknowledge(entry, result)
-        self._worked_s = time.monotonic()
         self._maintain()
 
     def _take_group(self) -> list[_Entry]:
@@ -155,20 +163,17 @@ class CommitQueue(QueryPool):
     def _maintain(self) -> None:
         if self._closed:
             return
-        is_idle = time.monotonic() - self._worked_s >= IDLE_S
         try:
-            has_idle_work = self._run_own(lambda cursor: self._writer.maintain(cursor, is_idle=is_idle))
+            delay_s = self._run_own(lambda cursor: self._writer.maintain(cursor, self.idle_s))
         except Exception as error:
             _logger.warning("the upkeep of database %s is postponed: %s", self._engine.path, error)
             return
-        with self._lock:
-            if has_idle_work and self._idle_timer is None:
-                self._idle_timer = DaemonTimer(IDLE_S, self._wake, "idle writer")
-                self._idle_timer.start()
+        if delay_s is not None:
+            self.schedule_upkeep(delay_s)
 
     def _wake(self) -> None:
         with self._lock, suppress(RuntimeError):  # the queue is closed, or the process exits
-            self._idle_timer = None
+            self._wakes_s = math.inf
             self._executor.submit(self._maintain)
 
 
@@ -182,5 +187,5 @@ class InlineCommitQueue(InlinePool):
     def submit_commit(self, request: CommitRequest, timeout_s: float) -> PendingResult[Commit]:
         """Make a commit, followed by the writer's upkeep."""
         done = self.submit(lambda cursor: self._writer.commit(cursor, [request])[0], timeout_s)
-        self.submit(lambda cursor: self._writer.maintain(cursor, is_idle=False), timeout_s)
+        self.submit(lambda cursor: self._writer.maintain(cursor, idle_s=0), timeout_s)
         return done

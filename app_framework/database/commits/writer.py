@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar, cast
 
 from app_framework._internal.clock import Clock
-from app_framework.database.commits.checkpoints import Checkpoints
+from app_framework.database.commits.checkpoints import IDLE_S, Checkpoints
 from app_framework.database.commits.commit_listener import CommitFeed, CommitNews
 from app_framework.database.commits.constraints import Constraints
 from app_framework.database.commits.history_check import is_guaranteed
@@ -34,7 +34,7 @@ from app_framework.database.model.keys import FEW_KEYS, KeyCondition
 from app_framework.database.model.rejected_rows import Rejects
 from app_framework.database.model.schema import Reference, TableSchema
 from app_framework.database.versions.branches import MASTER, Overlay, Trunk, is_branch_name
-from app_framework.database.versions.history import HIDDEN_ROW_BYTES, Effect, compact, tables_with_history
+from app_framework.database.versions.history import Effect, compact, tables_with_history
 from app_framework.database.versions.receipt import Receipts
 from app_framework.database.versions.savepoint import Savepoint
 from app_framework.database.versions.snapshot import Snapshots
@@ -228,7 +228,7 @@ class Writer:
             if news and branch == MASTER:
                 self._advance(ledger, len(news))
             check_wanted()
-            self._checkpoints.count_memory(HIDDEN_ROW_BYTES * transaction.widened)
+            self._checkpoints.count_widened(transaction.widened)
             if branch == MASTER:
                 return commits, TransactionResult(tuple(news), transaction.effects)
             return commits, TransactionResult(tuple(news), of_branch=transaction.effects)
@@ -328,15 +328,24 @@ class Writer:
 
         return self._transact(cursor, forward)
 
-    def maintain(self, cursor: Cursor, *, is_idle: bool) -> bool:
-        """Make a checkpoint and renew indexes if that is due. Return whether work remains for an idle moment."""
+    def maintain(self, cursor: Cursor, idle_s: float) -> float | None:
+        """Make a checkpoint and renew indexes if that is due, after some time without a job.
+
+        Returns:
+            the time after which to call this again; None if no work remains.
+        """
         with self._rowids_lock:
-            if self._checkpoints.is_due(is_idle=is_idle):
+            if self._checkpoints.is_due(cursor, idle_s):
                 if self._indexes.is_building and not self._checkpoints.is_urgent:  # commits would wait for both
-                    return True
-                self._checkpoints.make()
+                    return self._checkpoints.find_delay_s() or IDLE_S
+                self.make_checkpoint()
             is_building = cursor.is_clean and self._indexes.maintain(cursor)  # a failed checkpoint ends all sessions
-            return is_building or self._checkpoints.is_due(is_idle=True)
+            return self._checkpoints.find_delay_s() or (IDLE_S if is_building else None)
+
+    def make_checkpoint(self) -> None:
+        """Make a checkpoint, between transactions."""
+        self._snapshots.prepare_ledger()  # a query that had to create the ledger would wait for the checkpoint
+        self._checkpoints.make()
 
     @contextmanager
     def checkpointing(self) -> Iterator[None]:

@@ -82,6 +82,7 @@ class Engine:
         when_lost: called with the reason if the file cannot be opened again.
         checkpointing: a context entered around each statement that may be a checkpoint, which changes rowids.
         has_automatic_checkpoints: whether DuckDB also makes checkpoints by itself, within commits.
+        own_memory_limit: the part of `memory_limit` that no engine `beside` this one has taken.
         damage: the damage that a statement has found in the file; None without any.
     """
 
@@ -112,6 +113,7 @@ class Engine:
         }
         self._threads = config["threads"] = threads or processors()
         self._memory_limit = memory_limit or data_memory_bytes()
+        self.own_memory_limit = self._memory_limit
         config["memory_limit"] = f"{self._memory_limit}B"
         if path == MEMORY:
             config["temp_directory"] = _spill_directory()
@@ -185,7 +187,8 @@ class Engine:
     def beside(self, share: int) -> Engine:
         """Return an engine in memory that takes a part of this one's memory, so that both stay within the limit."""
         limit = self._memory_limit // share
-        self._config["memory_limit"] = f"{self._memory_limit - limit}B"
+        self.own_memory_limit = self._memory_limit - limit
+        self._config["memory_limit"] = f"{self.own_memory_limit}B"
         with _translated(self.path):
             self._root.execute(f"SET GLOBAL memory_limit = '{self._config['memory_limit']}'")
         return Engine(MEMORY, threads=self._threads, memory_limit=limit)

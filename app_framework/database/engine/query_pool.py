@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 import threading
 import time
 from collections.abc import Callable
@@ -52,6 +53,7 @@ class QueryPool:
         self._lock = threading.Lock()
         self._pending: set[PendingResult[Any]] = set()
         self._closed = False
+        self._worked_s = -math.inf  # the end of the last job
 
     def submit(self, job: Callable[[Cursor], T], timeout_s: float, *, own_cursor: bool = False) -> PendingResult[T]:
         """Put a job into the queue. Its time begins now.
@@ -69,7 +71,7 @@ class QueryPool:
             self._admit(pending)
             # Inside the lock, because a pool that is closed in the meantime would raise an error of the executor.
             pending.future = self._executor.submit(self._work, pending, job, own_cursor)
-        pending.future.add_done_callback(lambda _: self._pending.discard(pending))
+        pending.future.add_done_callback(lambda _: self._release(pending))
         return pending
 
     def limit_s(self, timeout_s: float) -> float:
@@ -80,6 +82,18 @@ class QueryPool:
     def load(self) -> int:
         """The number of jobs that are running or waiting."""
         return len(self._pending)
+
+    @property
+    def idle_s(self) -> float:
+        """The time since the end of the last job; 0 while there is one."""
+        return 0.0 if self._pending else time.monotonic() - self._worked_s
+
+    def suspend_running(self, until: threading.Event) -> None:
+        """Interrupt the running jobs, so that they free their memory. They begin again after an event."""
+        with self._lock:
+            several = tuple(self._pending)
+        for pending in several:
+            pending.suspend(until)
 
     def close(self) -> None:
         """Stop running jobs, drop waiting ones, and end the threads."""
@@ -98,13 +112,22 @@ class QueryPool:
             raise self._overloaded(self.capacity)
         self._pending.add(pending)
 
+    def _release(self, pending: PendingResult[Any]) -> None:
+        self._worked_s = time.monotonic()
+        self._pending.discard(pending)
+
     def _work(self, pending: PendingResult[T], job: Callable[[Cursor], T], own_cursor: bool) -> T:
-        try:
-            return self._work_once(pending, job, own_cursor)
-        except EngineLostError:
-            if not self._repeating:
-                raise
-        return self._work_once(pending, job, own_cursor)
+        may_repeat = self._repeating
+        while True:
+            try:
+                return self._work_once(pending, job, own_cursor)
+            except EngineLostError:
+                if not may_repeat:
+                    raise
+                may_repeat = False
+            except Exception:
+                if not pending.await_resumption():
+                    raise
 
     def _work_once(self, pending: PendingResult[T], job: Callable[[Cursor], T], own_cursor: bool) -> T:
         cursor = self._engine.cursor() if own_cursor else self._cursor()
@@ -155,6 +178,7 @@ class PendingResult(Generic[T]):
         self._lock = threading.Lock()
         self._running: Cursor | None = None
         self._again: DaemonTimer | None = None
+        self._resumed: threading.Event | None = None
         self._stopped = False
 
     def result(self) -> T:
@@ -198,6 +222,21 @@ class PendingResult(Generic[T]):
             self._running = None
             if self._again is not None:
                 self._again.cancel()
+
+    def suspend(self, until: threading.Event) -> None:
+        """Interrupt the job if it runs. If that ends it, it is repeated after an event."""
+        with self._lock:
+            if self._running is not None:
+                self._resumed = until
+                self._running.interrupt()
+
+    def await_resumption(self) -> bool:
+        """Wait until a suspended job may be repeated, or is no longer wanted. Return False if it was not suspended."""
+        with self._lock:
+            resumed, self._resumed = self._resumed, None
+        while resumed is not None and self._is_wanted and not resumed.wait(INTERRUPT_AGAIN_S):
+            pass
+        return resumed is not None
 
     def stop(self) -> None:
         """Interrupt the job, or prevent its start. Waiting threads and tasks receive an error."""

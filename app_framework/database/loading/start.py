@@ -36,6 +36,7 @@ class Start:
     widenings: list[Widening]
     reports: list[str]
     is_provisional: bool  # whether it has made changes that wait for a confirmation
+    loaded_rows: Mapping[str, int]  # by table, the rows that it has loaded into memory
 
 
 def start_tables(
@@ -85,7 +86,15 @@ def start_tables(
                 Savepoint(cursor).release()
     reports += loader.reports
     return Start(
-        loaded, checked, versions, loader.branches(), *stored, loader.widenings, reports, has_changes and provisional
+        loaded,
+        checked,
+        versions,
+        loader.branches(),
+        *stored,
+        loader.widenings,
+        reports,
+        has_changes and provisional,
+        loader.loaded_rows,
     )
 
 

@@ -100,6 +100,7 @@ class TableLoader:
         self.widenings: list[Widening] = []
         self.empty: set[str] = set()
         self.reports: list[str] = []
+        self.loaded_rows: dict[str, int] = {}  # by table, in a new database
         self._engine = engine
         self._cursor = cursor
         self._fresh = fresh
@@ -450,7 +451,9 @@ class TableLoader:
         self._reloaded.add(table.name)
         self.changed |= table.name not in self._present
         if self._fresh:  # in memory, hidden columns would take 16 bytes for each row of a table that may never change
-            return self._cursor.count(f"CREATE OR REPLACE TABLE {quote(table.name)} AS FROM {rows}")
+            create = f"CREATE OR REPLACE TABLE {quote(table.name)} AS FROM {rows}"
+            self.loaded_rows[table.name] = self._cursor.count(create)
+            return self.loaded_rows[table.name]
         if table.name not in self._present:
             self._receipts.forget(table.name)
             return load_rows(self._cursor, table.name, rows)

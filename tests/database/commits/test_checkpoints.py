@@ -10,7 +10,7 @@ import pytest
 
 from app_framework._internal.files.disk import size_of
 from app_framework.database import Database, DatabaseLimits, Insert
-from app_framework.database.commits import checkpoints, commit_queue
+from app_framework.database.commits import checkpoints
 from tests.database.commits.keyed_rows import KEYED
 
 
@@ -23,7 +23,7 @@ def test_a_checkpoint_follows_a_number_of_transactions(tmp_path: Path, monkeypat
 
 
 def test_an_idle_writer_makes_a_checkpoint(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(commit_queue, "IDLE_S", 0.1)
+    monkeypatch.setattr(checkpoints, "IDLE_S", 0.1)
     with Database.open(tmp_path / "a.duckdb", tables=[KEYED]) as database:
         database.commit([Insert("keyed", [{"id": 1, "x": "x" * 1_000_000}])])
         deadline_s = time.monotonic() + 30
@@ -47,7 +47,7 @@ def test_a_log_is_replayed_only_once(tmp_path: Path) -> None:
 def test_a_checkpoint_that_a_reader_prevented_is_repeated(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_idle: bool
 ) -> None:
-    monkeypatch.setattr(commit_queue, "IDLE_S", 0.1 if is_idle else 600)
+    monkeypatch.setattr(checkpoints, "IDLE_S", 0.1 if is_idle else 600)
     log, limits = tmp_path / "a.duckdb.wal", DatabaseLimits(log_bytes_max=100_000)
     with Database.open(tmp_path / "a.duckdb", tables=[KEYED], limits=limits) as database:
 

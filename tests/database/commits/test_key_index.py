@@ -158,10 +158,7 @@ def test_rows_are_found_after_a_checkpoint_has_moved_them(tmp_path: Path, cause:
                 database.commit(
                     [Insert("sales", other.sql("SELECT -1 - range AS k0 FROM range(1000000)").to_arrow_table())]
                 )
-            if is_file:
-                database.commit([Delete("sales", Condition("k0 < 0"))])
-            else:
-                deleted -= 1_000_000
+            database.commit([Delete("sales", Condition("k0 < 0"))])
         else:
             database.query(cause)
         assert database.query(where) != before

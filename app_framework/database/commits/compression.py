@@ -1,0 +1,83 @@
+"""The compression of rows in memory. Texts then take a tenth of the space, and a third of the time of a scan.
+
+DuckDB compresses them only in an explicit checkpoint, which takes about as long as loading them did. It cannot be
+limited to some rows, or stopped. Queries go on during it, but a commit waits for its end. So it begins in a pause.
+"""
+
+from __future__ import annotations
+
+import math
+import time
+from collections import Counter
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from app_framework.database.engine.duckdb import Engine
+    from app_framework.database.engine.query_pool import QueryPool
+
+UNCOMPRESSED_ROWS_MAX = 100_000
+"""The number of rows from which a checkpoint is worthwhile."""
+MEMORY_BYTES_MIN = 128_000_000
+"""A lower memory limit is filled faster than `MemoryGuard` can react."""
+FIRST_QUERY_S = 1.0
+"""The time after the start that is left to the first query."""
+PAUSE_S = 0.25
+"""The time without queries and commits that counts as a pause."""
+QUERIES_WAIT_S = 5.0
+COMMITS_WAIT_S = 60.0
+"""The longest waits for a pause of each. Queries only share the processors with a checkpoint."""
+
+
+class Compression:
+    """Counts the rows in memory that are not compressed yet, and chooses the moment for their checkpoint.
+
+    Args:
+        engine: the engine of the database. With a file, it compresses large commits while it writes them.
+        queries: the pool of queries.
+    """
+
+    def __init__(self, engine: Engine, queries: QueryPool) -> None:
+        self._engine = engine
+        self._queries = queries
+        self._rows = Counter[str]()  # by table
+        self._widened = 0  # the rows whose hidden columns are not compressed
+        self._begins_s = math.inf
+        self._wanted_s = math.inf  # the time since which there are enough rows
+
+    def is_compressed(self, table: str) -> bool:
+        """Return whether all but a few rows of a table are compressed. Any thread may call this."""
+        return self._rows[table] < UNCOMPRESSED_ROWS_MAX
+
+    def begin(self) -> None:
+        """Allow checkpoints, because the start is over."""
+        self._begins_s = min(self._begins_s, time.monotonic() + FIRST_QUERY_S)
+
+    def count_rows(self, table: str, added: int) -> None:
+        """Take note of new rows."""
+        if self._engine.is_new:
+            self._rows[table] += added
+
+    def count_widened(self, rows: int) -> None:
+        """Take note of rows that have got the hidden columns."""
+        if self._engine.is_new:
+            self._widened += rows
+
+    def forget_rows(self) -> None:
+        """Take note of a checkpoint."""
+        self._rows, self._widened, self._wanted_s = Counter(), 0, math.inf
+
+    @property
+    def is_wanted(self) -> bool:
+        """Whether rows wait for a pause."""
+        is_allowed = self._begins_s < math.inf and self._engine.memory_limit >= MEMORY_BYTES_MIN
+        return is_allowed and sum(self._rows.copy().values()) + self._widened >= UNCOMPRESSED_ROWS_MAX
+
+    def is_due(self, writer_idle_s: float) -> bool:
+        """Return whether the checkpoint should begin, now that the writer has had no job for some time."""
+        if not self.is_wanted or (now_s := time.monotonic()) < self._begins_s:
+            return False
+        self._wanted_s = min(self._wanted_s, now_s)
+        waited_s = now_s - self._wanted_s
+        if writer_idle_s < PAUSE_S and waited_s < COMMITS_WAIT_S:
+            return False
+        return self._queries.idle_s >= PAUSE_S or waited_s >= QUERIES_WAIT_S
