@@ -11,6 +11,7 @@ from app_framework._internal.lazy_exports import lazy_exports
 
 with lazy_exports(globals()):
     from app_framework.testing.application.client import AsyncClient as AsyncClient, Client as Client
+    from app_framework.testing.application.clock import FrozenClock as FrozenClock
     from app_framework.testing.application.message_tester import MessageTester as MessageTester
     from app_framework.testing.application.runner import ContextRunner as ContextRunner
     from app_framework.testing.application.sql import (
