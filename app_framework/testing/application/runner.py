@@ -33,6 +33,7 @@ from app_framework._internal.system.event_loops import run_in_new_loop
 from app_framework.boot import Application, ApplicationContext, FailureReport, RunOptions
 from app_framework.boot.starters import discover_starters
 from app_framework.errors import did_you_mean, near_matches
+from app_framework.testing.application.project_files import ProjectFiles
 
 T = TypeVar("T")
 
@@ -67,6 +68,8 @@ class ContextRunner:
         """Return a runner for a real application: its sources, the installed starters, and the files of ``af run``.
 
         These are `application.yml` and `config/` in the current folder, and those next to the application's module.
+        Each start gets a new data folder, and copies of the database files that they name. Files that the test names
+        itself are used where they are.
         """
         return cls(sources=application.sources)._with(
             name=application.name,
@@ -95,8 +98,14 @@ class ContextRunner:
         return self._with(inline=text)
 
     def directory(self, path: Path) -> ContextRunner:
-        """Read the `application.yml` of a folder."""
-        return self._with(directory=path, data_dir=None)
+        """Read the `application.yml` of a folder, and use the data in it.
+
+        After `of`, the current folder and one with the application's module are the project, whose data stay untouched.
+        """
+        folder, packaged = path.resolve(), self._launch.packaged
+        has_module = packaged is not None and packaged.resolve().is_relative_to(folder)
+        is_project = has_module or (folder == Path.cwd() and self._launch.data_dir == _NOWHERE)
+        return self._with(directory=path, data_dir=_NOWHERE if is_project else None)
 
     def properties(self, properties: Mapping[str, object]) -> ContextRunner:
         """Set properties with the highest precedence."""
@@ -221,12 +230,30 @@ class ContextRunner:
 
 def _context(options: RunOptions) -> ApplicationContext:
     """Return an application. If the test has not given it a folder for its data, it stores them in a new one."""
-    if _NOWHERE not in (options.directory, options.data_dir):
+    if options.packaged is None and _NOWHERE not in (options.directory, options.data_dir):
         return _TestContext(options)
     folder = Path(tempfile.mkdtemp(prefix="app-framework-test-"))
-    needs_both = options.directory == _NOWHERE
-    context = _TestContext(replace(options, directory=folder) if needs_both else replace(options, data_dir=folder))
+    try:
+        if options.directory == _NOWHERE:
+            context = _TestContext(replace(options, directory=folder))
+        else:
+            context = _create_project_context(options, folder)
+    except BaseException:
+        shutil.rmtree(folder, ignore_errors=True)
+        raise
     weakref.finalize(context, shutil.rmtree, folder, ignore_errors=True)
+    return context
+
+
+def _create_project_context(options: RunOptions, folder: Path) -> ApplicationContext:
+    """Return a real application that changes nothing of its project."""
+    own = options.directory
+    if options.data_dir == _NOWHERE:
+        (own := folder / "data").mkdir()
+        options = replace(options, data_dir=own)
+    context = _TestContext(options)
+    if redirected := ProjectFiles(folder / "copies").redirect(context, options, own):
+        return _TestContext(replace(options, properties={**options.properties, **redirected}))
     return context
 
 

@@ -51,6 +51,7 @@ class RealCluster(ApplicationCluster):
         urls = {name: f"http://127.0.0.1:{port}" for name, port in ports.items()}
         peers = urls | {name: f"http://127.0.0.1:{port}" for name, port in second.items()}
         self.processes = {name: RealProcess(folder / name, {}) for name in settings.names}
+        settings.copy_project_files(folder / "project.copies", {name: folder / name / "data" for name in ports})
         for name, port in ports.items():
             properties = settings.properties_of(name, folder / name / "data", peers)
             properties |= {"server.port": port, "messaging.type": "nats"}

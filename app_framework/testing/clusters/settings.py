@@ -9,10 +9,11 @@ from pathlib import Path
 from typing import Any
 
 from app_framework._internal.installation import install_command
-from app_framework.boot import Application, Environment, RunOptions
+from app_framework.boot import Application, ApplicationContext, Environment, RunOptions
 from app_framework.boot.graph.scanning import import_scanned
 from app_framework.boot.starters import discover_starters
 from app_framework.errors import UserError
+from app_framework.testing.application.project_files import ProjectFiles, copy_database
 
 NODES_MAX = len(string.ascii_lowercase)
 _NAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\Z", re.IGNORECASE)
@@ -73,6 +74,24 @@ class ClusterSettings:
                 f"Install it with: {install_command(f'app-framework-starter-{missing[0]}')}"
             )
         self._configured = {name: self._read(name) for name in self.names}
+        self._redirected: dict[str, dict[str, object]] = {name: {} for name in self.names}
+
+    def copy_project_files(self, folder: Path, disks: Mapping[str, Path]) -> None:
+        """Give the nodes copies of the files that the project names, so that the test does not change these.
+
+        Args:
+            folder: the folder for the copies that all nodes share, such as that of an SQLite database.
+            disks: the first data folder of each node, which gets its analytic database.
+        """
+        files = ProjectFiles(folder)
+        for name, disk in disks.items():
+            options = self.options_of(name, {**self._properties[name], "cluster.node.name": name, "app.data-dir": disk})
+            if not options.sources and not any(each.root.origin.path for each in self._configured[name].sources):
+                continue  # nothing but the test configures it
+            self._redirected[name] = files.redirect(ApplicationContext(options), options, disk)
+            if (database := self._redirected[name].get("database.path")) and (copy := Path(str(database))).exists():
+                disk.mkdir(parents=True, exist_ok=True)
+                copy_database(copy, disk / copy.name)
 
     def has(self, name: str, key: str) -> bool:
         """Return whether the application or the test configures a setting or a section for a node."""
@@ -90,6 +109,7 @@ class ClusterSettings:
         voters = [each for each in self.names if self._configured[each].get("cluster.node.type", "voter") == "voter"]
         properties: dict[str, object] = {
             **self._properties[name],
+            **self._redirected[name],
             "app.data-dir": str(folder),
             "cluster.enabled": True,
             "cluster.node.name": name,
@@ -102,7 +122,8 @@ class ClusterSettings:
         properties |= {f"{each}.enabled": False for each in ("server.ssl", "cluster.ssl") if configured.contains(each)}
         addresses = ("cluster.address", "cluster.advertise", "management.server.address")
         properties |= {each: None for each in addresses if configured.contains(each)}
-        if (path := str(configured.get("database.path", ":memory:"))) != ":memory:":  # each machine has its own disk
+        path = str(self._redirected[name].get("database.path") or configured.get("database.path", ":memory:"))
+        if path != ":memory:":  # each machine has its own disk
             properties["database.path"] = str(folder / Path(path).name)
         if "sql-endpoint" in self._ids:
             properties["sql-endpoint.enabled"] = False  # its port is for tools, and nodes would compete for it

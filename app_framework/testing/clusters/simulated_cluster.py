@@ -69,12 +69,14 @@ class SimulatedCluster(ApplicationCluster):
         with ExitStack() as exits:
             self.folder = Path(tempfile.mkdtemp(prefix="app-framework-cluster-")).resolve()
             exits.callback(shutil.rmtree, self.folder, ignore_errors=True)
+            disks = {name: self.folder / f"{name}-0" for name in settings.names}
+            settings.copy_project_files(self.folder / "project.copies", disks)
             self.timeline = ClusterTimeline(loop.time, f"{self.folder}/")
             logging.root.addHandler(self.timeline)
             exits.callback(logging.root.removeHandler, self.timeline)
             self.machine = machine = SimulatedMachine(exits, loop, seed, self.code, self._note_outside)
             machine.connections.watch_drivers(exits, has_sql=any(settings.has(each, "sql") for each in settings.names))
-            self.processes = {name: SimulatedProcess(self, name) for name in settings.names}
+            self.processes = {name: SimulatedProcess(self, name, disk) for name, disk in disks.items()}
             self.urls = {name: each.url for name, each in self.processes.items()}
             hosts = {each.host: each for each in self.processes.values()}
             transport = _Transport(SimulatedHttp(exits, machine, network, self.timeline, hosts))

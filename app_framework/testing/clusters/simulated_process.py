@@ -59,15 +59,15 @@ class SimulatedProcess:
 
     Attributes:
         lives: all runs, the newest last. Those that were killed keep their files open until the end of the test.
-        disk: the folder with the present files of the node; None before its first start.
+        disk: the folder with the present files of the node; None after it was wiped.
     """
 
-    def __init__(self, cluster: SimulatedCluster, name: str) -> None:
+    def __init__(self, cluster: SimulatedCluster, name: str, disk: Path) -> None:
         self.name = name
         self.host = f"{name.lower()}.localhost"
         self.url = f"http://{self.host}:{PORT}"
         self.lives: list[Life] = []
-        self.disk: Path | None = None
+        self.disk: Path | None = disk
         self.alive = False
         self._cluster = cluster
         self._loop = cluster.machine.loop

@@ -18,7 +18,7 @@ from app_framework import Application, Autowired
 from app_framework.sql.database import read_address
 from app_framework.testing import DistributionTestHelper, fresh_database, postgres
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("sql_starter")]
 
 COUNT = text("UPDATE counter SET n = n + 1 RETURNING n")
 router = APIRouter()
@@ -39,17 +39,6 @@ async def count_later(session: Autowired[AsyncSession], hold_s: float = 0.05) ->
 
 
 app = Application("counter", sources=[router])
-
-
-@pytest.fixture(autouse=True)
-def _sql_starter(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Announce the starter `sql`, which the development environment does not install."""
-    (folder := tmp_path / "site" / "counter-1.dist-info").mkdir(parents=True)
-    (folder / "METADATA").write_text("Name: counter\nVersion: 1\n")
-    (folder / "entry_points.txt").write_text(
-        "[app_framework.auto_configuration]\nsql = app_framework.sql.autoconfigure:SqlAutoConfiguration\n"
-    )
-    monkeypatch.syspath_prepend(folder.parent)
 
 
 def create_counter(address: str) -> dict[str, str]:
