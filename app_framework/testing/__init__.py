@@ -27,13 +27,7 @@ with lazy_exports(globals()):
         RowsResult as RowsResult,
     )
     from app_framework.testing.cubes.verification import WrongAnswerError as WrongAnswerError, verify as verify
-    from app_framework.testing.distribution_helper import (
-        DistributionTestHelper as DistributionTestHelper,
-        JoinRefusedError as JoinRefusedError,
-        NotOnRealNodesError as NotOnRealNodesError,
-        UnknownNodeError as UnknownNodeError,
-        UnsettledError as UnsettledError,
-    )
+    from app_framework.testing.distribution_helper import DistributionTestHelper as DistributionTestHelper
     from app_framework.testing.golden import GoldenFiles as GoldenFiles, GoldenMismatchError as GoldenMismatchError
     from app_framework.testing.nodes.distribution_nodes import (
         Asked as Asked,
@@ -41,5 +35,11 @@ with lazy_exports(globals()):
         Plan as Plan,
         QueryNode as QueryNode,
         RunningQuestion as RunningQuestion,
+    )
+    from app_framework.testing.nodes.errors import (
+        JoinRefusedError as JoinRefusedError,
+        NotOnRealNodesError as NotOnRealNodesError,
+        UnknownNodeError as UnknownNodeError,
+        UnsettledError as UnsettledError,
     )
     from app_framework.testing.nodes.simulated_node import NodeIsDownError as NodeIsDownError

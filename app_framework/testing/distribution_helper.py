@@ -15,28 +15,20 @@ def test_world_equals_its_parts(distribution: DistributionTestHelper):
 
 The same seed leads to the same messages in the same order. The clock skips all waiting.
 
-Errors before an assertion:
-
-FrameworkError
-├── JoinRefusedError      a query node refuses a data node
-├── NotOnRealNodesError   the method works only with simulated nodes
-└── UnsettledError        the nodes do not discover each other in time
-UserError
-└── NoSuchNameError
-    └── UnknownNodeError  there is no node of that name
+The helper has the clock and the network. It leaves applications to `ApplicationCluster`, and cubes to `CubeNodes`.
 """
 
 from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Callable, Collection, Coroutine, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Collection, Coroutine, Mapping, Sequence
 from datetime import timedelta
 from pathlib import Path
 from random import Random
-from typing import TYPE_CHECKING, Any, Self, TypeAlias, TypeVar, cast
+from typing import TYPE_CHECKING, Any, NoReturn, Self, TypeVar, cast
 
+from app_framework.boot import Application
 from app_framework.boot.config.properties import parse_duration
 from app_framework.cluster.state.links import DISTRUST_S
 from app_framework.cluster.store.sqlite import LocalConsensusStore
@@ -45,20 +37,20 @@ from app_framework.database.model.changes import Change, Commit, Insert
 from app_framework.database.model.schema import Reference
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.limits import DistributionLimits
-from app_framework.distribution.protocol.subjects import SubjectNames, token
-from app_framework.errors import FrameworkError, NoSuchNameError, near_matches
+from app_framework.errors import did_you_mean, near_matches
 from app_framework.messaging.memory import MemoryNetwork
 from app_framework.testing.cubes.rows import Rows, row_list
+from app_framework.testing.nodes.cube_nodes import CubeNodes
+from app_framework.testing.nodes.distribution_oracle import Oracles
+from app_framework.testing.nodes.errors import UnknownNodeError, UnsettledError
 from app_framework.testing.nodes.network_faults import NamedNode, NetworkFaults
-from app_framework.testing.nodes.simulated_node import NodeProcess, SimulatedNode
+from app_framework.testing.nodes.simulated_node import NodeProcess
 from app_framework.testing.simulation.event_loop import ProcessLoop
 from app_framework.testing.virtual_time import LoopClock
 
 if TYPE_CHECKING:  # methods import what cubes need, because that takes longer than the start of a cluster
-    from app_framework.boot import Application
     from app_framework.database.database import Database
-    from app_framework.distribution.definition import OnIncomplete, QueryCubeDefinition, Replication
-    from app_framework.distribution.discovery.description import DataNode as KnownDataCube
+    from app_framework.distribution.definition import OnIncomplete, Replication
     from app_framework.distribution.serving.masks import MaskReport
     from app_framework.olap.cube import Cube
     from app_framework.olap.model.definition import CubeDefinition
@@ -67,13 +59,15 @@ if TYPE_CHECKING:  # methods import what cubes need, because that takes longer t
     from app_framework.testing.clusters.settings import ClusterSettings
     from app_framework.testing.clusters.simulated_cluster import SimulatedCluster
     from app_framework.testing.cubes.cube_tester import CubeTester
-    from app_framework.testing.nodes.distribution_nodes import Asked, DataNode, DataNodeSetting, QueryNode
+    from app_framework.testing.nodes.distribution_nodes import Asked, DataNode, QueryNode
 
 T = TypeVar("T")
-Node: TypeAlias = "DataNode | QueryNode"
-CLUSTER = "Cluster"
 SETTLE_TIMEOUT_S = 60.0
 SETTLE_STEP_S = 0.05
+_WAYS = (
+    "Run your application with `distribution.cluster(app, nodes=3, profiles=[…])`, whose `nodes` may also map each "
+    "name to its own properties. Create a single cube with `distribution.data_node(name, rows)` or `query_node`"
+)
 Duration = float | str | timedelta
 """Seconds, or a text such as ``2m``."""
 
@@ -117,13 +111,8 @@ class DistributionTestHelper(NetworkFaults):
         self._loop = ProcessLoop()
         self.clock = LoopClock(self._loop)
         super().__init__(MemoryNetwork(seed=seed))
-        self._processes: dict[str, NodeProcess] = {}
-        self._data: dict[str, DataNode] = {}
-        self._queries: dict[str, QueryNode] = {}
-        self._columns: dict[str, dict[str, dict[str, str]]] = {}
-        self._oracles: dict[object, tuple[CubeTester, int]] = {}
-        self._closing: list[CubeTester | Database] = []
-        self._last_before_query: dict[str, object] = {}
+        self._cubes = CubeNodes(self, self._loop, self._engines)
+        self._oracles = Oracles(self._engines)
 
     # -- nodes -------------------------------------------------------------------------------------------------------
 
@@ -161,7 +150,6 @@ class DistributionTestHelper(NetworkFaults):
         if taken := [name for name in settings.names if name in self._processes]:
             raise ValueError(f"there is a node {taken[0]!r} already; give the nodes of the cluster other names")
         cluster = self._cluster = self._new_cluster(settings)
-        self._processes.update(cluster.processes)
         cluster.start(settings.names)
         self.settle()
         return tuple(cluster.nodes.values())
@@ -177,7 +165,7 @@ class DistributionTestHelper(NetworkFaults):
         rows: Mapping[str, Rows] | None = None,
         *,
         cube: str = "",
-        application: str = "app",
+        application: str = "",
         yaml: str | Path | None = None,
         base: str = "",
         dimensions: Mapping[str, object] | None = None,
@@ -190,7 +178,7 @@ class DistributionTestHelper(NetworkFaults):
         concealed_measures: Sequence[str] = (),
         concealed_branches: Sequence[str] = (),
         priority: int | None = None,
-        cluster: str = CLUSTER,
+        cluster: str = "",
         start: bool = True,
         check: bool = True,
         local_tables: Sequence[str] = (),
@@ -202,8 +190,9 @@ class DistributionTestHelper(NetworkFaults):
             rows: the rows by table. `CubeTester.of` creates a cube from them and describes the parameters that both
                 have.
             cube: the name of the cube.
-            application: the application that the cube belongs to.
-            yaml: a model to use instead of rows: a folder with an `application.yml`, or its text.
+            application: the application that the cube belongs to; by default that of the YAML, or ``app``.
+            yaml: a folder with an `application.yml`, or its text, which declares the tables, the cube and the data
+                cube. Other arguments replace the values of its section ``distribution``, and add to its lists.
             base: the table whose rows the cube counts.
             dimensions: further dimensions.
             measures: further measures.
@@ -225,59 +214,57 @@ class DistributionTestHelper(NetworkFaults):
             ModelError: if the model has mistakes.
             JoinRefusedError: if a query node refuses the node.
         """
-        from app_framework.distribution.model.model_publisher import Concealment
-        from app_framework.testing.cubes.cube_tester import database_of, definition_of
-        from app_framework.testing.nodes.distribution_nodes import DataNodeSetting
+        from app_framework.distribution.definition import DataCubeDefinition
 
-        if name in self._data:
+        self._check_new_name(name, rows)
+        if name in self._cubes.data:
             raise ValueError(f"there is a data node {name!r} already; `restart` it, or give this one another name")
-        if yaml is not None:
-            database, definition = self._of_yaml(yaml, cube)
+        concealed = (concealed_hierarchies, concealed_measures, concealed_branches)
+        given = DataCubeDefinition(cube, application, cluster, "", *concealed, priority, local_tables=local_tables)
+        if yaml is None:
+            tables = {"columns": columns, "keys": keys, "references": references}
+            model = {"auto": derive, "dimensions": dimensions or {}, "measures": measures or {}}
+            node = self._cubes.add_from_rows(name, given, rows or {}, base, tables, model)
+        elif any((base, dimensions, measures, columns, keys, references)):
+            raise ValueError("with `yaml`, write base, dimensions, measures, columns, keys and references there")
         else:
-            known = self._columns.setdefault(application, {})
-            with self._engines.used():
-                database = database_of(
-                    rows or {}, columns=columns, keys=keys, references=references, known=known, clock=self.clock
-                )
-            for table in database.tables.values():
-                types = known.setdefault(table.name, {})
-                for column in table.columns.values():
-                    types.setdefault(column.name, column.type.sql)
-            base = base or (cube if cube in (rows or {}) else next(iter(rows or {"": ()})))
-            definition = definition_of(cube or base, base, dimensions, measures, derive=derive)
-        self._closing.append(database)
-        concealed = Concealment(concealed_hierarchies, concealed_measures, concealed_branches)
-        model = {"auto": derive, "dimensions": dimensions or {}, "measures": measures or {}}
-        setting = DataNodeSetting(definition, application, cluster, concealed, priority, model, local_tables)
-        node = self._data[name] = self._new_data_node(name, database, setting)
+            node = self._cubes.add_from_yaml(name, given, rows or {}, yaml)
+        self._join_faults(name)
         if start:
-            self._start(node)
-            self._settled([node] if check else ())
+            self._cubes.start(node)
+            self.settle()
+            self._cubes.check_admitted([node] if check else ())
         return node
 
     def query_node(
         self,
         name: str,
-        applications: Mapping[str, Sequence[str]],
+        applications: Mapping[str, Sequence[str]] | None = None,
         *,
         cube: str = "",
-        data_overlap: bool = False,
-        replication: Replication = "on-slicer",
+        yaml: str | Path | None = None,
+        data_overlap: bool | None = None,
+        replication: Replication | None = None,
         measures: Mapping[str, object] | None = None,
-        cluster: str = CLUSTER,
+        cluster: str | None = None,
         start: bool = True,
         check: bool = True,
         required_nodes: Mapping[str, Sequence[str]] | None = None,
         dimensions: Mapping[str, object] | None = None,
-        on_incomplete: OnIncomplete = "mark",
+        on_incomplete: OnIncomplete | None = None,
     ) -> QueryNode:
         """Return a node that queries all data nodes of some applications, after it has admitted all that it can reach.
+
+        If the YAML of this node or of an earlier one declares the query cube, the other arguments only change it.
+        Their defaults are those of ``distribution.query-cubes``.
 
         Args:
             name: the name of the node. With the name of a data node, that node has both cubes, and the query cube
                 has its lookups, its Python measures and its tables.
             applications: the distributing levels of each application.
-            cube: the name of the cube, by default that of the node. Several nodes may have the same query cube.
+            cube: the name of the cube, by default that of the node, or without `applications` of the only declared
+                one. Several nodes may have the same query cube.
+            yaml: a folder with an `application.yml`, or its text.
             data_overlap: whether several data nodes may have the same member of a distributing level.
             replication: the members at which the values of an application repeat in a hierarchy that it does not have.
             measures: formulas over the measures of the applications.
@@ -291,23 +278,24 @@ class DistributionTestHelper(NetworkFaults):
         Raises:
             JoinRefusedError: if the node refuses a data node.
         """
-        from app_framework.distribution.definition import QueryCubeDefinition
-
-        setting = QueryCubeDefinition(
-            cube or name,
-            applications,
-            data_overlap,
-            replication,
-            measures or {},
-            cluster=cluster,
-            required_nodes=required_nodes or {},
-            dimensions=dimensions or {},
-            on_incomplete=on_incomplete,
-        )
-        node = self._queries[name] = self._new_query_node(name, setting)
+        self._check_new_name(name, applications)
+        arguments = {
+            "applications": applications,
+            "data_overlap": data_overlap,
+            "replication": replication,
+            "measures": measures,
+            "cluster": cluster,
+            "required_nodes": required_nodes,
+            "dimensions": dimensions,
+            "on_incomplete": on_incomplete,
+        }
+        given = {key: value for key, value in arguments.items() if value is not None}
+        node = self._cubes.add_query_node(name, cube, yaml, given)
+        self._join_faults(name)
         if start:
-            self._start(node)
-            self._settled(self._data.values() if check else ())
+            self._cubes.start(node)
+            self.settle()
+            self._cubes.check_admitted([*self._cubes.data.values()] if check else ())
         return node
 
     def kill(self, node: NamedNode | str | None) -> None:
@@ -317,7 +305,7 @@ class DistributionTestHelper(NetworkFaults):
         self._processes[name].kill()
         self._held.discard(name)
         self._join_faults(name)  # the links to nodes that are still held
-        for each in self._of(name):
+        for each in self._cubes.find_all(name):
             each.lose()
         self.run_ready()
 
@@ -332,9 +320,10 @@ class DistributionTestHelper(NetworkFaults):
         self._note_fault(f"restart {name}")
         if self._cluster is not None and name in self._cluster.nodes:
             self._cluster.start([name])
-        for each in self._of(name):
-            self._start(each)
-        self._settled([self._data[name]] if check and name in self._data else ())
+        self._cubes.start(*self._cubes.find_all(name))
+        self.settle()
+        if check and name in self._cubes.data:
+            self._cubes.check_admitted([self._cubes.data[name]])
 
     def stop(self, *nodes: NamedNode | str) -> None:
         """Stop nodes of the cluster normally and at the same time, by default all, and wait until they have ended."""
@@ -447,52 +436,40 @@ class DistributionTestHelper(NetworkFaults):
         """Delete the rows of a data node's table that match all filters. `commit` describes the parameters."""
         from app_framework.olap.execution.deletion import delete_where
 
-        tables = self._data[self._known(node)].database.tables
+        tables = self._data_node(node).database.tables
         return self._commit(node, delete_where(tables[table], where or {}), branch, wait=wait)
 
     def mask(self, node: DataNode | str, level: str, members: Sequence[object]) -> MaskReport:
         """Hide members of a data node from query nodes."""
-        return self._data[self._known(node)].mask(level, members)
+        return self._data_node(node).mask(level, members)
 
     def unmask(self, node: DataNode | str, level: str, members: Sequence[object]) -> MaskReport:
         """Make masked members of a data node visible to query nodes again."""
-        return self._data[self._known(node)].unmask(level, members)
+        return self._data_node(node).unmask(level, members)
 
     # -- results of all nodes ----------------------------------------------------------------------------------------
 
     def oracle(self, application: str = "", *, branch: str = MASTER) -> CubeTester:
-        """Return one cube over all rows of the running data nodes of an application.
+        """Return one cube over all rows that the running nodes of an application have.
 
         The same object is returned until something changes. It does not contain later changes.
 
         Args:
-            application: the name of the application; optional if there is only one.
+            application: the application of the data cubes; optional if there is only one. For a `cluster`, it may
+                also be a cube that is no data cube, such as one over a placed table.
             branch: the branch to read. Nodes without this branch contribute master.
         """
-        from app_framework.testing.nodes.distribution_oracle import parts_of, state_of, union_of
-
-        nodes = parts_of(self._data.values(), application)
-        settings = [query.setting for query in self._queries.values() if query.setting.data_overlap]
-        overlapping = {level for each in settings for level in each.applications.get(nodes[0].application, ())}
-        state = state_of(nodes, branch), frozenset(overlapping)
-        before = self._oracles.get(state)
-        if before is not None and not before[0].closed and before[0].version == before[1]:
-            return before[0]
-        with self._engines.used():
-            oracle = union_of(nodes, overlapping, branch)
-        self._closing.append(oracle)
-        self._oracles[state] = oracle, oracle.version
-        return oracle
+        of_cubes = any(application in ("", node.application) for node in self._cubes.data.values())
+        nodes = self._cubes if of_cubes or self._cluster is None else self._cluster
+        return self._oracles.open(nodes.read_rows(application, branch))
 
     def transcript(self) -> str:
         """Return the recorded messages of the network as text, oldest first."""
-        from app_framework.testing.nodes.distribution_nodes import transcript_text
-
-        return transcript_text(self.network.transcript, dict(self._words()))
+        return self._cubes.write_transcript()
 
     def report(self) -> str:
         """Return information that helps to understand a failed test."""
-        lines = [f"seed {self.seed}, at {self.now:g} s", *(repr(node) for node in self._nodes)]
+        lines = [f"seed {self.seed}, at {self.now:g} s", *(repr(node) for node in self._cubes)]
         return "\n".join([*lines, self.transcript() if self._cluster is None else self._cluster.report()])
 
     @property
@@ -507,19 +484,11 @@ class DistributionTestHelper(NetworkFaults):
 
     def asked(self, node: QueryNode) -> Asked:
         """Return the network traffic of the last query to a query node."""
-        from app_framework.testing.nodes.distribution_nodes import Asked, since
-
-        places = SubjectNames(node.setting.cluster)
-        subjects = {
-            places.of_data(data.name, data.cube_name, endpoint): data.name
-            for data in self._data.values()
-            for endpoint in ("partial", "rows")
-        }
-        return Asked.of(since(self.network, self._last_before_query.get(node.name)), node.name, subjects)
+        return self._cubes.count_traffic(node)
 
     def note_question(self, node: QueryNode) -> None:
         """Record the start of a query."""
-        self._last_before_query[node.name] = next(reversed(self.network._transcript), None)
+        self._cubes.note_query(node)
 
     @property
     def tasks(self) -> int:
@@ -528,7 +497,7 @@ class DistributionTestHelper(NetworkFaults):
 
     def refusal(self, node: DataNode) -> str | None:
         """Return why a query node refused a data node, or None."""
-        return next(refusals(self._queries.values(), node), None)
+        return self._cubes.find_refusal(node)
 
     # -- time --------------------------------------------------------------------------------------------------------
 
@@ -611,13 +580,8 @@ class DistributionTestHelper(NetworkFaults):
         """Stop all nodes and release all resources."""
         if self._cluster is not None:
             self._cluster.close()
-        for process in self._processes.values():
-            if process.alive:
-                process.kill()
-        for node in self._nodes:
-            node.lose()
-        for each in reversed(self._closing):
-            each.close()
+        self._cubes.close()
+        self._oracles.close()
         self.store.close_now()
         self._loop.close()
         self._engines.close()
@@ -653,7 +617,7 @@ class DistributionTestHelper(NetworkFaults):
             self._simulated_cluster("advance").machine.wait(asyncio.sleep(seconds))
 
     def _unsettled(self) -> list[str]:
-        waiting = list(unknown_facts(self._queries.values(), self._data.values(), self._are_connected))
+        waiting = list(self._cubes.unsettled())
         if self._cluster is not None and not any(any(rule.values()) for rule in self._rules.values()):
             waiting += self._cluster.unsettled()
         return waiting
@@ -662,32 +626,21 @@ class DistributionTestHelper(NetworkFaults):
         if self._cluster is not None:
             self._cluster.note(text)
 
-    def _new_data_node(self, name: str, database: Database, setting: DataNodeSetting) -> DataNode:
-        from app_framework.testing.nodes.distribution_nodes import DataNode
-
-        return DataNode(self, self._process(name), database, setting)
-
-    def _new_query_node(self, name: str, setting: QueryCubeDefinition) -> QueryNode:
-        from app_framework.testing.nodes.distribution_nodes import QueryNode
-
-        return QueryNode(self, self._process(name), setting)
-
-    def _process(self, name: str) -> SimulatedNode:
-        process = self._processes.get(name)
+    def _check_new_name(self, name: object, content: object) -> None:
+        """Refuse a name for a data node or query node, or an application in place of its name or its content."""
+        if any(isinstance(each, Application) for each in (name, content)):
+            raise TypeError(f"data nodes and query nodes are made of rows or YAML, not of an application. {_WAYS}")
         if self._cluster is not None and name in self._cluster.nodes:
             raise ValueError(f"the cluster has a node {name!r} already; give this one another name")
-        if not isinstance(process, SimulatedNode):
-            process = SimulatedNode(name, self._loop, self.network, self.store, self._engines)
-            self._processes[name] = process
-            self._join_faults(name)
-        return process
 
-    def _are_connected(self, a: Node, b: Node) -> bool:
-        return self.network.reaches(a.name, b.name) and self.network.reaches(b.name, a.name)
+    def _data_node(self, node: DataNode | str) -> DataNode:
+        if (name := self._known(node)) not in self._cubes.data:
+            raise ValueError(f"{name!r} is no result of `data_node`; write to a node of `cluster` with its `client`")
+        return self._cubes.data[name]
 
     @property
-    def _nodes(self) -> tuple[Node, ...]:
-        return (*self._data.values(), *self._queries.values())
+    def _processes(self) -> Mapping[str, NodeProcess]:
+        return {**self._cubes.processes, **(self._cluster.processes if self._cluster else {})}
 
     def _names(self) -> tuple[str, ...]:
         return tuple(self._processes)
@@ -700,42 +653,11 @@ class DistributionTestHelper(NetworkFaults):
             raise UnknownNodeError(name, near_matches(name, self._processes))
         return name
 
-    def _of(self, name: str) -> Iterator[Node]:
-        """Yield the cubes of a node, its data cube first."""
-        for nodes in (self._data, self._queries):
-            if name in nodes:
-                yield nodes[name]
-
-    def _start(self, node: Node) -> None:
-        process = self._processes[node.name]
-        if not process.alive:
-            process.start()
-        node.open()
-
-    def _settled(self, checked: Iterable[DataNode]) -> None:
-        self.settle()
-        for node in checked:
-            if (reason := self.refusal(node)) is not None:
-                raise JoinRefusedError(node.name, reason)
-
     def _commit(self, node: DataNode | str, change: Change, branch: str, *, wait: bool) -> Commit:
-        done = self._data[self._known(node)].apply(change, branch)
+        done = self._data_node(node).apply(change, branch)
         if wait:
             self.settle()
         return done
-
-    def _of_yaml(self, yaml: str | Path, cube: str) -> tuple[Database, CubeDefinition]:
-        from app_framework.testing.cubes.cube_tester import chosen, open_inline
-        from app_framework.testing.cubes.yaml_models import read_yaml
-
-        model = read_yaml(yaml)
-        return open_inline(model.tables, model.references, self.clock), chosen(model.cubes, cube)
-
-    def _words(self) -> Iterator[tuple[str, str]]:
-        for data in self._data.values():
-            yield token(data.name, data.cube_name), f"{data.name}/{data.cube_name}"
-        clusters = {node.setting.cluster for node in self._nodes}
-        yield from ((token(cluster), cluster) for cluster in sorted(clusters))
 
     def __enter__(self) -> Self:
         return self
@@ -743,10 +665,21 @@ class DistributionTestHelper(NetworkFaults):
     def __exit__(self, *_: object) -> None:
         self.close()
 
+    if not TYPE_CHECKING:  # type checkers would accept every name
+
+        def __getattr__(self, name: str) -> NoReturn:
+            near = near_matches(name, [each for each in dir(type(self)) if not each.startswith("_")])
+            hints = [did_you_mean(near), _WAYS if any(word in name for word in ("node", "app", "cluster")) else ""]
+            raise AttributeError(". ".join(filter(None, [f"the test helper has no member {name!r}", *hints])))
+
     def __repr__(self) -> str:
-        return (
-            f"<DistributionTestHelper seed {self.seed}, {len(self._data)} data nodes, {len(self._queries)} query nodes>"
-        )
+        data, queries = len(self._cubes.data), len(self._cubes.queries)
+        return f"<DistributionTestHelper seed {self.seed}, {data} data nodes, {queries} query nodes>"
+
+
+def find_cluster(helper: DistributionTestHelper) -> ApplicationCluster | None:
+    """Return the cluster of a test, for the plugin. As a method, it would be promised to users."""
+    return helper._cluster
 
 
 def _signed_seconds_of(time: Duration) -> float:
@@ -761,80 +694,3 @@ def _seconds_of(time: Duration) -> float:
     if seconds < 0 and not isinstance(time, int | float):  # a computed rest may be a little below zero
         raise ValueError(f"{time!r} is negative, and time does not go back")
     return seconds
-
-
-def unknown_facts(
-    queries: Iterable[QueryNode], data: Iterable[DataNode], are_connected: Callable[[QueryNode, DataNode], bool]
-) -> Iterator[str]:
-    """Yield a sentence for each fact that a query node does not know yet and can still learn."""
-    listed = tuple(data)
-    for query in queries:
-        if not query.alive or query.state != "started":
-            continue
-        known = {(each.node, each.cube): each for each in query.known}
-        for node in listed:
-            if _belongs_to(query, node) and are_connected(query, node):
-                yield from _unknown_facts(query, node, known.get((node.name, node.cube_name)))
-
-
-def refusals(queries: Iterable[QueryNode], node: DataNode) -> Iterator[str]:
-    """Yield the reasons why query nodes refuse a data node."""
-    for query in queries:
-        if query.alive:
-            for known in query.known:
-                if (known.node, known.cube) == (node.name, node.cube_name) and known.refused:
-                    yield known.refused
-
-
-def _belongs_to(query: QueryNode, node: DataNode) -> bool:
-    return (
-        node.alive and node.setting.cluster == query.setting.cluster and node.application in query.setting.applications
-    )
-
-
-def _unknown_facts(query: QueryNode, node: DataNode, known: KnownDataCube | None) -> Iterator[str]:
-    if node.state == "stopped":
-        if known is not None and (known.required or known.state == "active"):
-            yield f"{query.name} counts on {node.name}, which stopped"
-    elif known is None:
-        yield f"{query.name} has not discovered {node.name}"
-    elif known.state != "refused" and (known.state != "active" or (known.version or 0) < node.version):
-        yield f"{query.name} sees {node.name} {known.state} at version {known.version} of {node.version}"
-
-
-@dataclass(eq=False)
-class JoinRefusedError(FrameworkError):
-    """Raised when a query node refuses a data node."""
-
-    node: str  # the data node
-    reason: str  # the reason from the query node
-
-    def __str__(self) -> str:
-        return f"data node {self.node!r} was refused: {self.reason} If the test expects that, pass `check=False`."
-
-
-@dataclass(eq=False)
-class NotOnRealNodesError(FrameworkError):
-    """Raised when a test with real processes uses a method that only simulated nodes have."""
-
-    what: str  # the method or feature
-
-    def __str__(self) -> str:
-        return f"Real nodes do not support {self.what}. Remove the marker to test in memory."
-
-
-class UnknownNodeError(NoSuchNameError):
-    """Raised when there is no node with this name."""
-
-    kind = "node"
-
-
-@dataclass(eq=False)
-class UnsettledError(FrameworkError):
-    """Raised when the nodes do not discover each other in time."""
-
-    waiting: Sequence[str]  # the missing discoveries, as sentences
-    report: str  # the seed and the transcript of the network
-
-    def __str__(self) -> str:
-        return "\n".join(["the nodes do not settle:", *self.waiting, self.report])

@@ -123,7 +123,7 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
         # A test may define another fixture with this name.
         module = sys.modules.get("app_framework.testing.distribution_helper")
         if module is not None and isinstance(helper, module.DistributionTestHelper):
-            title = "distributed cubes" if helper._cluster is None else "cluster"
+            title = "distributed cubes" if module.find_cluster(helper) is None else "cluster"
             report.sections.append((title, helper.report()))
     return report
 
@@ -159,7 +159,7 @@ def distribution(
 
     With the marker ``distribution("nats")`` the nodes are real processes.
     """
-    from app_framework.testing.distribution_helper import DistributionTestHelper
+    from app_framework.testing.distribution_helper import DistributionTestHelper, find_cluster
 
     marker = request.node.get_closest_marker("distribution")
     if marker is not None and "nats" in marker.args:
@@ -173,8 +173,8 @@ def distribution(
     with DistributionTestHelper(seed=_distribution_seed, engines=_spare_engines, faults=faults) as helper:
         request.node.stash[HELPER] = helper
         yield helper
-        if helper._cluster is not None and FAULTS not in request.node.stash:
-            for sentence in helper._simulated_cluster("warnings").caveats():
+        if (cluster := find_cluster(helper)) is not None and FAULTS not in request.node.stash:
+            for sentence in cluster.caveats():
                 _show_warning(request.node, sentence)
 
 

@@ -5,17 +5,17 @@ from __future__ import annotations
 import os
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 import pytest
 from _pytest.runner import runtestprotocol
 
 from app_framework._internal.system.terminal import join_command
 from app_framework.testing.clusters.shrinking import shrink
+from app_framework.testing.distribution_helper import DistributionTestHelper, find_cluster
 
 if TYPE_CHECKING:
     from app_framework.testing.clusters.simulated_cluster import SimulatedCluster
-    from app_framework.testing.distribution_helper import DistributionTestHelper
 
 _SHRUNK = pytest.StashKey[set[str]]()
 """The test functions of which one failure was shrunk. Other seeds mostly show the same mistake."""
@@ -39,8 +39,8 @@ class _TestRun:
 
     @property
     def cluster(self) -> SimulatedCluster | None:
-        is_there = self.helper is not None and self.helper._cluster is not None
-        return self.helper._simulated_cluster("chaos") if self.helper is not None and is_there else None
+        # Only simulated helpers are recorded.
+        return cast("SimulatedCluster | None", self.helper and find_cluster(self.helper))
 
     def fails_like(self, other: _TestRun) -> bool:
         """Return whether both runs have failed in the same line."""

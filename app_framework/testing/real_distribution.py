@@ -9,58 +9,30 @@ available.
 
 from __future__ import annotations
 
-import threading
 import time
-from collections.abc import Callable, Collection, Mapping, Sequence
-from datetime import date, datetime
-from decimal import Decimal
+from collections.abc import Collection
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NoReturn, cast
-from urllib.parse import quote, urlencode
+from typing import TYPE_CHECKING, NoReturn
 
-from app_framework.database.database import Database
-from app_framework.database.model.changes import Change, Commit, Insert
-from app_framework.database.versions.branches import MASTER
-from app_framework.database.versions.version import Branch
-from app_framework.distribution.discovery.description import DataNode as KnownDataCube
-from app_framework.distribution.serving.masks import MaskReport
-from app_framework.olap.cellset import CellColumn, CellSet
-from app_framework.olap.execution.drillthrough import Drillthrough
-from app_framework.olap.query import CubeQuery
-from app_framework.testing.cubes.results import CubeResult, RowsResult
-from app_framework.testing.cubes.rows import Rows, row_list
-from app_framework.testing.distribution_helper import CLUSTER, DistributionTestHelper, Node, NotOnRealNodesError
-from app_framework.testing.nodes.distribution_nodes import (
-    DataNode,
-    DataNodeSetting,
-    QueryNode,
-    RunningQuestion,
-)
-from app_framework.testing.nodes.distribution_oracle import rows_of
+from app_framework.testing.distribution_helper import DistributionTestHelper
+from app_framework.testing.nodes.errors import NotOnRealNodesError
 from app_framework.testing.nodes.network_faults import NamedNode
+from app_framework.testing.nodes.real_nodes import RealCubeNodes
 from app_framework.testing.nodes.real_process import RealProcess
 
 if TYPE_CHECKING:
-    from app_framework.distribution.definition import QueryCubeDefinition
-    from app_framework.olap.model.definition import CubeDefinition
     from app_framework.testing.clusters.cluster import ApplicationCluster
     from app_framework.testing.clusters.settings import ClusterSettings
 
-FOUNDER = "founder"
-"""The node that creates the cluster and is its only voter. Decisions remain possible when any other node dies."""
-
 
 class RealDistribution(DistributionTestHelper):
-    """Creates nodes as real processes, each in a folder of its own.
-
-    The rows of a data node are also in a database of the test, from which `oracle` reads them.
-    """
+    """Creates nodes as real processes, each in a folder of its own."""
 
     def __init__(self, folder: Path) -> None:
         super().__init__()
         self._folder = folder
         self._begun_s = time.monotonic()
-        self._founder = RealProcess(folder / FOUNDER, _document(FOUNDER, "voter", ()))
+        self._cubes = RealCubeNodes(self, self._loop, self._engines, folder)
 
     # -- faults ------------------------------------------------------------------------------------------------------
 
@@ -113,11 +85,6 @@ class RealDistribution(DistributionTestHelper):
         """Refuse, because the network is not recorded."""
         raise NotOnRealNodesError("a transcript of messages")
 
-    def close(self) -> None:
-        """Stop all nodes."""
-        super().close()
-        self._founder.kill()
-
     # -- internal ----------------------------------------------------------------------------------------------------
 
     def _new_cluster(self, settings: ClusterSettings) -> ApplicationCluster:
@@ -128,350 +95,10 @@ class RealDistribution(DistributionTestHelper):
     def _simulated_cluster(self, what: str) -> NoReturn:
         raise NotOnRealNodesError(f"`{what}`")
 
-    def _new_data_node(self, name: str, database: Database, setting: DataNodeSetting) -> RealDataNode:
-        process = self._configured(name)
-        tables = {
-            table.name: {
-                "columns": {column.name: column.type.sql for column in table.columns.values()},
-                "key": list(table.key),
-            }
-            for table in database.tables.values()
-        }
-        cube = {
-            "application": setting.application,
-            "cluster": setting.cluster,
-            "concealed-hierarchies": list(setting.concealed.hierarchies),
-            "local-tables": list(setting.local_tables),
-            "concealed-measures": list(setting.concealed.measures),
-            "concealed-branches": list(setting.concealed.branches),
-            **({} if setting.priority is None else {"priority": setting.priority}),
-        }
-        definition, references = setting.definition, [str(each) for each in database.references]
-        process.configure(
-            database={"path": "data.duckdb", "tables": tables, "references": references},
-            schemas={"Schema": {"base": definition.base, "cubes": {definition.name: setting.model}}},
-            distribution={"data-cubes": {definition.name: cube}},
-        )
-        return RealDataNode(self, name, process, database, setting)
-
-    def _new_query_node(self, name: str, setting: QueryCubeDefinition) -> RealQueryNode:
-        process = self._configured(name)
-        applications = {
-            each: {"distributing-levels": list(levels), "required-nodes": list(setting.required_nodes.get(each, ()))}
-            for each, levels in setting.applications.items()
-        }
-        cube = {
-            "applications": applications,
-            "cluster": setting.cluster,
-            "data-overlap": setting.data_overlap,
-            "replication": setting.replication,
-            "measures": setting.measures,
-            "on-incomplete": setting.on_incomplete,
-        }
-        process.configure(distribution={"query-cubes": {setting.name: cube}})
-        return RealQueryNode(self, name, process, setting)
-
-    def _configured(self, name: str) -> RealProcess:
-        """Return the process of a node, which is stopped because its configuration will change."""
-        if not self._founder.alive:
-            self._founder.start()
-        if name not in self._processes:
-            self._processes[name] = RealProcess(self._folder / name, _document(name, "watcher", [self._founder.url]))
-        process = self._real(name)
-        process.kill()
-        return process
-
     def _real(self, node: NamedNode | str) -> RealProcess:
         process = self._processes[self._known(node)]
         assert isinstance(process, RealProcess)
         return process
 
-    def _are_connected(self, a: Node, b: Node) -> bool:
-        return not (self._real(a).paused or self._real(b).paused)
-
-    def _of_yaml(self, yaml: str | Path, cube: str) -> tuple[Database, CubeDefinition]:
-        raise NotOnRealNodesError("data nodes from YAML")
-
     def __repr__(self) -> str:
         return f"<RealDistribution {', '.join(self._processes)}>"
-
-
-def _document(name: str, kind: str, peers: Sequence[str]) -> dict[str, dict[str, object]]:
-    return {
-        "app": {"name": name},
-        "server": {"port": 0, "access-log": False},
-        "messaging": {"type": "nats"},
-        "cluster": {"id": CLUSTER, "node": {"name": name, "type": kind}, "peers": list(peers)},
-    }
-
-
-class RealNode:
-    """Base class of nodes in real processes. It must precede the simulated node, whose methods it replaces."""
-
-    def __init__(self, helper: RealDistribution, name: str, process: RealProcess, cube_name: str) -> None:
-        self.name = name
-        self.process = process
-        self._helper: DistributionTestHelper = helper
-        self._path = f"/cubes/{quote(cube_name, safe='')}"
-
-    @property
-    def alive(self) -> bool:
-        """True if the process runs."""
-        return self.process.alive
-
-    @property
-    def distributed(self) -> NoReturn:
-        """Refuse, because the object is in another process."""
-        raise NotOnRealNodesError("access to the cube object")
-
-    @property
-    def cube(self) -> NoReturn:
-        """Refuse, because the object is in another process."""
-        raise NotOnRealNodesError("access to the cube object")
-
-    @property
-    def state(self) -> str:
-        """The state of the cube in distributed cubes."""
-        return str(self._read_state()["state"])
-
-    def open(self) -> None:
-        """Do nothing, because the process opens its cubes itself."""
-
-    def lose(self) -> None:
-        """Do nothing, because the cubes end with their process."""
-
-    def ask(self, query: CubeQuery) -> CubeResult:
-        """Return the answer to a query."""
-        return CubeResult(cell_set(self.call("query", query.to_dict())))
-
-    def _explain(self, query: CubeQuery) -> dict[str, object]:
-        found: dict[str, object] = self.call("explain", query.to_dict())
-        return found
-
-    def _drill_through(self, request: Drillthrough) -> RowsResult:
-        answer = self.call("drillthrough", request.to_dict())
-        names = tuple(str(column["name"]) for column in answer["columns"])
-        rows, missing = [tuple(row) for row in answer["rows"]], tuple(answer.get("missing", ()))
-        return RowsResult(names, rows, answer["count"], answer["versions"], missing)
-
-    def members(
-        self, level: str, *, prefix: str | None = None, limit: int = 100, branch: str = MASTER
-    ) -> tuple[object, ...]:
-        """Return the members of a level in their order."""
-        wanted = {"level": level, "limit": limit, "branch": branch, **({} if prefix is None else {"prefix": prefix})}
-        return tuple(self.process.call("GET", f"{self._path}/members?{urlencode(wanted)}")["members"])
-
-    def discovery(self) -> dict[str, object]:
-        """Return the description of the cube."""
-        found: dict[str, object] = self.process.call("GET", self._path)
-        return found
-
-    def start_distribution(self) -> None:
-        """Start the cube again, and wait until the other nodes know it."""
-        self.call("distribution/start")
-        self._helper.settle()
-
-    def stop_distribution(self) -> None:
-        """Stop the cube, and wait until the other nodes know it."""
-        self.call("distribution/stop")
-        self._helper.settle()
-
-    def call(self, endpoint: str, body: object = None) -> Any:
-        """Call an endpoint of the cube."""
-        return self.process.call("POST", f"{self._path}/{endpoint}", body)
-
-    def _read_state(self) -> Mapping[str, Any]:
-        found: Mapping[str, Any] = self.process.call("GET", f"{self._path}/distribution")
-        return found
-
-
-class RealDataNode(RealNode, DataNode):
-    """A real process with rows and a data cube."""
-
-    def __init__(
-        self, helper: RealDistribution, name: str, process: RealProcess, database: Database, setting: DataNodeSetting
-    ) -> None:
-        RealNode.__init__(self, helper, name, process, setting.definition.name)
-        self.database = database
-        self.setting = setting
-        self._version = 0
-        self._masks: dict[str, tuple[object, ...]] = {}
-
-    @property
-    def version(self) -> int:
-        """The newest data version that the test created."""
-        return self._version
-
-    @property
-    def masks(self) -> Mapping[str, tuple[object, ...]]:
-        """The members that the test masked, by level."""
-        return self._masks
-
-    def open(self) -> None:
-        """Insert the rows of the test at the first start."""
-        if not self._version:
-            for table in self.database.tables:
-                if rows := list(rows_of(self.database, table, MASTER)):
-                    self._insert(table, rows, MASTER)
-
-    def apply(self, change: Change, branch: str) -> Commit:
-        """Insert rows into the process, and into the database of the test."""
-        if not isinstance(change, Insert):
-            raise NotOnRealNodesError("deleting rows")
-        done = self._insert(change.table, row_list(cast("Rows", change.rows)), branch)
-        self.database.commit([change], branch=branch)
-        return done
-
-    def _insert(self, table: str, rows: Sequence[Mapping[str, object]], branch: str) -> Commit:
-        path = f"/database/tables/{quote(table, safe='')}/rows?{urlencode({'branch': branch})}"
-        done = self.process.call("POST", path, rows)
-        self._version = int(done["version"])
-        return Commit(self._version, (int(done["rows"]),))
-
-    def roll_over(self, level: str, *, mask: Sequence[object] = (), unmask: Sequence[object] = ()) -> MaskReport:
-        """Mask some members and unmask others in one step."""
-        found = self.call("distribution/roll-over", {"level": level, "mask": list(mask), "unmask": list(unmask)})
-        kept = [member for member in (*self._masks.get(level, ()), *mask) if member not in unmask]
-        self._masks[level] = tuple(kept)
-        return MaskReport(
-            found["version"], tuple(found["acknowledged"]), found["failures"], (*found.get("differing", ()),)
-        )
-
-    def create_branch(self, name: str, base: int | None = None, *, follow: bool = False) -> Branch:
-        """Create a branch of the newest version, and wait until the other nodes know it."""
-        if base is not None:
-            raise NotOnRealNodesError("a branch of an older version")
-        self.process.call("POST", "/database/branches", {"name": name, **({"follow": True} if follow else {})})
-        made = self.database.create_branch(name, follow=follow).result()
-        self._helper.settle()
-        return made
-
-    def delete_branch(self, name: str) -> Branch:
-        """Delete a branch, and wait until the other nodes know it."""
-        self.process.call("DELETE", f"/database/branches/{quote(name, safe='')}")
-        deleted = self.database.delete_branch(name).result()
-        self._helper.settle()
-        return deleted
-
-    def __repr__(self) -> str:
-        return f"<RealDataNode {self.process!r}>"
-
-
-class RealQueryNode(RealNode, QueryNode):
-    """A real process with a query cube."""
-
-    def __init__(self, helper: RealDistribution, name: str, process: RealProcess, setting: QueryCubeDefinition) -> None:
-        RealNode.__init__(self, helper, name, process, setting.name)
-        self.setting = setting
-
-    @property
-    def known(self) -> Sequence[KnownDataCube]:
-        """The state of each data cube, as this node knows it."""
-        return [KnownDataCube(**each) for each in self._read_state()["data_cubes"]]
-
-    @property
-    def asked(self) -> NoReturn:
-        """Refuse, because the network is not recorded."""
-        raise NotOnRealNodesError("recording the traffic of a query")
-
-    def insert(self, table: str, rows: Rows, *, node: DataNode | str | None = None, branch: str = MASTER) -> NoReturn:
-        """Refuse, because the test could not keep its copy of each node's rows. Nodes of `cluster` accept writes."""
-        raise NotOnRealNodesError("writing through a query node")
-
-    add = insert
-
-    def delete(
-        self,
-        table: str,
-        where: Mapping[str, object] | None = None,
-        *,
-        node: DataNode | str | None = None,
-        branch: str = MASTER,
-    ) -> NoReturn:
-        """Refuse, like `add`."""
-        raise NotOnRealNodesError("writing through a query node")
-
-    def _begin(self, query: CubeQuery) -> RunningQuestion:
-        """Start a query in a thread. It has been sent, or is already answered, when this method returns."""
-        return AskedInThread(self, query)
-
-    def __repr__(self) -> str:
-        return f"<RealQueryNode {self.process!r}>"
-
-
-class AskedInThread(RunningQuestion):
-    """A query to a real process."""
-
-    def __init__(self, node: RealQueryNode, query: CubeQuery) -> None:
-        self._answer: CubeResult | None = None
-        self._failed: Exception | None = None
-        self._thread = threading.Thread(target=self._run_query, args=(node, query), daemon=True)
-        self._thread.start()
-        self._thread.join(0.5)  # long enough for the query to arrive; a later arrival does no harm
-
-    @property
-    def done(self) -> bool:
-        """True if the query is answered or refused."""
-        return not self._thread.is_alive()
-
-    def result(self) -> CubeResult:
-        """Wait for the answer and return it."""
-        self._thread.join()
-        if self._failed is not None:
-            raise self._failed
-        assert self._answer is not None
-        return self._answer
-
-    def error(self) -> BaseException | None:
-        """Wait for the end of the query, and return its error."""
-        self._thread.join()
-        return self._failed
-
-    def cancel(self) -> NoReturn:
-        """Refuse, because the query cannot be cancelled."""
-        raise NotOnRealNodesError("cancelling queries")
-
-    def _run_query(self, node: RealQueryNode, query: CubeQuery) -> None:
-        try:
-            self._answer = node.ask(query)
-        except Exception as error:  # raised again when the test waits for the result
-            self._failed = error
-
-
-def cell_set(document: Mapping[str, Any]) -> CellSet:
-    """Return the JSON of an answer as the `CellSet` that the node had."""
-    columns = [
-        CellColumn(str(each["name"]), each["role"], str(each["type"]), each.get("format"))
-        for each in document["columns"]
-    ]
-    readers = [_reader(column.type) for column in columns]
-    return CellSet(
-        str(document["cube"]),
-        columns,
-        rows=[tuple(read(value) for read, value in zip(readers, row, strict=True)) for row in document["rows"]],
-        grouping=list(document["grouping"]),
-        versions=document["versions"],
-        partial=document["partial"],
-        missing=document.get("missing", ()),
-        elapsed_ms=float(document["elapsed_ms"]),
-    )
-
-
-def _reader(kind: str) -> Callable[[Any], object]:
-    """Return a function that converts a JSON value to a type."""
-    if kind.endswith("[]"):
-        element = _reader(kind.removesuffix("[]"))
-        return lambda values: None if values is None else [element(value) for value in values]
-    for start, read in _READERS:
-        if kind.startswith(start):
-            return lambda value: None if value is None else read(value)
-    return lambda value: value
-
-
-_READERS: Sequence[tuple[str, Callable[[Any], object]]] = (
-    ("decimal", Decimal),
-    ("double", float),
-    ("float", float),
-    ("date", date.fromisoformat),
-    ("timestamp", datetime.fromisoformat),
-)

@@ -19,7 +19,7 @@ PLAIN_DAEMONS = {
     "cluster/event_loop.py": "talks to NATS and SQLite, and is joined by the stop",
     "database/loading/table_loader.py": "logs",
     "_internal/text/progress.py": "prints",
-    "testing/real_distribution.py": "sends an HTTP request",
+    "testing/nodes/real_nodes.py": "sends an HTTP request",
 }
 """The modules whose daemon threads never call DuckDB, Arrow or the application's code, with what they do."""
 

@@ -198,7 +198,7 @@ def test_a_slicing_hierarchy_is_read_at_the_first_member_of_all(distribution: Di
     assert world.query(["revenue.sum"], ["region"]) == expected
     assert expected.table == {"Bari": 7}
     before = world.query(["revenue.sum"]).versions
-    a = distribution._data["a"]
+    a = distribution._cubes.data["a"]
     a.create_branch("earlier")
     a.add("sales", [{"region": "Oslo", "day": 0, "revenue": 9}], branch="earlier")
     assert world.query(["revenue.sum"], ["region"], branch="earlier").table == {"Oslo": 9}

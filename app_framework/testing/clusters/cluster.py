@@ -14,6 +14,8 @@ if TYPE_CHECKING:
     from app_framework.boot import ApplicationContext
     from app_framework.cluster.store.interface import Change
     from app_framework.testing.clusters.node import ApplicationNode
+    from app_framework.testing.clusters.node_rows import NodeRows
+    from app_framework.testing.nodes.distribution_oracle import CubeRows
     from app_framework.testing.nodes.simulated_node import NodeProcess
 
 T = TypeVar("T")
@@ -57,6 +59,22 @@ class ApplicationCluster(ABC):
     def distrusts_links(self) -> bool:
         """Return whether the leader waits to see if a repaired link lasts, before partitions move back."""
         return any(status.term and status.distrusts_links for name in self.nodes if (status := self.status_of(name)))
+
+    def read_rows(self, name: str, branch: str) -> CubeRows:
+        """Return the rows that the running nodes have of an application or a cube."""
+        from app_framework.testing.clusters.node_rows import unite_node_rows
+
+        return unite_node_rows(
+            [self.read_node(each, branch) for each in self.nodes if self.processes[each].alive], name
+        )
+
+    def caveats(self) -> list[str]:
+        """Return a sentence for each kind of thing in which this run differs from a replayable or a real one."""
+        return []
+
+    @abstractmethod
+    def read_node(self, name: str, branch: str) -> NodeRows:
+        """Return the cubes of a running node with their rows."""
 
     @abstractmethod
     def start(self, names: Sequence[str]) -> None:

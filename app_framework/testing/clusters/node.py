@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, TypeVar, overload
+from typing import TYPE_CHECKING, Any, TypeVar, Unpack, overload
+from urllib.parse import quote
 
 from app_framework.errors import FrameworkError
 
@@ -12,7 +13,9 @@ if TYPE_CHECKING:
     import httpx
 
     from app_framework.boot import ApplicationContext
+    from app_framework.client.query_document import Names
     from app_framework.testing.clusters.cluster import ApplicationCluster
+    from app_framework.testing.cubes.results import CubeResult, More
 
 T = TypeVar("T")
 
@@ -63,6 +66,46 @@ class ApplicationNode:
             NodeIsDownError: if the node is down, or is killed meanwhile.
         """
         return self._cluster.run_on(self.name, work)
+
+    def query(
+        self,
+        measures: Names,
+        levels: Names = (),
+        where: Mapping[str, object] | None = None,
+        *,
+        cube: str = "",
+        **more: Unpack[More],
+    ) -> CubeResult:
+        """Return the answer to a query, which is sent with `client` and so with its login.
+
+        Args:
+            measures: the measures.
+            levels: the levels.
+            where: the filters.
+            cube: the name of the cube; optional if the node has only one cube, or only one query cube.
+            **more: the other arguments of `Cube.query`.
+
+        Raises:
+            ProblemError: if the node refuses the query.
+        """
+        from app_framework.testing.cubes.results import CubeResult, build_query
+        from app_framework.testing.nodes.http_queries import cell_set, request_json
+
+        query = build_query(measures, levels, where, more).to_dict()
+        path = f"/cubes/{quote(cube or self._choose_cube(), safe='')}/query"
+        return CubeResult(cell_set(request_json(self.client, "POST", path, query)))
+
+    def _choose_cube(self) -> str:
+        from app_framework.testing.nodes.http_queries import request_json
+
+        catalogs = request_json(self.client, "GET", "/cubes")["catalogs"]
+        kinds = {cube["name"]: cube["kind"] for catalog in catalogs for cube in catalog["cubes"]}
+        names = [name for name, kind in kinds.items() if kind == "query cube"] or [*kinds]
+        if len(names) != 1:
+            raise ValueError(
+                f"pass one of the cubes of node {self.name!r} as `cube`: {', '.join(kinds) or 'it has none'}"
+            )
+        return str(names[0])
 
     def __str__(self) -> str:
         return self.name

@@ -5,6 +5,7 @@ from __future__ import annotations
 import inspect
 import json
 import os
+import pickle
 import shutil
 import socket
 import sys
@@ -14,11 +15,12 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 from types import ModuleType
-from typing import Any, NoReturn, TypeVar
+from typing import TYPE_CHECKING, Any, NoReturn, TypeVar
 
 import httpx
 from typing_extensions import override
 
+from app_framework._internal.files.disk import replace_file
 from app_framework._internal.system.processes import is_running
 from app_framework.boot import Application
 from app_framework.cluster.membership.recovery import replace_store
@@ -26,8 +28,11 @@ from app_framework.testing.clusters.cluster import REQUEST_TIMEOUT_S, Applicatio
 from app_framework.testing.clusters.node import ApplicationNode, NodeStartError
 from app_framework.testing.clusters.settings import ClusterSettings
 from app_framework.testing.clusters.status import NodeStatus
-from app_framework.testing.distribution_helper import NotOnRealNodesError
+from app_framework.testing.nodes.errors import NotOnRealNodesError
 from app_framework.testing.nodes.real_process import ProcessEndedError, RealProcess, wait_until
+
+if TYPE_CHECKING:
+    from app_framework.testing.clusters.node_rows import NodeRows
 
 T = TypeVar("T")
 _MAIN = "app_framework.testing.clusters.real_node"
@@ -120,6 +125,18 @@ class RealCluster(ApplicationCluster):
         if not process.alive or process.paused or not file.exists():
             return None
         return NodeStatus(**json.loads(file.read_text(encoding="utf-8")))
+
+    @override
+    def read_node(self, name: str, branch: str) -> NodeRows:
+        if self.processes[name].paused:
+            raise NotOnRealNodesError("an oracle while a node is held, because its rows cannot be read")
+        (answer := self._folder / name / "rows.pickle").unlink(missing_ok=True)
+        replace_file(self._folder / name / "rows.request", branch.encode(), is_durable=False)
+        wait_until(answer.exists)
+        rows: NodeRows | str = pickle.loads(answer.read_bytes())  # noqa: S301 (written by the test's own process)
+        if isinstance(rows, str):
+            raise NotOnRealNodesError(f"an oracle of this model, which node {name!r} cannot send: {rows}")
+        return rows
 
     @override
     def is_connected(self) -> bool:

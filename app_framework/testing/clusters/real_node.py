@@ -1,4 +1,4 @@
-"""The program of a real node in a test: it runs the application, and keeps its status in a file for the test."""
+"""The program of a real node in a test: it runs the application, and tells the test its status and rows in files."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import asyncio
 import importlib
 import importlib.util
 import json
+import pickle
 import sys
 from collections.abc import Mapping
 from dataclasses import asdict
@@ -58,7 +59,22 @@ async def _serve(context: ApplicationContext, status_file: Path, ready_file: Pat
         while not stop.done():
             if status != (status := read_status(context)):
                 replace_file(status_file, json.dumps(asdict(status)).encode(), is_durable=False)
+            if (request := status_file.with_name("rows.request")).exists():
+                await asyncio.to_thread(_send_rows, context, request)
             await asyncio.wait([stop], timeout=STATUS_EVERY_S)
+
+
+def _send_rows(context: ApplicationContext, request: Path) -> None:
+    """Answer the request of an oracle, which names a branch."""
+    branch = request.read_text(encoding="utf-8")
+    request.unlink()
+    try:
+        from app_framework.testing.clusters.node_rows import read_node_rows
+
+        answer = pickle.dumps(read_node_rows(context, branch))
+    except Exception as error:  # the test shows the text
+        answer = pickle.dumps(repr(error))
+    replace_file(request.with_suffix(".pickle"), answer, is_durable=False)
 
 
 if __name__ == "__main__":

@@ -9,9 +9,10 @@ import shutil
 import tempfile
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
+from functools import partial
 from itertools import permutations
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 from unittest import mock
 
 import httpx
@@ -36,6 +37,9 @@ from app_framework.testing.simulation.application_code import ApplicationCode
 from app_framework.testing.simulation.event_loop import ProcessLoop
 from app_framework.testing.simulation.machine import SimulatedMachine
 from app_framework.testing.simulation.module_state import ModuleState
+
+if TYPE_CHECKING:
+    from app_framework.testing.clusters.node_rows import NodeRows
 
 T = TypeVar("T")
 
@@ -156,6 +160,13 @@ class SimulatedCluster(ApplicationCluster):
             asyncio._set_running_loop(running)
 
     @override
+    def read_node(self, name: str, branch: str) -> NodeRows:
+        from app_framework.testing.clusters.node_rows import read_node_rows
+
+        rows: NodeRows = self.run_on(name, partial(read_node_rows, self.context_of(name), branch))
+        return rows
+
+    @override
     def is_connected(self) -> bool:
         return all(self.network.reaches(*ends) for ends in permutations(self.nodes, 2))
 
@@ -180,8 +191,8 @@ class SimulatedCluster(ApplicationCluster):
     def note(self, text: str) -> None:
         self.timeline.note(text, node_of_caller())
 
+    @override
     def caveats(self) -> list[str]:
-        """Return a sentence for each kind of thing in which this run differs from a replayable or a real one."""
         sentences = []
         if self.machine.outside:
             sentences.append(f"Not simulated, so the seed may not replay: {'; '.join(self.machine.outside)}.")

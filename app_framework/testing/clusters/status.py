@@ -27,7 +27,7 @@ class NodeStatus:
 def read_status(context: ApplicationContext) -> NodeStatus:
     """Return the status of a running application, on its event loop."""
     node, data_cubes, query_cubes = context[ClusterNode], [], []
-    if (distribution := _component(context, "distribution")) is not None:
+    if (distribution := find_component(context, "distribution")) is not None:
         joined = [(name, each) for name, each in distribution.data_cubes.items() if each.state != "stopped"]
         data_cubes = [(name, each.cluster, each.application) for name, each in joined]
         for name, each in distribution.query_cubes.items():
@@ -61,7 +61,7 @@ def unsettled(statuses: Mapping[str, NodeStatus | None]) -> Iterator[str]:
                         yield f"query cube {cube!r} of {name} has not discovered {data_cube!r} of {other}"
 
 
-def _component(context: ApplicationContext, name: str) -> Any:
+def find_component(context: ApplicationContext, name: str) -> Any:
     """Return a component by its name, because the starter with its type may not be installed."""
     return context.store.get(name) if context.store.has(name) else None
 
@@ -82,7 +82,7 @@ def _membership_work(context: ApplicationContext, node: ClusterNode) -> Iterator
 
 
 def _table_work(context: ApplicationContext) -> Iterator[str]:
-    if (tables := _component(context, "keyed_tables")) is None:
+    if (tables := find_component(context, "keyed_tables")) is None:
         return
     yield from (f"waits for table {name!r}" for name in tables._declared if name not in tables.records)
     nodes = tables._nodes.possible()
@@ -95,7 +95,7 @@ def _table_work(context: ApplicationContext) -> Iterator[str]:
 
 
 def _placement_work(context: ApplicationContext, members: Sequence[str]) -> Iterator[str]:
-    if (distribution := _component(context, "distribution")) is None:
+    if (distribution := find_component(context, "distribution")) is None:
         return
     from app_framework.distribution.placement.copies import ABSENT, LOADING, UNKNOWN
 
@@ -108,7 +108,7 @@ def _placement_work(context: ApplicationContext, members: Sequence[str]) -> Iter
 
 
 def _document_work(context: ApplicationContext) -> Iterator[str]:
-    if (databases := _component(context, "document_databases")) is None:
+    if (databases := find_component(context, "document_databases")) is None:
         return
     from app_framework.documents.properties import DocumentsProperties
 

@@ -272,6 +272,12 @@ def fill(database: Database, rows: Mapping[str, Sequence[Mapping[str, object]]])
     database.commit([Insert(name, table) for name, table in wanted.items()])
 
 
+def insert_rows(database: Database, rows: Mapping[str, Rows]) -> None:
+    """Add rows to those of the sources, in one commit."""
+    if rows:
+        database.commit([Insert(name, row_list(table)) for name, table in rows.items()])
+
+
 def _is_plain(table: TableSchema, rows: Sequence[Mapping[str, object]]) -> bool:
     """Return whether the rows need no checks: the table has no key, and the rows have no unknown columns."""
     return not table.key and {name for row in rows for name in row} <= table.columns.keys()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -18,6 +18,9 @@ from app_framework.olap.model.reader import read_model
 from app_framework.olap.properties import OlapProperties
 from app_framework.testing.application.runner import ContextRunner
 
+_NO_FILE = "optional:no such file.yml"
+"""Replaces the usual locations, so that a text is not mixed with the files of the current folder."""
+
 
 @dataclass(frozen=True, slots=True)
 class YamlModel:
@@ -29,24 +32,29 @@ class YamlModel:
     environment: Environment  # all configured values
 
 
-def read_yaml(source: str | Path, *auto: type) -> YamlModel:
+def read_yaml(
+    source: str | Path, sections: Sequence[type] = (), properties: Mapping[str, object] | None = None
+) -> YamlModel:
     """Return the model in a folder with an `application.yml`, in such a file, or in a text.
 
     Args:
-        source: a path or the text.
-        auto: auto-configurations whose sections the file may contain.
+        source: a path or the text. Paths in a text are relative to the current folder.
+        sections: the classes of further sections that the file may contain, even without their starter.
+        properties: settings that override the file.
 
     Raises:
         ConfigurationError, ModelError: if the file has mistakes; the error lists all of them.
     """
     # The file may also contain sections of other installed starters, such as `server`. They are ignored here.
-    owners = dict.fromkeys([DatabaseAutoConfiguration, OlapAutoConfiguration, *auto])
+    owners = dict.fromkeys([DatabaseAutoConfiguration, OlapAutoConfiguration])
     owners |= dict.fromkeys(each.target for each in discover_starters().auto_configurations)
-    runner = ContextRunner(auto=owners)
-    if isinstance(source, Path):
-        runner = runner.directory(source if source.is_dir() else source.parent)
+    runner = ContextRunner(owners, sections).properties(properties or {})
+    if not isinstance(source, Path):
+        runner = runner.yaml(source).directory(Path.cwd()).properties({"app.config.location": _NO_FILE})
+    elif source.is_dir():
+        runner = runner.directory(source)
     else:
-        runner = runner.yaml(source)
+        runner = runner.directory(source.parent)
     environment = runner.prepare().environment
     database, olap = environment.bind(DatabaseProperties), environment.bind(OlapProperties)
     model = read_model(olap.schemas, olap.catalogs)

@@ -1,4 +1,4 @@
 """The nodes of a test and the network between them, and nodes that consist of one data cube or query cube.
 
-Start reading at `distribution_nodes.py`.
+Start reading at `cube_nodes.py`.
 """

@@ -17,6 +17,7 @@ from app_framework.database.versions.version import Branch
 from app_framework.distribution.data_cube import DataCube
 from app_framework.distribution.definition import QueryCubeDefinition
 from app_framework.distribution.discovery.description import DataNode as KnownDataCube
+from app_framework.distribution.limits import DistributionLimits
 from app_framework.distribution.model.model_publisher import Concealment
 from app_framework.distribution.query_cube import QueryCube
 from app_framework.distribution.serving.masks import MaskReport
@@ -117,6 +118,7 @@ class DataNodeSetting:
     priority: int | None = None  # the priority with overlapping data; the lowest number answers first
     model: Mapping[str, object] = field(default_factory=dict)  # the cube as it is written in YAML
     local_tables: Sequence[str] = ()  # the joined tables that are not compared between nodes
+    limits: DistributionLimits | None = None  # None for those of the test
 
 
 class DataNode(DistributedNode[DataCube]):
@@ -126,7 +128,7 @@ class DataNode(DistributedNode[DataCube]):
         self, helper: DistributionTestHelper, node: SimulatedNode, database: Database, setting: DataNodeSetting
     ) -> None:
         super().__init__(helper, node)
-        self.database = database
+        self.database = node.database = database
         self.setting = setting
         self._cube: Cube | None = None
 
@@ -220,7 +222,7 @@ class DataNode(DistributedNode[DataCube]):
     def _made(self) -> DataCube:
         setting, process = self.setting, self._node.living
         self._cube = self._helper.build_cube(setting.definition, self.database, self.name)
-        return DataCube(
+        cube = DataCube(
             self._cube,
             self.database,
             node=self.name,
@@ -231,8 +233,10 @@ class DataNode(DistributedNode[DataCube]):
             concealed=setting.concealed,
             priority=setting.priority,
             local_tables=setting.local_tables,
-            limits=self._helper.limits,
+            limits=setting.limits or self._helper.limits,
         )
+        process.data_cubes[:] = [cube]
+        return cube
 
     def __repr__(self) -> str:
         return f"<DataNode {self.name!r} of {self.application!r}: {self._opened.state if self._opened else 'down'}>"
@@ -241,9 +245,16 @@ class DataNode(DistributedNode[DataCube]):
 class QueryNode(DistributedNode[QueryCube]):
     """A node without rows, with a query cube over all data nodes of its applications."""
 
-    def __init__(self, helper: DistributionTestHelper, node: SimulatedNode, setting: QueryCubeDefinition) -> None:
+    def __init__(
+        self,
+        helper: DistributionTestHelper,
+        node: SimulatedNode,
+        setting: QueryCubeDefinition,
+        limits: DistributionLimits | None = None,
+    ) -> None:
         super().__init__(helper, node)
         self.setting = setting
+        self._limits = limits
 
     @property
     def cube(self) -> QueryCube:
@@ -268,7 +279,7 @@ class QueryNode(DistributedNode[QueryCube]):
     def _note_query(self) -> None:
         """Record the start of a query. Replicas are compared first, because that is no traffic of one query."""
         if self.distributed.data_overlap and (registry := self.distributed._registry):
-            self._node.living.call(lambda: self._helper._loop.call_soon(registry.audit.start_comparison))
+            self._node.living.call(lambda: self._node.loop.call_soon(registry.audit.start_comparison))
             self._helper.run_ready()
         self._helper.note_question(self)
 
@@ -342,14 +353,14 @@ class QueryNode(DistributedNode[QueryCube]):
             replication=setting.replication,
             measures=setting.measures,
             required_nodes=setting.required_nodes,
-            limits=self._helper.limits,
+            limits=self._limits or self._helper.limits,
             inline=True,
             dimensions=setting.dimensions,
             clock=self._helper.clock,
             on_incomplete=setting.on_incomplete,
         )
-        if (data := self._helper._data.get(self.name)) is not None:
-            cube._connect(data.database, lambda: [data._opened] if data._opened else [])
+        if self._node.database is not None:
+            cube._connect(self._node.database, lambda: process.data_cubes)
         return cube
 
     def __repr__(self) -> str:

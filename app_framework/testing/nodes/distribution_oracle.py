@@ -1,112 +1,146 @@
-"""One cube over the rows of several data nodes. Distributed cubes must give the same answers."""
+"""One cube over the rows of several nodes. Distributed cubes must give the same answers."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING
 
+from app_framework.database.model.parts import PART
 from app_framework.database.model.quoting import quote
-from app_framework.database.model.schema import Table, TableSchema
+from app_framework.database.model.schema import Reference, Table, TableSchema
 from app_framework.database.versions.branches import MASTER
-from app_framework.olap.model.definition import CubeDefinition
-from app_framework.testing.cubes.cube_tester import CubeTester, fill, open_inline
 
 if TYPE_CHECKING:
     from app_framework.database.database import Database
     from app_framework.database.engine.duckdb import Cursor
+    from app_framework.database.engine.engine_pool import EnginePool
     from app_framework.database.versions.history import DataView
-    from app_framework.testing.nodes.distribution_nodes import DataNode
+    from app_framework.olap.model.definition import CubeDefinition
+    from app_framework.testing.cubes.cube_tester import CubeTester
 
 Row = dict[str, object]
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
-def parts_of(nodes: Iterable[DataNode], application: str) -> list[DataNode]:
-    """Return the running nodes of an application that take part. Its name is optional if there is only one application.
+@dataclass(frozen=True, slots=True)
+class CubeRows:
+    """A cube with the rows of one node, or of all nodes."""
+
+    definition: CubeDefinition  # with all derived parts written out, because they depend on keys
+    tables: Sequence[Table]  # without keys, because different nodes may have rows with the same key
+    references: Sequence[Reference]
+    rows: Mapping[str, Sequence[Row]]  # by table
+    masks: Mapping[str, Sequence[object]] = field(default_factory=dict)  # the masked members by level
+
+
+class Oracles:
+    """The oracles of a test, which stay open until its end."""
+
+    def __init__(self, engines: EnginePool) -> None:
+        self._engines = engines
+        self._opened: list[tuple[CubeRows, CubeTester, int]] = []  # each with its first version
+
+    def open(self, content: CubeRows) -> CubeTester:
+        """Return a cube over rows: an earlier one if it still has exactly these."""
+        from app_framework.testing.cubes.cube_tester import CubeTester, fill, open_inline
+
+        for before, oracle, version in reversed(self._opened):
+            if not oracle.closed and oracle.version == version and before == content:
+                return oracle
+        with self._engines.used():
+            database = open_inline(content.tables, content.references, None)
+        try:
+            fill(database, content.rows)
+            oracle = CubeTester(content.definition, database, node="oracle")
+        except BaseException:
+            database.close()
+            raise
+        self._opened.append((content, oracle, oracle.version))
+        return oracle
+
+    def close(self) -> None:
+        """Close all oracles."""
+        while self._opened:
+            self._opened.pop()[1].close()
+
+
+def choose_application(name: str, running: Collection[str]) -> str:
+    """Return the name of a running application. It may be empty if there is only one.
 
     Raises:
-        ValueError: if there is none, or the name is missing and there are several.
+        ValueError: if there is none of this name, or the name is missing and there are several.
     """
-    running = [node for node in nodes if node.alive and node.state == "joined"]
-    known = sorted({node.application for node in running})
-    if not application and len(known) == 1:
-        return running
-    if application not in known:
-        raise ValueError(f"name one of the applications that run: {', '.join(known) or 'there is none'}")
-    return [node for node in running if node.application == application]
+    if not name and len(running) == 1:
+        return next(iter(running))
+    if name not in running:
+        raise ValueError(f"name one of the applications that run: {', '.join(sorted(running)) or 'there is none'}")
+    return name
 
 
-def state_of(nodes: Sequence[DataNode], branch: str) -> object:
-    """Return a value that changes whenever the rows of these nodes change."""
-    masks = [(node.name, level, members) for node in nodes for level, members in sorted(node.masks.items())]
-    return tuple((node.name, node.version, node.database.branches.get(branch)) for node in nodes), branch, tuple(masks)
+def read_cube_rows(
+    definition: CubeDefinition, database: Database, masks: Mapping[str, Sequence[object]], branch: str
+) -> CubeRows:
+    """Return the cube of one node with its rows on a branch, or on master if the node does not have the branch."""
+    if definition.auto:
+        from app_framework.olap.builder.cube_builder import derive_cube
+
+        definition = derive_cube(definition, database.tables[definition.base], database.references)
+    tables = [_declare_table(each) for each in database.tables.values()]
+    rows = {name: list(rows_of(database, name, branch)) for name in database.tables}
+    return CubeRows(definition, tables, tuple(database.references), rows, dict(masks))
 
 
-def union_of(nodes: Sequence[DataNode], overlapping: Iterable[str] = (), branch: str = MASTER) -> CubeTester:
-    """Return one cube over the rows of data nodes with the same model.
+def unite_rows(shares: Sequence[CubeRows], overlapping: Collection[str] = ()) -> CubeRows:
+    """Return the rows of several nodes with the same model as one cube.
 
     Args:
-        nodes: the nodes.
+        shares: the rows of each node.
         overlapping: levels whose members may be on several nodes. The rows of each member are taken from one node.
-        branch: the branch to read. Nodes without this branch contribute master.
     """
-    first = nodes[0]
-    definition, base = _whole(first), first.setting.definition.base
-    # Different nodes may have rows with the same key, so the tables here have no keys. Referenced rows are unique
-    # anyway, because equal rows are inserted only once.
-    tables = [_table(table) for table in first.database.tables.values()]
-    rows: dict[str, list[Row]] = {table.name: [] for table in tables}
-    seen: set[object] = set()
-    for node in nodes:
-        counted = _held(node, base, branch, overlapping, seen)
-        for table in tables:
-            more = counted if table.name == base else list(rows_of(node.database, table.name, branch))
-            rows[table.name] += more if table.name == base else [row for row in more if row not in rows[table.name]]
-    database = open_inline(tables, first.database.references, None)
-    fill(database, rows)
-    return CubeTester(definition, database, node="oracle")
+    first, base = shares[0], shares[0].definition.base
+    united: dict[str, list[Row]] = {table.name: [] for table in first.tables}
+    counted: set[object] = set()
+    for share in shares:
+        united[base] += map(_remove_part, _select_facts(share, overlapping, counted))
+        for name in (united.keys() & share.rows.keys()) - {base}:
+            # Equal rows are inserted only once, so that those which facts refer to stay unique.
+            known = {_identify(row) for row in united[name]}
+            united[name] += (row for row in map(_remove_part, share.rows[name]) if _identify(row) not in known)
+    return replace(first, rows=united, masks={})
 
 
-def _whole(node: DataNode) -> CubeDefinition:
-    """Return the definition with all derived parts written out.
-
-    They depend on keys, which the tables here do not have.
-    """
-    definition, database = node.setting.definition, node.database
-    if not definition.auto:
-        return definition
-    from app_framework.olap.builder.cube_builder import derive_cube
-
-    return derive_cube(definition, database.tables[definition.base], database.references)
+def _declare_table(table: TableSchema) -> Table:
+    return Table(table.name, columns={name: each.type.sql for name, each in table.columns.items() if name != PART})
 
 
-def _table(table: TableSchema) -> Table:
-    return Table(table.name, columns={column.name: column.type.sql for column in table.columns.values()})
+def _remove_part(row: Row) -> Row:
+    return {name: value for name, value in row.items() if name != PART}
 
 
-def _held(node: DataNode, base: str, branch: str, overlapping: Iterable[str], seen: set[object]) -> list[Row]:
+def _identify(row: Row) -> frozenset[tuple[str, object]]:
+    return frozenset((name, repr(value) if isinstance(value, list | dict) else value) for name, value in row.items())
+
+
+def _select_facts(share: CubeRows, overlapping: Collection[str], counted: set[object]) -> Sequence[Row]:
     """Return the counted rows of a node, without masked rows and those that an earlier node has."""
-    rows = list(rows_of(node.database, base, branch))
+    rows = share.rows[share.definition.base]
     for level in overlapping:
-        column = _column_of(node, level)
-        masked = {
-            member for name, members in node.masks.items() if _column_of(node, name) == column for member in members
-        }
-        kept = {row[column] for row in rows} - seen - masked
-        seen |= kept
-        rows = [row for row in rows if row[column] in kept]
+        column = _find_column(share.definition, level)
+        masks = (members for name, members in share.masks.items() if _find_column(share.definition, name) == column)
+        own = {row[column] for row in rows} - counted - {member for members in masks for member in members}
+        counted |= own
+        rows = [row for row in rows if row[column] in own]
     return rows
 
 
-def _column_of(node: DataNode, level: str) -> str:
+def _find_column(cube: CubeDefinition, level: str) -> str:
     """Return the column of the base table that a distributing level reads."""
     wanted = level.rsplit(".", 1)[-1]
-    for dimension in _whole(node).dimensions:
-        for hierarchy in dimension.hierarchies:
-            for each in hierarchy.levels:
-                if each.name == wanted:
-                    return each.text.strip('"')
+    for each in cube.levels:
+        if each.name == wanted:
+            return each.text.strip('"')
     raise KeyError(level)
 
 

@@ -150,5 +150,5 @@ class NetworkFaults(ABC):
 
     def _join_faults(self, name: str) -> None:
         """Apply the existing faults between a node and all others to a new node, too."""
-        for held in self._held:
+        for held in self._held - {name}:
             self.network.hold(held, name)

@@ -8,16 +8,14 @@ import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from datetime import date
-from decimal import Decimal
 from pathlib import Path
 from typing import Any
 
 import httpx
 
 from app_framework._internal.system.processes import ChildProcess
-from app_framework.client.errors import problem_error
 from app_framework.errors import FrameworkError
+from app_framework.testing.nodes.http_queries import request_json
 
 DEADLINE_S = 60.0
 POLL_S = 0.05
@@ -149,12 +147,7 @@ class RealProcess:
     def call(self, method: str, path: str, body: object = None) -> Any:
         """Send an HTTP request, and return the JSON answer. Errors are raised as by the client."""
         assert self._http is not None
-        content = None if body is None else json.dumps(body, default=_plain)
-        answer = self._http.request(method, path, content=content, headers={"Content-Type": "application/json"})
-        document = json.loads(answer.text, parse_float=Decimal)
-        if answer.is_error:
-            raise problem_error(str(answer.url), answer.status_code, document)
-        return document
+        return request_json(self._http, method, path, body)
 
     @property
     def _started(self) -> ChildProcess:
@@ -176,7 +169,3 @@ def wait_until(condition: Callable[[], object], timeout_s: float = DEADLINE_S) -
         if time.monotonic() > until_s:
             raise TimeoutError(f"the condition did not hold within {timeout_s:g} s")
         time.sleep(POLL_S)
-
-
-def _plain(value: object) -> object:
-    return value.isoformat() if isinstance(value, date) else str(value)

@@ -6,7 +6,7 @@ import asyncio
 import contextvars
 from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 from typing_extensions import override
 
@@ -16,6 +16,10 @@ from app_framework.database.engine.engine_pool import SPARE, EnginePool
 from app_framework.errors import FrameworkError
 from app_framework.messaging import MemoryNetwork, Messenger
 from app_framework.testing.virtual_time import OWNER, SimulationLoop
+
+if TYPE_CHECKING:
+    from app_framework.database.database import Database
+    from app_framework.distribution.data_cube import DataCube
 
 T = TypeVar("T")
 CANCELLATIONS_MAX = 10
@@ -56,6 +60,7 @@ class SimulatedNode:
     engines: EnginePool  # the engines of the databases that the node opens
     _lives: int = field(default=0, init=False)
     process: Process | None = field(default=None, init=False)
+    database: Database | None = field(default=None, init=False)  # its rows, if it is a data node
 
     @property
     def alive(self) -> bool:
@@ -106,6 +111,7 @@ class Process:
     context: contextvars.Context  # the context variables of its work
     messenger: Messenger  # the messenger of the process
     store: MortalStore  # the access of this process to the consensus store
+    data_cubes: list[DataCube] = field(default_factory=list)  # those that a query cube of this process reads directly
 
     def begin(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Start a task that belongs to the process and ends with it."""

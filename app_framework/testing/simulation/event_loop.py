@@ -102,6 +102,11 @@ class ProcessLoop(SimulationLoop):
         """Advance the clock without running anything, as a blocking call does."""
         self._now_s = max(self._now_s, time_s)
 
+    def wait_for_real(self, future: asyncio.Future[Any]) -> None:
+        """Keep the clock from jumping until the work of another thread or process is done."""
+        self._real_work += 1
+        future.add_done_callback(self._returned)
+
     def expect_outside(self, seconds: float) -> None:
         """Give real threads and sockets some real time to answer."""
         self.has_outside = True

@@ -46,8 +46,7 @@ class ThreadPools:
                 return result
             return asyncio.wrap_future(future, loop=self._loop)
         real = asyncio.wrap_future(executor.submit(work, *args), loop=self._loop)
-        self._loop._real_work += 1
-        real.add_done_callback(self._loop._returned)
+        self._loop.wait_for_real(real)
         return real
 
     def _pool(self, executor: ThreadPoolExecutor | None) -> _PoolOfProcess:

@@ -15,8 +15,7 @@ from app_framework.database import ResultTooLargeError
 from app_framework.distribution import Distribution
 from app_framework.errors import UserError
 from app_framework.olap import CubeQuery, Drillthrough, Manager
-from app_framework.testing import NodeStartError
-from app_framework.testing.distribution_helper import UnsettledError
+from app_framework.testing import NodeStartError, UnsettledError
 from tests.distribution.placement.placed_shop import (  # noqa: F401
     ORDERS,
     TOTAL,

@@ -6,8 +6,7 @@ import yaml
 from app_framework import Application
 from app_framework.client import connect
 from app_framework.olap import Manager
-from app_framework.testing import NodeStartError
-from app_framework.testing.distribution_helper import UnsettledError
+from app_framework.testing import NodeStartError, UnsettledError
 from tests.distribution.placement.placed_shop import (
     ORDERS,
     TOTAL,

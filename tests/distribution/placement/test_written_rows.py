@@ -9,7 +9,7 @@ import pytest
 
 from app_framework import Application
 from app_framework.client import AsyncCubes, connect
-from app_framework.testing.distribution_helper import UnsettledError
+from app_framework.testing import UnsettledError
 from tests.distribution.placement.placed_shop import ORDERS, TOTAL, ask, rows, shop, sql, summarize  # noqa: F401
 
 pytestmark = pytest.mark.slow

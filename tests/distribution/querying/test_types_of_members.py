@@ -10,8 +10,7 @@ from typing import Any
 
 import pytest
 
-from app_framework.testing import DistributionTestHelper
-from app_framework.testing.distribution_helper import JoinRefusedError
+from app_framework.testing import DistributionTestHelper, JoinRefusedError
 from tests.examples import sample
 
 MOMENT = datetime(2024, 6, 1, 12, tzinfo=timezone(timedelta(hours=5)))

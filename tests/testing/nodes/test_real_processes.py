@@ -8,7 +8,10 @@ from decimal import Decimal
 from typing import Any, cast
 from urllib.parse import parse_qs, urlsplit
 
-from app_framework.testing.real_distribution import RealDistribution, RealNode, RealProcess, cell_set
+from app_framework.testing import DistributionTestHelper
+from app_framework.testing.nodes.http_queries import cell_set
+from app_framework.testing.nodes.real_nodes import RealNode
+from app_framework.testing.nodes.real_process import RealProcess
 
 
 def test_values_have_the_types_of_their_columns() -> None:
@@ -48,7 +51,7 @@ def test_names_and_members_arrive_as_they_are() -> None:
             requests.append(path)
             return {"members": []}
 
-    node = RealNode(cast("RealDistribution", None), "a", cast("RealProcess", Process()), "R&D")
+    node = RealNode(cast("DistributionTestHelper", None), "a", cast("RealProcess", Process()), "R&D")
     node.members("Ort.Straße", prefix="a&b+c #", branch="what if")
     found = urlsplit(requests[0])
     assert found.path == "/cubes/R%26D/members"
