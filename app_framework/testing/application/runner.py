@@ -235,7 +235,7 @@ def _context(options: RunOptions) -> ApplicationContext:
     folder = Path(tempfile.mkdtemp(prefix="app-framework-test-"))
     try:
         if options.directory == _NOWHERE:
-            context = _TestContext(replace(options, directory=folder))
+            context: ApplicationContext = _TestContext(replace(options, directory=folder))
         else:
             context = _create_project_context(options, folder)
     except BaseException:

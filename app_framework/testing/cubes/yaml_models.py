@@ -46,7 +46,7 @@ def read_yaml(
         ConfigurationError, ModelError: if the file has mistakes; the error lists all of them.
     """
     # The file may also contain sections of other installed starters, such as `server`. They are ignored here.
-    owners = dict.fromkeys([DatabaseAutoConfiguration, OlapAutoConfiguration])
+    owners: dict[type, None] = dict.fromkeys([DatabaseAutoConfiguration, OlapAutoConfiguration])
     owners |= dict.fromkeys(each.target for each in discover_starters().auto_configurations)
     runner = ContextRunner(owners, sections).properties(properties or {})
     if not isinstance(source, Path):
