@@ -104,7 +104,9 @@ if not TYPE_CHECKING:
 
     def __getattr__(name: str) -> object:
         if name not in __all__:
-            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+            from app_framework._internal.wrong_names import refuse_name
+
+            refuse_name(__name__, name)
         from importlib import import_module
 
         package = import_module(_OUTSIDE_BOOT.get(name, ".boot"), __name__)

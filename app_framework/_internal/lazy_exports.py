@@ -18,6 +18,8 @@ from contextlib import contextmanager
 from types import SimpleNamespace
 from typing import Any, NamedTuple
 
+from app_framework._internal.wrong_names import refuse_name
+
 _REPLACING_IMPORT = threading.RLock()
 
 
@@ -43,7 +45,7 @@ def lazy_exports(namespace: dict[str, Any]) -> Iterator[None]:
 
     def get(name: str) -> object:
         if name not in origins:
-            raise AttributeError(f"module {namespace['__name__']!r} has no attribute {name!r}")
+            refuse_name(namespace["__name__"], name)
         origin = origins[name]
         value = namespace[name] = getattr(importlib.import_module(origin.module), origin.name)
         return value

@@ -10,7 +10,10 @@ class GreetingAutoConfiguration:
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from app_framework._internal.clock import Clock
+from app_framework._internal.wrong_names import refuse_name
 from app_framework.boot.actuator import Endpoint, EndpointRegistry, EndpointRequest, EndpointResponse
 from app_framework.boot.application import Application
 from app_framework.boot.config.environment import Environment
@@ -154,3 +157,8 @@ __all__ = [
 ]
 
 Launch = RunOptions  # its name in earlier versions
+
+if not TYPE_CHECKING:
+
+    def __getattr__(name: str) -> object:
+        refuse_name(__name__, name)

@@ -15,16 +15,18 @@ import os
 import platform
 import sys
 import traceback
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, MutableMapping, Sequence
 from dataclasses import replace
 from functools import cached_property
 from logging import getLogger
 from pathlib import Path
+from pkgutil import resolve_name
 from types import ModuleType
 from typing import TYPE_CHECKING, Any, TypeVar, overload
 
 from app_framework._internal.files.disk import is_full, temporary_files
 from app_framework._internal.system.event_loops import create_runner
+from app_framework._internal.wrong_names import explain_arguments, refuse_attribute
 from app_framework.boot.actuator import EndpointRegistry
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.boot.context import ApplicationContext
@@ -48,6 +50,8 @@ _logger = getLogger("app_framework.application")
 class Application:
     """An application's name, sources and exclusions. `run` runs it as a process, `context` within other code.
 
+    It is also an ASGI application, for ``uvicorn main:app`` and ``TestClient(app)``.
+
     Args:
         name: the application's name if ``app.name`` is not configured.
         sources: single components: classes, `@bean` functions, instances such as routers, and modules. A module stands
@@ -63,6 +67,7 @@ class Application:
     <Application 'sample' 0 sources>
     """
 
+    @explain_arguments
     def __init__(
         self,
         name: str = "application",
@@ -72,7 +77,7 @@ class Application:
         exclude: Iterable[str] = (),
         directory: Path | None = None,
     ) -> None:
-        caller = sys._getframe(1).f_globals
+        caller = sys._getframe(2).f_globals  # behind the decorator
         self.name = name
         self.sources = (*sources, *read_scans(scan, caller.get("__package__") or ""))
         self.exclude = tuple(exclude)
@@ -154,6 +159,7 @@ class Application:
 
         return click.Group(self.name, context_settings={"help_option_names": ["-h", "--help"]})
 
+    @explain_arguments
     def run(
         self,
         arguments: Sequence[str] | None = None,
@@ -210,6 +216,29 @@ class Application:
                 code = 1
             process_end.leave(code)
         return code
+
+    async def __call__(
+        self,
+        scope: MutableMapping[str, Any],
+        receive: Callable[[], Awaitable[MutableMapping[str, Any]]],
+        send: Callable[[MutableMapping[str, Any]], Awaitable[None]],
+    ) -> None:
+        """Serve an ASGI request or lifespan. Without a lifespan, it runs from its first request until the exit."""
+        await self._asgi(scope, receive, send)
+
+    @cached_property
+    def _asgi(self) -> Callable[..., Awaitable[None]]:
+        kind = resolve_name("app_framework.web.asgi:AsgiApplication")  # `web` is built on this package
+        served: Callable[..., Awaitable[None]] = kind.of(self, needs_lifespan=False)
+        return served
+
+    if not TYPE_CHECKING:  # type checkers would accept every name
+        __getattr__ = refuse_attribute
+
+        def __setattr__(self, name: str, value: object) -> None:
+            if name == "dependency_overrides":  # a test would pass or fail with the real components
+                refuse_attribute(self, name)
+            super().__setattr__(name, value)
 
     def __repr__(self) -> str:
         return f"<Application {self.name!r} {len(self.sources)} sources>"

@@ -29,6 +29,7 @@ from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework._internal.current_user import CURRENT_USER, NoUser
 from app_framework._internal.files.disk import DiskReserve
 from app_framework._internal.system.event_loops import has_imported_psycopg
+from app_framework._internal.wrong_names import refuse_attribute
 from app_framework.boot.autowiring.annotations import UnresolvableHintError, read_signature
 from app_framework.boot.autowiring.diagnosis import find_flaw, near_misses
 from app_framework.boot.autowiring.factories import by_keywords
@@ -733,6 +734,9 @@ class ApplicationContext:
 
     async def __aexit__(self, *_: object) -> None:
         await self.stop()
+
+    if not TYPE_CHECKING:  # type checkers would accept every name
+        __getattr__ = refuse_attribute
 
     def __repr__(self) -> str:
         state = "running" if self._runner else "prepared" if self._wiring else "new"

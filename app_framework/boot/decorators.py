@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, ClassVar, TypeVar, overload
 
+from app_framework._internal.wrong_names import explain_arguments
 from app_framework.boot.injection import Scope
 
 if TYPE_CHECKING:
@@ -192,6 +193,7 @@ def component(
 ) -> Callable[[F], F]: ...
 @overload
 def component(target: F, /) -> F: ...
+@explain_arguments
 def component(
     *arguments: Any,
     name: str | None = None,
@@ -230,6 +232,7 @@ def bean(
 ) -> Callable[[F], F]: ...
 @overload
 def bean(target: F, /) -> F: ...
+@explain_arguments
 def bean(
     *arguments: Any,
     name: str | None = None,
@@ -283,6 +286,7 @@ def bean(
 def configuration(target: C, /) -> C: ...
 @overload
 def configuration(*conditions: Condition) -> Callable[[C], C]: ...
+@explain_arguments
 def configuration(*arguments: Any) -> Any:
     """Mark a user's class whose `@bean` methods create components."""
     return _decorate(ConfigurationMark, arguments)
@@ -359,8 +363,14 @@ def configuration_check(method: F) -> F:
     return mark(method, ConfigurationCheckMark())
 
 
+@explain_arguments
 def on_event(method: F) -> F:
     """Mark a method of a component that receives every event of its first parameter's type, which may be a union."""
+    if isinstance(method, type | str):  # as in Spring's `@EventListener(Placed.class)` and FastAPI's `"startup"`
+        raise TypeError(
+            "@on_event has no arguments. The type of the method's parameter selects the events, such as "
+            "`event: app_framework.boot.Ready`"
+        )
     return mark(method, ListenerMark())
 
 
@@ -368,6 +378,7 @@ def on_event(method: F) -> F:
 def runner(target: F, /) -> F: ...
 @overload
 def runner(*, order: int = ...) -> Callable[[F], F]: ...
+@explain_arguments
 def runner(target: Any = None, /, *, order: int = 0) -> Any:
     """Mark a method of a component that runs once, after all components have started and before traffic is accepted."""
 
@@ -377,6 +388,7 @@ def runner(target: Any = None, /, *, order: int = 0) -> Any:
     return decorate(target) if target is not None else decorate
 
 
+@explain_arguments
 def scheduled(
     *,
     every: str | float | timedelta | None = None,
@@ -420,6 +432,7 @@ def background_task(target: F, /) -> F: ...
 def background_task(
     *, max_restarts: int | None = ..., delay: str | float | timedelta = ..., stop_node: bool = ...
 ) -> Callable[[F], F]: ...
+@explain_arguments
 def background_task(
     target: Any = None,
     /,

@@ -5,8 +5,9 @@ from __future__ import annotations
 import inspect
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
+from app_framework._internal.wrong_names import refuse_attribute
 from app_framework.boot.autowiring.methods import read_event_type
 from app_framework.boot.decorators import ListenerMark, marked_attributes
 
@@ -80,6 +81,9 @@ class Events:
                 answer = listener(event)
                 if inspect.isawaitable(answer):
                     await answer
+
+    if not TYPE_CHECKING:  # type checkers would accept every name
+        __getattr__ = refuse_attribute
 
     def __repr__(self) -> str:
         return f"<Events {len(self._listeners)} listeners>"

@@ -26,6 +26,7 @@ from sqlalchemy.orm import Session
 
 from app_framework._internal.concurrency.uninterrupted import CancelledAfterSuccessError, in_thread, uninterrupted
 from app_framework._internal.system.event_loops import has_imported_psycopg, run_in_new_loop
+from app_framework._internal.wrong_names import explain_arguments
 from app_framework.boot.deferred_calls import CURRENT_WORK, LazyWork, make_deferred
 from app_framework.errors import RepeatRequestError
 from app_framework.sql.checkpoints import Checkpoints, flush
@@ -429,6 +430,7 @@ class TransactionBlock(AbstractAsyncContextManager[None], AbstractContextManager
         _at_once(self.__aexit__(kind, error, traceback))
 
 
+@explain_arguments
 def transaction(*, new: bool = False, read_only: bool = False) -> TransactionBlock:
     """Commit everything in the block, or nothing. Inside of another transaction, it is a part that can fail alone.
 
@@ -544,6 +546,7 @@ class RequestTransaction:
 def transactional(method: F, /) -> F: ...
 @overload
 def transactional(*, new: bool = ..., read_only: bool = ..., retries: int = ...) -> Callable[[F], F]: ...
+@explain_arguments
 def transactional(method: Any = None, /, *, new: bool = False, read_only: bool = False, retries: int = 0) -> Any:
     """Run each call of a method or function in a `transaction`.
 

@@ -19,9 +19,9 @@ with lazy_exports(globals()):
         Later as Later,
         Routes as Routes,
         WebApp as WebApp,
-        asgi_app as asgi_app,
     )
     from app_framework.web.application.guards import requires as requires
+    from app_framework.web.asgi import asgi_app as asgi_app
     from app_framework.web.autowired import Autowired as Autowired, autowired_types as autowired_types
     from app_framework.web.errors import (
         BodyTooLargeError as BodyTooLargeError,

@@ -49,6 +49,13 @@ else:
     class Autowired:
         """A parameter of a request handler or another unit of work: ``greeter: Autowired[Greeter]``."""
 
+        def __new__(cls, *_: object, **__: object) -> Any:
+            """Refuse `@Autowired` and `= Autowired()`."""
+            raise TypeError(
+                "Autowired is a type hint for the parameters of routes: `greeter: Autowired[Greeter]`. The constructor "
+                "of a component needs only the type: `def __init__(self, greeter: Greeter)`"
+            )
+
         def __class_getitem__(cls, wanted: Any) -> Any:
             try:
                 from fastapi import Depends
@@ -87,7 +94,8 @@ class Resolver(AutowiredMark):
         except KeyError:
             raise FrameworkError(
                 f"Autowired[{describe(self.wanted)}] needs a running application, but this request went straight to "
-                "FastAPI. Use asgi_app(app) in its place, as in TestClient(asgi_app(app)), or test with ContextRunner"
+                "FastAPI. Use the Application in its place, as in TestClient(app) or TestClient(asgi_app(app)), or "
+                "test with ContextRunner"
             ) from None
         found = components.found[self] if self in components.found else await components.find(self, scope, after_yield)
         return as_seen_by(connection, found) if hasattr(found, "seen_by") else found

@@ -12,6 +12,7 @@ from collections.abc import Callable, Coroutine, Iterator, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
+from app_framework._internal.wrong_names import explain_arguments
 from app_framework.boot.autowiring.annotations import read_signature
 from app_framework.boot.decorators import FunctionMark, mark, marked_attributes, marks_of
 from app_framework.boot.graph.definition import describe, locate
@@ -51,6 +52,7 @@ class DuplicateExceptionHandlerError(UserError):
         return f"{first} and {second} both handle {describe(self.error)}; remove one, or let it handle a subclass"
 
 
+@explain_arguments
 def exception_handler(*errors: type[Exception], status: int = 500, code: str = "") -> Callable[[F], F]:
     """Mark a function, or a method of a component, that answers errors of these types and their subclasses.
 

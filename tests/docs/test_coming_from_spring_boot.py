@@ -1,4 +1,4 @@
-"""Every row of the page for users of Spring Boot names things that exist."""
+"""Every row of the page for users of Spring Boot names things that exist, and errors give the same advice."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from collections.abc import Iterator
 import pytest
 from click.testing import CliRunner
 
+from app_framework._internal import foreign_names
 from app_framework.cli.program import program
 from tests.docs.page import ROOT
 
@@ -58,3 +59,33 @@ def test_commands_exist() -> None:
             shown = CliRunner().invoke(program, [command[1], "--help"])
             assert shown.exit_code == 0
             assert all(option in shown.output for option in command[2:])
+
+
+def words(text: str) -> set[str]:
+    """Return the names in a text, without their packages."""
+    packages = {"boot", "web", "sql", "testing", "server", "security", "sqlalchemy", "ext", "asyncio"}
+    return set(re.findall(r"[A-Za-z_][\w-]+", text)) - packages
+
+
+@pytest.mark.parametrize(("theirs", "ours"), rows("Annotations and types"))
+def test_errors_answer_their_names_as_the_page_does(theirs: str, ours: str) -> None:
+    for name in (re.split(r"[.(]", text.lstrip("@"))[0] for text in code(theirs) if "=" not in text):
+        advice = foreign_names.find_advice(foreign_names.NAMES, name)
+        assert exists(name) or words(advice) & words(" ".join(code(ours)) or ours), name
+
+
+@pytest.mark.parametrize(("theirs", "ours"), [row for row in rows("Properties") if row[1] != "the same"])
+def test_errors_answer_their_properties_as_the_page_does(theirs: str, ours: str) -> None:
+    assert {foreign_names.find_setting(key) for key in code(theirs) if key.islower()} <= set(code(ours))
+
+
+def test_the_advice_of_errors_names_things_that_exist() -> None:
+    tables = (foreign_names.NAMES, *foreign_names.ATTRIBUTES.values(), *foreign_names.KEYWORDS.values())
+    texts = [text for table in tables for advice in table.values() for text in code(advice)]
+    marked = (
+        r"@(?!router)[\w.]+|\bon_\w+|\b(?:boot|web|sql|testing|server|security|fastapi|starlette|sqlalchemy)\.[\w.-]+"
+    )
+    names = {name.lstrip("@") for text in texts for name in re.findall(marked, text)}
+    assert [
+        name for name in {*names, *foreign_names.SETTINGS.values()} if not (is_property(name) or exists(name))
+    ] == []

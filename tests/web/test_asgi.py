@@ -3,16 +3,22 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
 
 import httpx
 import pytest
-from fastapi import APIRouter
+from fastapi import APIRouter, WebSocket
+from fastapi.testclient import TestClient
 
-from app_framework.boot import Application
+from app_framework.boot import Application, Lifecycle, component
 from app_framework.errors import FrameworkError
 from app_framework.testing import ContextRunner
 from app_framework.web import Autowired, asgi_app
-from app_framework.web.app import AsgiApplication
+from app_framework.web.asgi import AsgiApplication
 
 
 class Greeter:
@@ -45,7 +51,8 @@ async def run_lifespan(door: AsgiApplication, inside: list[str]) -> list[dict[st
         async with httpx.AsyncClient(transport=transport, base_url="http://127.0.0.1") as client:
             inside.append((await client.get("/greet")).json())
         await incoming.put({"type": "lifespan.shutdown"})
-    await life
+    with contextlib.suppress(FrameworkError):  # a failed start is also raised
+        await life
     return messages
 
 
@@ -74,3 +81,96 @@ def test_a_server_without_lifespan_is_told_so() -> None:
 
     with pytest.raises(FrameworkError, match="lifespan"):
         asyncio.run(ask())
+
+
+@component
+class Visits(Lifecycle):
+    """Notes its starts and stops."""
+
+    journal: list[str] = []  # noqa: RUF012 - the tests read it
+
+    def __init__(self) -> None:
+        self.count = 0
+
+    async def start(self) -> None:
+        self.journal.append("start")
+
+    async def stop(self) -> None:
+        self.journal.append("stop")
+
+
+visited = APIRouter()
+
+
+@visited.post("/visits")
+async def visit(people: list[str], visits: Autowired[Visits]) -> int:
+    visits.count += len(people)
+    return visits.count
+
+
+@visited.websocket("/echo")
+async def echo(socket: WebSocket) -> None:
+    await socket.accept()
+    await socket.send_text(await socket.receive_text())
+
+
+@pytest.fixture
+def app(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Application]:
+    monkeypatch.chdir(tmp_path)
+    Visits.journal.clear()
+    yield (app := Application("shop", sources=[Visits, visited]))
+    with TestClient(app):  # this ends a run without a lifespan
+        pass
+
+
+@pytest.mark.slow
+def test_an_application_runs_as_long_as_its_test_client(app: Application) -> None:
+    for _ in range(2):
+        with TestClient(app) as client:
+            assert [client.post("/visits", json=["ada"]).json() for _ in range(2)] == [1, 2]
+            assert TestClient(app).post("/visits", json=["bob"]).json() == 3
+    assert Visits.journal == ["start", "stop"] * 2
+
+
+@pytest.mark.slow
+def test_without_a_lifespan_the_first_request_starts_it(app: Application) -> None:
+    async def post() -> object:
+        async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://test") as client:
+            return (await client.post("/visits", json=["ada", "bob"])).json()
+
+    client = TestClient(app)
+    assert [client.post("/visits", json=["ada"]).json(), asyncio.run(post()), asyncio.run(post())] == [1, 3, 5]
+    with client.websocket_connect("/echo") as socket:
+        socket.send_text("hello")
+        assert socket.receive_text() == "hello"
+    with client:
+        assert client.post("/visits", json=["ada"]).json() == 1
+    assert Visits.journal == ["start", "stop"] * 2
+
+
+@pytest.mark.slow
+def test_a_test_client_raises_the_report_of_a_failed_start(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    client = TestClient(Application("shop", sources=[router]))
+    with pytest.raises(FrameworkError, match=r"(?s)Greeter.*Action:"), client:
+        pass
+    with pytest.raises(FrameworkError, match=r"(?s)Greeter.*Action:"):
+        client.get("/greet")
+
+
+@pytest.mark.processes
+def test_the_exit_stops_an_application_without_a_lifespan(tmp_path: Path) -> None:
+    script = """if True:
+        from collections.abc import Iterator
+        from fastapi.testclient import TestClient
+        from app_framework import Application, bean
+
+        @bean
+        def name() -> Iterator[str]:
+            yield "shop"
+            print("closed")
+
+        print(TestClient(Application("shop", sources=[name])).get("/actuator/health").status_code)
+    """
+    done = subprocess.run([sys.executable, "-c", script], cwd=tmp_path, capture_output=True, text=True, check=True)
+    assert [line for line in done.stdout.splitlines() if line in ("200", "closed")] == ["200", "closed"]

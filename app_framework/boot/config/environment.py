@@ -17,10 +17,11 @@ from dataclasses import dataclass
 from functools import partial
 from itertools import takewhile
 from pathlib import Path
-from typing import TypeVar, cast
+from typing import TYPE_CHECKING, TypeVar, cast
 
 from pydantic import BaseModel, TypeAdapter, ValidationError
 
+from app_framework._internal.wrong_names import refuse_attribute
 from app_framework.boot.config.app_properties import OWN_MODELS
 from app_framework.boot.config.binding import BindingContext, Bound, bind, every_problem, plain_output
 from app_framework.boot.config.errors import MASK, ConfigProblem, ConfigurationError, is_secret_name, scrub
@@ -358,6 +359,9 @@ class Environment:
     def mask(self, key: Key, value: object) -> object:
         """Return `value` as it may be shown for a key: secrets as ``******``, URLs without their password."""
         return self._masked(self._path(key), value)
+
+    if not TYPE_CHECKING:  # type checkers would accept every name
+        __getattr__ = refuse_attribute
 
     def __repr__(self) -> str:
         profiles = ", ".join(self.active_profiles) or "none"

@@ -228,7 +228,7 @@ def _unknown_property(key: str, root: Shape, origin: Origin) -> ConfigProblem:
         name = shape.field_named(part) or (part if shape.values else None)
         inner = shape.child(name) if name else None
         if name is None or inner is None:
-            return unknown_key(part, shape, path, origin, root)
+            return unknown_key(part, shape, path, origin, root, [".".join(parts[len(path) + 1 :])])
         shape, path = inner, (*path, name)
     return unknown_key(parts[-1], shape, path[:-1], origin, root)
 

@@ -20,7 +20,7 @@ from pydantic.fields import FieldInfo
 from app_framework._internal.installation import install_command
 from app_framework.boot.autowiring.forms import is_alias, unwrap
 from app_framework.boot.config.errors import ConfigProblem
-from app_framework.boot.config.missing_starters import KNOWN_STARTERS, OWNERS, describe_unowned
+from app_framework.boot.config.missing_starters import KNOWN_STARTERS, MISSING_STARTER, OWNERS, describe_unowned
 from app_framework.boot.config.properties import ConfigProperties, Deprecated, RelativeToOrigin, kebab, prefix_of
 from app_framework.boot.config.property_source import ConfigValue, KeyPath, by_variable, dotted, edit_distance, segments
 from app_framework.boot.origin import Origin
@@ -358,7 +358,8 @@ class Canonical:
                 return self._place(found, head, inner, shape, path)
         if name is None:
             if not shape.takes_other_keys:
-                self.unknown.append(unknown_key(key, shape, path, child.key_origin, self.shape))
+                below = [dotted(each).partition("[")[0] for each, _ in child.leaves()]
+                self.unknown.append(unknown_key(key, shape, path, child.key_origin, self.shape, below))
             name = key
         self._put(found, name, self.value(child, shape.child(name), (*path, name)), path)
         return None
@@ -398,8 +399,23 @@ def _entry(key: str, child: ConfigValue, values: Shape) -> tuple[str, ConfigValu
     return key, child
 
 
-def unknown_key(key: str, shape: Shape, path: KeyPath, origin: Origin | None, root: Shape) -> ConfigProblem:
-    """Return the problem for a key that the models at its place do not have."""
+def unknown_key(
+    key: str, shape: Shape, path: KeyPath, origin: Origin | None, root: Shape, below: Iterable[str] = ()
+) -> ConfigProblem:
+    """Return the problem for a key that the models at its place do not have. `below` are the keys that it contains."""
+    from app_framework._internal.foreign_names import find_setting
+
+    problem = _describe_unknown(key, shape, path, origin, root)
+    written = dict.fromkeys(".".join(filter(None, (dotted(path), key, each))) for each in below or [""])
+    ours = {each: found for each in written if (found := find_setting(each)) not in ("", each)}
+    if not ours or problem.code == MISSING_STARTER:
+        return problem
+    changes = ", ".join(f"{found} instead of {each}" for each, found in ours.items())
+    rest = "" if len(ours) == len(written) else f" Remove the other keys of '{problem.key}'."
+    return replace(problem, near=(), action=f"Write {changes}.{rest}")
+
+
+def _describe_unknown(key: str, shape: Shape, path: KeyPath, origin: Origin | None, root: Shape) -> ConfigProblem:
     if not path:
         return unknown_section(key, shape, origin)
     where = dotted(path)

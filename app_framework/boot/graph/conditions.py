@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from app_framework._internal.installation import install_command
+from app_framework._internal.wrong_names import explain_arguments
 from app_framework.boot.autowiring.selection import best_fitting
 from app_framework.boot.graph.definition import Definition, Definitions, type_name
 from app_framework.boot.origin import Origin
@@ -107,6 +108,7 @@ class Condition:
         return self.name
 
 
+@explain_arguments
 def on_property(name: str, equals: object = None, *, match_if_missing: bool = False) -> Condition:
     """Match when a property is set and not false, or has the value `equals`.
 

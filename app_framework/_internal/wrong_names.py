@@ -1,0 +1,97 @@
+"""Errors for names, attributes and keyword arguments that we do not have. They say what to write instead.
+
+The advice is in the error itself, so that it appears in ``af run``, ``python main.py`` and pytest alike.
+"""
+
+from __future__ import annotations
+
+import functools
+import opcode
+import sys
+from collections.abc import Callable
+from importlib import import_module
+from typing import Any, NoReturn, TypeVar, cast
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+_ROOT = "app_framework"
+_PACKAGES = (_ROOT, *(f"{_ROOT}.{name}" for name in ("boot", "web", "sql", "messaging", "security", "testing")))
+"""The packages whose names users look for in one of the others."""
+
+
+def refuse_name(module: str, name: str) -> NoReturn:
+    """Raise the error for a name that a module lacks. The module's `__getattr__` calls this.
+
+    Raises:
+        ImportError: for ``from module import name``, which would replace an `AttributeError` and drop its advice.
+        AttributeError: for other code.
+    """
+    caller = sys._getframe(2)
+    operation = opcode.opname[caller.f_code.co_code[caller.f_lasti]]
+    missing = f"module {module!r} has no attribute {name!r}"
+    # `hasattr` and circular imports of submodules are no mistakes, and must stay cheap.
+    is_written = operation in ("IMPORT_FROM", "LOAD_ATTR", "LOAD_METHOD") and not name.startswith("_")
+    if not is_written or f"{module}.{name}" in sys.modules or not (advice := _advise_on_name(module, name)):
+        raise AttributeError(missing)
+    if operation == "IMPORT_FROM":
+        raise ImportError(f"cannot import name {name!r} from {module!r}. {advice}", name=module)
+    raise AttributeError(f"{missing}. {advice}")
+
+
+def refuse_attribute(owner: object, name: str) -> NoReturn:
+    """Raise the error for an attribute that an object lacks. This is the `__getattr__` of its class."""
+    if hasattr(type(owner), name):  # the error comes from inside of a property, and Python has dropped it
+        object.__getattribute__(owner, name)
+    missing = f"{type(owner).__name__!r} object has no attribute {name!r}"
+    if not name.startswith("_"):
+        from app_framework._internal.foreign_names import ATTRIBUTES, find_advice
+
+        for cls in type(owner).__mro__:
+            if advice := find_advice(ATTRIBUTES.get(cls.__name__, {}), name):
+                raise AttributeError(f"{missing}. {_instead(advice)}")
+    raise AttributeError(missing, name=name, obj=owner)
+
+
+def explain_arguments(function: F) -> F:
+    """Let a function answer arguments that it does not take with those that it does."""
+
+    @functools.wraps(function)
+    def call(*arguments: Any, **keywords: Any) -> Any:
+        try:
+            return function(*arguments, **keywords)
+        except TypeError as error:
+            if error.__traceback__ is None or error.__traceback__.tb_next is not None:  # its body has raised it
+                raise
+            raise TypeError(f"{error}. {_advise_on_arguments(function, list(keywords))}") from None
+
+    return cast(F, call)
+
+
+def _advise_on_name(module: str, name: str) -> str:
+    if module not in _PACKAGES:
+        return ""
+    from app_framework._internal.foreign_names import NAMES, find_advice
+    from app_framework.errors import did_you_mean, near_matches
+
+    homes = [each for each in _PACKAGES if name in vars(import_module(each)).get("__all__", ())]
+    ways = [*filter(None, [find_advice(NAMES, name)]), *(f"`from {each} import {name}`" for each in homes[:1])]
+    return _instead(", or ".join(ways)) if ways else did_you_mean(near_matches(name, sys.modules[module].__all__))
+
+
+def _advise_on_arguments(function: Callable[..., Any], given: list[str]) -> str:
+    import inspect
+
+    from app_framework._internal.foreign_names import KEYWORDS, find_advice
+
+    parameters = inspect.signature(function).parameters.values()
+    known = [each.name for each in parameters if each.kind in (each.KEYWORD_ONLY, each.POSITIONAL_OR_KEYWORD)]
+    table = KEYWORDS.get(function.__qualname__.removesuffix(".__init__").rpartition(".")[2], {})
+    for name in given:
+        if name not in known and (advice := find_advice(table, name)):
+            return _instead(advice)
+    keywords = ", ".join(f"{each}=" for each in known if each != "self")
+    return f"Its keywords are {keywords}" if keywords else "It has no keywords"
+
+
+def _instead(advice: str) -> str:
+    return f"Use {advice} instead"
