@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 import keyword
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from importlib.resources import files
 from importlib.resources.abc import Traversable
 from importlib.util import find_spec
@@ -52,13 +52,14 @@ _ABOUT_REQUIREMENTS = """\
 """
 
 
-def write_project(folder: Path, name: str, kind: Kind = "cubes") -> Iterator[Path]:
+def write_project(folder: Path, name: str, kind: Kind = "cubes", added: Iterable[str] = ()) -> Iterator[Path]:
     """Write the files of a project into a folder that is empty or does not exist.
 
     Args:
         folder: the folder of the project.
         name: the name of the project and of its application or starter.
         kind: an application with cubes or with only HTTP, each also with a relational database, or a starter.
+        added: the starters that it requires beside the installed ones.
 
     Yields:
         The path of each file.
@@ -71,7 +72,7 @@ def write_project(folder: Path, name: str, kind: Kind = "cubes") -> Iterator[Pat
         "module": _name_package(name, kind),
         "about_cube": _ABOUT_CUBE if kind == "sql-cubes" else "",
     }
-    wheels = write_wheels(folder / "wheels", starters=kind != "starter")
+    wheels = write_wheels(folder / "wheels", starters=kind != "starter", added=added)
     paths = {wheel.name.partition("-")[0].replace("_", "-"): wheel.relative_to(folder).as_posix() for wheel in wheels}
     for_nodes = [each for each in paths if each != _TEST_STARTER]
     for_tests = [each for each in paths if each == _TEST_STARTER]

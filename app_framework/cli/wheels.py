@@ -8,26 +8,56 @@ import hashlib
 import importlib.metadata
 import io
 import zipfile
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from os import PathLike
 from pathlib import Path
 
+from typing_extensions import override
+
 import app_framework
-from app_framework._internal.installation import FRAMEWORK, STARTER
+from app_framework._internal.installation import ENTRY_POINT_GROUP, FRAMEWORK, STARTER
 
 _METADATA = ("METADATA", "entry_points.txt", "licenses/LICENSE")
 _WHEEL = "Wheel-Version: 1.0\nGenerator: app-framework\nRoot-Is-Purelib: true\nTag: py3-none-any\n"
 
 
-def write_wheels(folder: Path, *, starters: bool = True) -> list[Path]:
-    """Write the installed framework as a wheel, and each installed starter."""
+def write_wheels(folder: Path, *, starters: bool = True, added: Iterable[str] = ()) -> list[Path]:
+    """Write the installed framework as a wheel, and each installed starter.
+
+    Args:
+        folder: the folder for the wheels.
+        starters: whether to write the installed starters.
+        added: starters that are not installed, such as ``sql``. Each is named like its package and its extra.
+    """
     found = {
         name: each
         for each in reversed(list(importlib.metadata.distributions()))
         # An interrupted uninstallation leaves a folder without a name.
         if (name := each.metadata["Name"] or "") == FRAMEWORK or (starters and name.startswith(STARTER))
     }
+    found |= {STARTER + name: _AddedStarter(name, found[FRAMEWORK].version) for name in added}
     folder.mkdir(parents=True, exist_ok=True)
     return [_write_wheel(found[name], folder) for name in sorted(found)]
+
+
+class _AddedStarter(importlib.metadata.Distribution):
+    """A starter that is not installed. Its code is in the framework, so its metadata is all that it needs."""
+
+    def __init__(self, name: str, version: str) -> None:
+        switched_on = f"app_framework.{name}.autoconfigure:{name.title()}AutoConfiguration"
+        self._files = {
+            "METADATA": f"Metadata-Version: 2.1\nName: {STARTER}{name}\nVersion: {version}\n"
+            f"Requires-Dist: {FRAMEWORK}[{name}]=={version}\n",
+            "entry_points.txt": f"[{ENTRY_POINT_GROUP}]\n{name} = {switched_on}\n",
+        }
+
+    @override
+    def read_text(self, filename: str) -> str | None:
+        return self._files.get(filename)
+
+    @override
+    def locate_file(self, path: str | PathLike[str]) -> Path:
+        return Path(path)
 
 
 def _write_wheel(distribution: importlib.metadata.Distribution, folder: Path) -> Path:

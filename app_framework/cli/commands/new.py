@@ -6,7 +6,7 @@ import importlib.metadata
 import re
 import unicodedata
 from pathlib import Path
-from typing import Literal
+from typing import TYPE_CHECKING
 
 import click
 
@@ -14,10 +14,15 @@ from app_framework._internal.installation import ENTRY_POINT_GROUP
 from app_framework.cli.failures import CommandError, NotPreparedError
 from app_framework.cli.output import DEBUG, say
 
+if TYPE_CHECKING:
+    from app_framework.cli.project import Kind
+
 _NAME = re.compile(r"[a-z][a-z0-9]*(-[a-z0-9]+)*")
 _NAME_LENGTH_MAX = 64
 _SECTIONS_OF_EVERY_NODE = ("app", "debug", "info", "logging", "management", "scheduling")
 _WORDS_OF_YAML = ("false", "null", "true")
+_NEEDED_STARTERS = {"sql-web": ("sql",), "sql-cubes": ("olap", "sql", "web")}
+"""The starters that a project with a relational database requires, whether or not they are installed."""
 
 
 @click.command("new")
@@ -42,22 +47,31 @@ def command(name: str, starter: bool, sql: bool) -> None:
     if starter:
         name = name.removesuffix("-starter")
         _check_section(name)
-    for path in write_project(folder, name, "starter" if starter else _kind_of_application(sql)):
+    installed = _list_installed()
+    kind: Kind = "starter" if starter else _kind_of_application(sql, installed)
+    added = [each for each in _NEEDED_STARTERS.get(kind, ()) if each not in installed]
+    for path in write_project(folder, name, kind, added):
         click.echo(path.as_posix())
-    if not starter:
+    if added:
+        say(f"requirements.txt adds the starters that are not installed yet: {', '.join(added)}.")
+    elif not starter:
         _write_schema(folder)
     run = "" if starter else "  af run main:app --reload --profile dev\n"
     say(f'\nNext:\n\n  cd {folder}\n  pip install -r requirements.txt -e ".[dev]"\n{run}  python -m pytest\n')
 
 
-def _kind_of_application(sql: bool) -> Literal["cubes", "sql-cubes", "sql-web", "web"]:
-    """Return what the installed starters can run."""
+def _list_installed() -> set[str]:
+    """Return the ids of the installed auto-configurations."""
     from app_framework.boot.starters import StarterError, discover_starters
 
     try:
-        installed = {each.id for each in discover_starters().auto_configurations}
+        return {each.id for each in discover_starters().auto_configurations}
     except StarterError:  # it is reported when the project is complete
-        installed = {point.name for point in importlib.metadata.entry_points(group=ENTRY_POINT_GROUP)}
+        return {point.name for point in importlib.metadata.entry_points(group=ENTRY_POINT_GROUP)}
+
+
+def _kind_of_application(sql: bool, installed: set[str]) -> Kind:
+    """Return what the installed starters can run."""
     if "web" in installed and "olap" not in installed:
         return "sql-web" if sql else "web"
     return "sql-cubes" if sql else "cubes"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import importlib.metadata
 import json
 import re
 import shutil
@@ -85,6 +86,21 @@ def test_without_the_starters_the_project_is_made_and_says_what_is_missing(
     assert (done.exit_code, (folder / "corner-shop" / "main.py").is_file()) == (0, True)
     assert "will not run yet" in done.stderr
     assert "app-framework-starter-database" in done.stderr
+
+
+@pytest.mark.slow
+def test_a_project_with_a_relational_database_requires_the_starters_that_are_missing(
+    af: Af, folder: Path, installed: Callable[..., Path]
+) -> None:
+    installed("messaging")
+    assert "not installed yet: olap, sql, web" in af("new", "--sql", "shop").stderr
+    for name in ("olap", "sql", "web"):
+        (wheel,) = (folder / "shop" / "wheels").glob(f"app_framework_starter_{name}-*")
+        assert f"./wheels/{wheel.name}\n" in (folder / "shop" / "requirements.txt").read_text()
+        (written,) = importlib.metadata.Distribution.discover(path=[str(wheel)])
+        real = tomllib.loads((Path(__file__).parents[3] / "starters" / name / "pyproject.toml").read_text())["project"]
+        assert {each.group: {each.name: each.value} for each in written.entry_points} == real["entry-points"]
+        assert [each.partition("]")[0] for each in written.requires or ()] == [f"app-framework[{name}"]
 
 
 def test_with_only_http_the_project_has_no_cube(af: Af, folder: Path) -> None:
