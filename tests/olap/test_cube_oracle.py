@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from datetime import date
+from itertools import product
 from typing import Any
 
 import pytest
 from hypothesis import given, settings, strategies as st
 
-from app_framework.olap import Cube, CubeQuery
+from app_framework.olap import Cube, CubeQuery, Rewrites
 from tests.examples import examples
 from tests.olap.generated_cube import (
     CITIES,
@@ -60,8 +61,8 @@ def test_all_members_of_dates_have_no_gaps(days: list[date | None], levels: list
 def compare(rows: Mapping[str, Sequence[Mapping[str, Any]]], asked: Sequence[Mapping[str, Any]]) -> None:
     oracle = oracle_cube(rows)
     with database(rows) as opened:
-        cube = Cube.of(CUBE, opened)
-        for question in asked:
+        cubes = [Cube.of(CUBE, opened), Cube.of(CUBE, opened, rewrites=Rewrites({"member-codes": "always"}))]
+        for question, cube in product(asked, cubes):
             answer = cube.query_sync(CubeQuery.parse(question))
             expected, grouping = oracle.answer(question)
             assert answer.grouping == grouping, question

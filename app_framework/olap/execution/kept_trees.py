@@ -69,7 +69,7 @@ class TreeReader:
                 if (rows := self._find(plan, join)) is not None:
                     reading.enter_context(self.cursor.registered(name := f"##tree {number}", rows))
                     applied = AppliedRewrite("kept-trees", f"{rows.num_rows:,} nodes of {join.table.name}")
-                    tree = plan.tree.with_flattened(join.path, quote(name))
+                    tree = plan.tree.with_rows(join.path, quote(name))
                     plan = replace(plan, tree=tree, rewritten=(*plan.rewritten, applied))
             yield plan
 

@@ -309,10 +309,10 @@ class JoinTree:
         rule: the condition that the rows of the base table pass; None if it has all of its rows.
         rule_sql: this condition as SQL over the joined tables; empty without one.
         inner: the paths of the tables in which every row is known to have a match.
-        flattened: the SQL after FROM for the trees whose levels have been computed already, by their paths.
+        prepared: the SQL after FROM for joins with computed columns, such as the levels of a tree, by their paths.
     """
 
-    flattened: Mapping[Path, str] = MappingProxyType({})
+    prepared: Mapping[Path, str] = MappingProxyType({})
     inner: frozenset[Path] = frozenset()
     rule: Condition | None = None
     rule_sql = ""
@@ -360,10 +360,10 @@ class JoinTree:
         tree.inner = paths
         return tree
 
-    def with_flattened(self, path: Path, table: str) -> JoinTree:
-        """Return the tree that reads the levels of the nodes at `path` from a table."""
+    def with_rows(self, path: Path, rows: str) -> JoinTree:
+        """Return the tree that joins other rows at `path`, which have computed columns."""
         tree = copy(self)
-        tree.flattened = {**self.flattened, path: table}
+        tree.prepared = {**self.prepared, path: rows}
         return tree
 
     def from_clause(self, joins: Iterable[Join], base: str = "") -> str:
@@ -397,9 +397,9 @@ class JoinTree:
 
     def _named(self, join: Join) -> str:
         name = join.table.name
-        if join.flat is not None:
-            return f"{self.flattened.get(join.path) or join.flat.write_rows(self.source(name))} AS {quote(join.alias)}"
-        source = self.sources.get(name)
+        source = self.prepared.get(join.path)
+        if source is None:
+            source = join.flat.write_rows(self.source(name)) if join.flat else self.sources.get(name)
         if source is None and join.alias == name:
             return quote(name)
         return f"{source or quote(name)} AS {quote(join.alias)}"

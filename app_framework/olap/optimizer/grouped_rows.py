@@ -7,7 +7,7 @@ key columns, so the joins and the levels of the joined tables are written as the
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from app_framework.database.model.quoting import quote
@@ -27,6 +27,7 @@ class FirstGrouping:
     measures: tuple[AggregateMeasure, ...]  # the measures of which the groups have the parts
     joined_after: frozenset[Path]  # the tables that are joined with the groups
     tested_after: tuple[Condition, ...]  # the conditions on these tables that are tested on the groups
+    parts: tuple[StatePart, ...] = ()  # further parts of the groups
 
 
 class GroupedRows(MergedRows):
@@ -36,21 +37,27 @@ class GroupedRows(MergedRows):
         rows: the rows that are grouped.
         tree: their tables.
         grouping: the content of the groups.
+        codes: the SQL of the codes by which some of its levels are grouped, see `member_codes.py`.
     """
 
-    def __init__(self, rows: RowSource, tree: JoinTree, grouping: FirstGrouping) -> None:
+    def __init__(self, rows: RowSource, tree: JoinTree, grouping: FirstGrouping, codes: Mapping[Level, str]) -> None:
         self._rows = rows
+        self._codes = codes
         self._tree = tree
         self._grouping = grouping
         self._alias = quote(tree.joins[()].alias)
         self._levels = {level: i for i, level in enumerate(grouping.levels)}
         states = (measure.stored_state for measure in grouping.measures)
-        parts = dict.fromkeys(part.sql for state in states if state is not None for part in state.sent)
+        sent = [part for state in states if state is not None for part in state.sent]
+        parts = dict.fromkeys(part.sql for part in (*sent, *grouping.parts))
         self._parts = {sql: quote(f"#part {i}") for i, sql in enumerate(parts)}
 
     def level(self, level: Level) -> str:
         """Return the SQL of a level's member over a group."""
-        return f"{self._alias}.{_name_member(self._levels[level])}" if level in self._levels else level.sql
+        if level not in self._levels:
+            return level.sql
+        member = f"{self._alias}.{_name_member(self._levels[level])}"
+        return f"CAST({member} AS VARCHAR)" if level in self._codes else member
 
     def sort_key(self, level: Level, member: str) -> str:
         """Return the SQL of a level's sort key over a group, which is null where `member` is null."""
@@ -84,7 +91,9 @@ class GroupedRows(MergedRows):
     def _write_groups(self, conditions: Sequence[Condition], where: ConditionWriter) -> str:
         grouping, rows = self._grouping, self._rows
         columns = [f"{self._alias}.{quote(name)}" for name in grouping.columns]
-        columns += [f"{rows.level(level)} AS {_name_member(i)}" for level, i in self._levels.items()]
+        columns += [
+            f"{self._codes.get(level) or rows.level(level)} AS {_name_member(i)}" for level, i in self._levels.items()
+        ]
         group_by = ", ".join(str(position) for position in range(1, len(columns) + 1))
         columns += [
             f"min({rows.sort_key(level, rows.level(level))}) AS {_name_sort_key(i)}"

@@ -5,19 +5,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import TYPE_CHECKING
 
 from app_framework._internal.system.machine import data_memory_bytes, processors
+from app_framework.database.model.quoting import quote
 from app_framework.database.versions.history import DataView
-from app_framework.olap.model.dimension import JoinTree, Path
+from app_framework.olap.model.dimension import Join, JoinTree, Level, Path
 from app_framework.olap.optimizer.date_ranges import DateRanges, find_date_ranges
 from app_framework.olap.optimizer.estimates import ScanEstimates
 from app_framework.olap.optimizer.grouped_rows import FirstGrouping, GroupedRows
 from app_framework.olap.optimizer.integer_lists import write_integer_list
 from app_framework.olap.optimizer.look_back import find_look_back
+from app_framework.olap.optimizer.member_codes import ColumnTexts, TextColumn, write_codes
 from app_framework.olap.optimizer.scan import Scan
 from app_framework.olap.optimizer.scanned_rows import ScannedRows
 from app_framework.olap.optimizer.statistics import CubeStatistics, Run
@@ -35,6 +37,8 @@ ROWS_PER_GROUP_MIN = 4
 HASHED_GROUPS_MAX = 20_000
 """The most entries of a fast hash table. With more, each row takes several times as long."""
 FEW_MEMBERS_MAX = 1_000
+CODED_ROWS_MIN = 100_000
+"""The fewest grouped rows for which codes save more than their longer statement costs."""
 ARRAY_BITS = range(13, 21)
 """The sizes of arrays of groups, as powers of two. The engine itself uses smaller ones."""
 ARRAY_GROUPS_MIN = 1_000
@@ -57,6 +61,7 @@ class Optimizer:
     def __init__(self, database: Database, tree: JoinTree, rewrites: Rewrites) -> None:
         self.rewrites = rewrites
         self.statistics = CubeStatistics(database, tree)
+        self.texts = ColumnTexts(database)
         self.threads = database.limits.threads or processors()
         self.array_bytes_max = min(ARRAY_BYTES_MAX, (database.limits.memory_limit or data_memory_bytes()) // 8)
 
@@ -103,10 +108,14 @@ class ScanRewriter:
             scan = replace(scan, tree=scan.tree.with_inner(inner))
         estimates = ScanEstimates(self.optimizer.statistics, self.run, scan)
         ranges = self._choose_ranges(scan)
-        rows = ScannedRows(scan.tree, ranges, masks_lists=self._choose_masks(scan, ranges))
+        masks_lists = self._choose_masks(scan, ranges)
         grouping = self._choose_late_joins(scan, estimates) or self._choose_totals(scan, estimates)
-        self._choose_arrays(scan, estimates, grouping)
-        return rows if grouping is None else GroupedRows(rows, scan.tree, grouping)
+        tree, codes = self._choose_codes(scan, estimates, grouping)
+        if codes and grouping is None:
+            grouping = scan.group_by_levels()
+        self._choose_arrays(scan, estimates, grouping, codes)
+        rows = ScannedRows(tree, ranges, masks_lists=masks_lists)
+        return rows if grouping is None else GroupedRows(rows, scan.tree, grouping, codes)
 
     def _choose_inner_joins(self, scan: Scan) -> frozenset[Path]:
         inner: set[Path] = {()}
@@ -165,7 +174,9 @@ class ScanRewriter:
         return (is_outer and not grouping.levels) or estimates.count_members(late) * ROWS_PER_GROUP_MIN > keys
 
     def _choose_totals(self, scan: Scan, estimates: ScanEstimates) -> FirstGrouping | None:
-        if not self._allows("totals-from-cells") or (grouping := scan.group_by_levels()) is None:
+        if not (scan.has_totals and scan.keys and self._allows("totals-from-cells")):
+            return None
+        if (grouping := scan.group_by_levels()) is None:
             return None
         is_forced = self._is_forced("totals-from-cells")
         if not is_forced and ROWS_PER_GROUP_MIN * estimates.count_members(grouping.levels) > estimates.count_rows():
@@ -173,18 +184,62 @@ class ScanRewriter:
         self._record("totals-from-cells", f"by {', '.join(level.full_name for level in grouping.levels)}")
         return grouping
 
-    def _choose_arrays(self, scan: Scan, estimates: ScanEstimates, grouping: FirstGrouping | None) -> None:
+    def _choose_codes(
+        self, scan: Scan, estimates: ScanEstimates, grouping: FirstGrouping | None
+    ) -> tuple[JoinTree, dict[Level, str]]:
+        """Return the tables that have codes for the first grouping, and the SQL of these codes."""
+        first = grouping or scan.group_by_levels()
+        if first is None or not self._allows("member-codes"):
+            return scan.tree, {}
+        columns = {level: each for level in first.levels if (each := TextColumn.of(level, scan.tree))}
+        if columns and not self._is_forced("member-codes"):
+            columns = self._keep_paying_codes(columns, estimates, first)
+        texts = {}
+        for level, column in columns.items():
+            table = column.join.table.name
+            is_of_view = scan.tree.without_rule().source(table) == (self.view.sources.get(table) or quote(table))
+            if is_of_view and (found := self.optimizer.texts.find(self.run, self.view, column)):
+                texts[level] = column, found
+        if texts:
+            self._record("member-codes", ", ".join(level.full_name for level in texts))
+        return write_codes(scan.tree, texts)
+
+    def _keep_paying_codes(
+        self, columns: Mapping[Level, TextColumn], estimates: ScanEstimates, grouping: FirstGrouping
+    ) -> dict[Level, TextColumn]:
+        if len(grouping.columns) + len(grouping.levels) < 2:  # the engine groups by one dictionary without help
+            return {}
+        rows, statistics = estimates.count_rows(grouping), self.optimizer.statistics
+        if rows < CODED_ROWS_MIN:
+            return {}
+
+        def is_cheap(join: Join) -> bool:
+            if join.path:
+                return statistics.estimate_rows(self.run, join.table.name) * ROWS_PER_GROUP_MIN <= rows
+            return statistics.is_compressed(join.table.name)  # otherwise, each row is converted
+
+        cheap = {level: column for level, column in columns.items() if is_cheap(column.join)}
+        if not cheap:
+            return {}
+        groups = estimates.count_keys(grouping) * estimates.count_members(grouping.levels)
+        return cheap if groups * ROWS_PER_GROUP_MIN <= rows else {}
+
+    def _choose_arrays(
+        self, scan: Scan, estimates: ScanEstimates, grouping: FirstGrouping | None, coded: Collection[Level]
+    ) -> None:
         """Allow larger arrays of groups. The engine uses one only if it knows that all keys fit into it."""
-        if bits := self._find_array_bits(scan, estimates, grouping):
+        if bits := self._find_array_bits(scan, estimates, grouping, coded):
             self.array_bits = min(self.array_bits or bits, bits)
             self._record("array-grouping", f"up to {2**bits:,} groups")
 
-    def _find_array_bits(self, scan: Scan, estimates: ScanEstimates, grouping: FirstGrouping | None) -> int:
+    def _find_array_bits(
+        self, scan: Scan, estimates: ScanEstimates, grouping: FirstGrouping | None, coded: Collection[Level] = ()
+    ) -> int:
         """Return the size of the largest arrays that pay for the first groups of a scan, 0 for none."""
         levels = scan.keys if grouping is None else grouping.levels
         types = [scan.tree.joins[()].table.columns[name].type for name in (grouping.columns if grouping else ())]
-        types += [level.type for level in levels]
-        if not types or any(kind.family not in ("integer", "date", "boolean") for kind in types):
+        types += [level.type for level in levels if level not in coded]
+        if not (types or coded) or any(kind.family not in ("integer", "date", "boolean") for kind in types):
             return 0
         if not self._allows("array-grouping") or any(level.derived for level in levels):
             return 0

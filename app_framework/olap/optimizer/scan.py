@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
+from app_framework.olap.model.aggregation import StatePart
 from app_framework.olap.model.cube_model import AggregateMeasure
 from app_framework.olap.model.dimension import AnyOf, AnyPath, Condition, JoinTree, Level, Path, Predicate, levels_of
 from app_framework.olap.optimizer.date_ranges import DateRanges
@@ -24,6 +25,7 @@ class Scan:
     has_totals: bool = False  # whether some cells roll up levels
     needs_rows: bool = False  # whether the statement does more with the rows than to aggregate them
     within: DateRanges | None = None  # the days outside of which nothing reads the cells
+    parts: tuple[StatePart, ...] = ()  # the parts that are read beside those from which the measures are merged
 
     @property
     def levels(self) -> tuple[Level, ...]:
@@ -63,8 +65,8 @@ class Scan:
         return self._group(others, paths, tested) if paths else None
 
     def group_by_levels(self) -> FirstGrouping | None:
-        """Return the grouping into the finest cells, None if totals cannot be computed from them."""
-        return self._group(self.levels, (), ()) if self.has_totals and self.keys else None
+        """Return the grouping into the finest cells, None if the statement needs more than their partial states."""
+        return self._group(self.levels, (), ()) if self.levels else None
 
     def _group(
         self, levels: tuple[Level, ...], paths: Iterable[Path], tested: tuple[Condition, ...]
@@ -81,7 +83,7 @@ class Scan:
             is_there = all(path in joined if path else name in columns for path, name in measure.columns)
             if not (measure.aggregation.ignores_repetition and measure.columns and is_there):
                 return None
-        return FirstGrouping(columns, levels, merged, joined, tested)
+        return FirstGrouping(columns, levels, merged, joined, tested, self.parts)
 
     def _is_in_joined_tables(self, level: Level) -> bool:
         """Return whether the members and the order of a level depend only on rows that plain keys refer to."""

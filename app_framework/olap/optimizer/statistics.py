@@ -8,12 +8,13 @@ the version that a query reads. After a commit that added rows, only these are c
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Hashable, Iterable, Sequence
 from dataclasses import dataclass
-from math import prod
+from math import inf, prod
 from typing import TYPE_CHECKING
 
 from app_framework._internal.recent import RecentValues
+from app_framework.database.database import core_of
 from app_framework.database.errors import EngineError
 from app_framework.database.model.quoting import quote
 from app_framework.database.model.schema import Reference
@@ -31,6 +32,8 @@ Run = Callable[[str, Sequence[object]], "list[Row]"]
 ROWS_MIN = 100_000
 """The smallest base table for which rewrites pay. Choosing them takes longer than reading a smaller one."""
 SAMPLE_ROWS = 500_000
+SAMPLED_MEMBERS_MAX = 100
+"""A sample has some hundred blocks of rows. If the rows are sorted by a level with more members, it misses some."""
 ESTIMATES_MAX = 1_000
 STALE_USES_MAX = 20
 """How often a finding about a large table is used after the table has changed, before it is looked up again."""
@@ -62,7 +65,7 @@ class CubeStatistics:
         self._database = database
         self._tree = tree
         self._rows: dict[str, _Finding] = {}
-        self._members = RecentValues[tuple[str, ...], tuple[int, int]](ESTIMATES_MAX)  # rows at that time, members
+        self._members = RecentValues[Hashable, tuple[int, int]](ESTIMATES_MAX)  # rows at that time, members
         self._unmatched: dict[Reference, _Finding] = {}
         self._with_history: set[str] = set()
 
@@ -86,32 +89,46 @@ class CubeStatistics:
             found = self._rows[table] = _Finding(version, _count(run, f"SELECT count(*) FROM {quote(table)}")[0])
         return found.value
 
-    def estimate_groups(self, run: Run, levels: Iterable[Level]) -> int:
+    def is_compressed(self, table: str) -> bool:
+        """Return whether the repeated texts of a table are stored as entries of dictionaries."""
+        return core_of(self._database).compression.is_compressed(table)
+
+    def estimate_groups(self, run: Run, levels: Iterable[Level], *, is_thorough: bool = False) -> int:
         """Return about how many combinations of members the rows have, at least 1.
 
         A day has one month, so the levels of a hierarchy are counted together. Hierarchies count as independent.
+        If `is_thorough`, all rows are read for the members that a sample may miss.
         """
         hierarchies: dict[tuple[str, str], list[Level]] = {}
         for level in sorted(levels, key=lambda level: level.ordinal):
             hierarchies.setdefault(place_of(level), []).append(level)
-        return prod(self._estimate_members(run, each) for each in hierarchies.values())
+        if is_thorough:
+            return prod(self.estimate_combinations(run, each, inf) for each in hierarchies.values())
+        return prod(self._estimate_members(run, each, SAMPLE_ROWS) for each in hierarchies.values())
+
+    def estimate_combinations(self, run: Run, levels: Iterable[Level], most: float) -> int:
+        """Count the members of any levels together. Read all rows unless a sample has few, or more than `most`."""
+        ordered = sorted(levels, key=lambda level: (level.ordinal, level.full_name))
+        sampled = self._estimate_members(run, ordered, SAMPLE_ROWS)
+        return self._estimate_members(run, ordered, inf) if SAMPLED_MEMBERS_MAX < sampled <= most else sampled
 
     def forget_estimates(self) -> None:
         """Estimate the members again when they are needed, because an estimate was far too low."""
         self._members.clear()
 
-    def _estimate_members(self, run: Run, levels: Sequence[Level]) -> int:
-        tree, base, key = self._tree, self._tree.base.name, tuple(level.sql for level in levels)
+    def _estimate_members(self, run: Run, levels: Sequence[Level], sample_rows: float) -> int:
+        tree, base, sql = self._tree, self._tree.base.name, ", ".join(level.sql for level in levels)
         rows = max(1, found.value if (found := self._rows.get(base)) else self.estimate_rows(run, base))
+        key = sql, rows > sample_rows
         known = self._members.get(key)
         if known is not None and known[0] / 2 <= rows <= known[0] * 2:
             return known[1]
-        if rows > SAMPLE_ROWS:
-            sample = f"USING SAMPLE {100 * SAMPLE_ROWS / rows:.6f} PERCENT (system, 1)"
+        if rows > sample_rows:
+            sample = f"USING SAMPLE {100 * sample_rows / rows:.6f} PERCENT (system, 1)"
             tree = tree.at({base: f"(SELECT * FROM {quote(base)} {sample})"})
         source = tree.from_clause(tree.needed(path for level in levels for path in level.joins))
         try:
-            seen, members = _count(run, f"SELECT count(*), approx_count_distinct(hash({', '.join(key)})) FROM {source}")
+            seen, members = _count(run, f"SELECT count(*), approx_count_distinct(hash({sql})) FROM {source}")
         except EngineError as error:
             if error.kind == "value":  # a level cannot be computed for some row, which should fail only one attempt
                 self._members.keep(key, (rows, rows))

@@ -19,6 +19,7 @@ Rewrite = Literal[
     "kept-trees",
     "totals-from-cells",
     "array-grouping",
+    "member-codes",
 ]
 REWRITES: tuple[Rewrite, ...] = get_args(Rewrite)
 

@@ -175,6 +175,7 @@ def build_pair(database: Database) -> tuple[Cube, Cube]:
         ("join-after-grouping", {"levels": ["name", "brand"]}, "group by customer, code, size, then join"),
         ("totals-from-cells", {"levels": ["note"], "totals": "grand"}, "by Note.Note.note"),
         ("array-grouping", {"levels": ["units"]}, "up to"),
+        ("member-codes", {"levels": ["note", "region", "brand"]}, "Note.Note.note, Customer.Customer.region\n"),
     ],
 )
 def test_a_rewrite_is_a_step_of_the_plan_and_changes_no_answer(

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from decimal import Decimal
+from itertools import product
 from typing import Any
 
 import pytest
 from hypothesis import given, settings, strategies as st
 
-from app_framework.olap import Cube, CubeQuery
+from app_framework.olap import Cube, CubeQuery, Rewrites
 from tests.examples import examples
 from tests.olap import oracle_calculations as oracle
 from tests.olap.generated_cube import (
@@ -54,8 +55,10 @@ def test_calculated_measures_and_the_oracle_agree(
     rows = {"facts": facts, "shops": shops, "regions": regions, "cities": cities}
     calculating = oracle_of(rows)
     with database(rows) as opened:
-        cube = Cube.of(WITH_CALCULATIONS, opened)
-        for question in asked:
+        cubes = [
+            Cube.of(WITH_CALCULATIONS, opened, rewrites=each) for each in (None, Rewrites({"member-codes": "always"}))
+        ]
+        for question, cube in product(asked, cubes):
             refused = [f"measures[{i}]" for i, name in enumerate(question["measures"]) if is_refused(name, question)]
             query = CubeQuery.parse(question)
             assert [problem.field for problem in cube.check(query)] == refused, question

@@ -1,0 +1,144 @@
+"""The rewrite `member-codes`: rows are grouped by small numbers instead of texts.
+
+The engine hashes and compares each text of each row, unless there is only one key. But it computes a `TRY_CAST` only
+once for each entry of a block's dictionary, and finds the groups of ENUMs by their position in an array.
+
+A text that the ENUM lacks would become null. So the texts of a column are proved for the version that a query reads.
+After a commit, and in a branch, only the added rows are read for that. A text that no row has any more does no harm.
+"""
+
+# ruff: noqa: S608 - names and texts are quoted
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from itertools import count
+from typing import TYPE_CHECKING
+
+from app_framework.database.database import core_of
+from app_framework.database.model.quoting import literal, names, quote
+from app_framework.database.versions.changed_rows import ChangedRows
+from app_framework.database.versions.history import DataView, rows_since
+from app_framework.olap.optimizer.statistics import STALE_USES_MAX, Run
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from app_framework.database import Database
+    from app_framework.olap.model.dimension import Join, JoinTree, Level, Path
+
+TEXTS_MAX = 255
+"""The most texts of a column with codes, which then take one byte."""
+CHARS_MAX = 8_000
+"""The largest length of these texts together. They are part of each statement."""
+
+
+@dataclass(frozen=True, slots=True)
+class TextColumn:
+    """A column whose texts are the members of a level."""
+
+    join: Join
+    name: str
+
+    @staticmethod
+    def of(level: Level, tree: JoinTree) -> TextColumn | None:
+        """Return the column of a level, None if its members are computed or are not texts."""
+        read = next(iter(level.expression.names), None)
+        if level.type.sql != "VARCHAR" or level.derived or not isinstance(read, tuple):
+            return None
+        join, name = tree.joins[read[0]], read[1]
+        is_plain = join.flat is None and level.sql == f"{quote(join.alias)}.{quote(name)}"
+        return TextColumn(join, name) if is_plain else None
+
+
+@dataclass(slots=True)
+class _Proof:
+    """The texts of a column in the versions from `oldest` to `newest`, and in the rows that stay after them."""
+
+    texts: frozenset[str] | None  # None if they cannot have codes
+    oldest: int
+    newest: int
+    stale_uses: int = 0
+
+
+class ColumnTexts:
+    """The texts that the columns of a database have. Several threads may use it."""
+
+    def __init__(self, database: Database) -> None:
+        self._database = database
+        self._proofs: dict[tuple[str, str], _Proof] = {}
+
+    def find(self, run: Run, view: DataView, column: TextColumn) -> frozenset[str] | None:
+        """Return all texts of a column in a view, and perhaps others. Return None if that is not certain."""
+        table, branch = column.join.table.name, view._branch
+        version = branch.state.base if branch else view.version
+        if version < core_of(self._database).snapshots.opened:  # nothing is known about changes before that
+            return None
+        proof = self._prove(run, view, table, column.name)
+        if proof.texts is None or version < proof.oldest:
+            return None
+        if branch is None:
+            return proof.texts
+        changed = ChangedRows(self._database, proof.newest, view)
+        if not changed.is_readable:
+            return None
+        if not changed.may_differ(table):
+            return proof.texts
+        return _add_texts(run, proof.texts, changed.write_added(table), column.name)
+
+    def _prove(self, run: Run, view: DataView, table: str, column: str) -> _Proof:
+        """Return a proof whose newest version of the table is at least that of the view, or one without texts."""
+        version = view._branch.newest if view._branch else view.version
+        known, texts = self._proofs.get((table, column)), None
+        if known is not None and known.texts is None:
+            known.stale_uses += self._database.changes(table).removed > known.newest
+            if known.stale_uses <= STALE_USES_MAX:
+                return known
+        elif known is not None and known.texts is not None:
+            if not ChangedRows(self._database, known.newest, DataView(version)).may_differ(table):
+                return known
+            added = rows_since(self._database.tables[table], known.newest)
+            texts = _add_texts(run, known.texts, added, column)
+        if texts is None:  # also if texts that are gone have filled the list
+            texts = _add_texts(run, frozenset(), quote(table), column)
+        # The statement has read the present rows of this or a later version. So it has missed only removed rows.
+        oldest = self._database.changes(table).removed
+        proof = self._proofs[table, column] = _Proof(texts, oldest, version)
+        return proof
+
+
+def _add_texts(run: Run, known: frozenset[str], rows: str, column: str) -> frozenset[str] | None:
+    """Return some texts together with those of rows, None if they cannot have codes."""
+    distinct = f"SELECT DISTINCT {quote(column)} AS text FROM {rows} LIMIT {TEXTS_MAX + 2}"
+    found = run(f"SELECT left(text, {CHARS_MAX + 1}) FROM ({distinct})", ())
+    texts = known | {str(text) for (text,) in found if text is not None}
+    # Line breaks and unusual spaces may not survive in the text of a statement.
+    fits = len(texts) <= TEXTS_MAX and sum(map(len, texts)) <= CHARS_MAX and all(map(str.isprintable, texts))
+    return texts if fits else None
+
+
+def write_codes(
+    tree: JoinTree, texts: Mapping[Level, tuple[TextColumn, frozenset[str]]]
+) -> tuple[JoinTree, dict[Level, str]]:
+    """Return the tables over which levels have codes, and the SQL of each code.
+
+    A joined table gets a column for the code, because it has fewer rows than the join.
+    """
+    codes: dict[Level, str] = {}
+    added: dict[Path, list[str]] = {}
+    numbers = count()
+    for level, (column, members) in texts.items():
+        join = column.join
+        kind = f"ENUM({', '.join(map(literal, sorted(members)))})"
+        if not join.path:
+            codes[level] = f"TRY_CAST({level.sql} AS {kind})"
+            continue
+        taken = {name.casefold() for name in join.table.columns}
+        name = next(quote(each) for number in numbers if (each := f"#code {number}") not in taken)
+        added.setdefault(join.path, []).append(f"TRY_CAST({quote(column.name)} AS {kind}) AS {name}")
+        codes[level] = f"{quote(join.alias)}.{name}"
+    for path, columns in added.items():
+        table = tree.joins[path].table
+        rows = f"(SELECT {names(table.columns)}, {', '.join(columns)} FROM {tree.source(table.name)})"
+        tree = tree.with_rows(path, rows)
+    return tree, codes
