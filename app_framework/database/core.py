@@ -155,6 +155,16 @@ class DatabaseCore:
         self.begin_compression()
         return self.submit_commit_job(confirm, BACKGROUND_TIMEOUT_S)  # a feed may be committing a large file
 
+    @property
+    def is_inline(self) -> bool:
+        """Whether every job runs at once in the calling thread."""
+        return isinstance(self.pool, InlinePool)
+
+    @property
+    def idle_s(self) -> float:
+        """The time since the end of the last query or commit; 0 while one is running or waiting."""
+        return min(self.pool.idle_s, self.commits.idle_s)
+
     def submit_job(self, job: Callable[[Cursor], T], timeout_s: float | None = None) -> PendingResult[T]:
         """Put a job into the queue of queries."""
         return self.pool.submit(job, timeout_s or self.limits.query_timeout_s)

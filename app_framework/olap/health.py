@@ -19,7 +19,7 @@ class CubesHealth(HealthIndicator):
 
 
 class AggregatesEndpoint(Endpoint):
-    """Shows the aggregates of each cube: their groups, version and number of reads, and the advice that chose them."""
+    """Shows the aggregates of each cube: their groups, version and number of reads, and the latest advice."""
 
     id = "aggregates"
     reveals_data = True

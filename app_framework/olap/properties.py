@@ -156,7 +156,7 @@ class AggregatesProperties(ConfigProperties):
     questions: int = Field(
         default=_AGGREGATE_LIMITS.questions,
         ge=1,
-        description="Number of queries that read rows before aggregates are chosen again.",
+        description="Queries for each aggregate after the first eight, and scans before a busy node builds one.",
     )
 
     tile_memory: Annotated[DataSize | None, _NO_EFFECT] = Field(default=None, ge=0, description="Has no effect.")

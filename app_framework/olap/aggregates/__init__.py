@@ -3,7 +3,7 @@
 cube.aggregates.build(cube.aggregates.shape(["origin", "month"])).result()
 cube.query_sync(CubeQuery(measures=["flights"], levels=["month"]))     # reads the aggregate
 
-Start reading at `store.py`.
+Start reading at `store.py`, and at `ahead.py` for the automatic choice.
 """
 
 from __future__ import annotations

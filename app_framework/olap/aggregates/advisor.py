@@ -1,37 +1,50 @@
-"""The choice of aggregates, by a greedy algorithm over past queries and the estimated sizes.
+"""The levels and measures of an aggregate for a query, and for the queries that will probably follow it.
 
-Reading few groups takes as long as any statement, so smaller aggregates are counted with a minimal size. Thus a few
-aggregates that cover many queries are chosen, instead of dozens of small ones that cover few.
+A user who turns a pivot table changes one thing at a time. So the next query has most levels of the last one, and
+perhaps the next finer level of one of their hierarchies, or the first level of another. Reading few groups takes as
+long as any statement, so an aggregate also gets those of these levels that add the fewest groups.
 """
 
 # ruff: noqa: S608 - names are quoted, values are bound
 
 from __future__ import annotations
 
+import threading
 from collections import OrderedDict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from itertools import combinations
-from math import ceil, prod
+from math import inf
 from typing import TYPE_CHECKING
 
 from app_framework.database.errors import EngineError
-from app_framework.database.model.quoting import quote
-from app_framework.olap.aggregates.aggregate import Aggregate, AggregateRequirement, list_stored_parts, member_level
+from app_framework.olap.aggregates.aggregate import (
+    Aggregate,
+    AggregateRequirement,
+    AggregateShape,
+    list_stored_parts,
+    member_level,
+)
 from app_framework.olap.aggregates.array_sums import ArraySum
 from app_framework.olap.aggregates.limits import AggregateLimits
 from app_framework.olap.model.cube_model import AggregateMeasure, CubeModel
+from app_framework.olap.model.dimension import place_of
 from app_framework.olap.planner.cells import BaseRows
 
 if TYPE_CHECKING:
-    from app_framework.database.engine.duckdb import Cursor
+    from app_framework.olap.model.dimension import Level, Path
+    from app_framework.olap.optimizer.statistics import CubeStatistics, Run
 
-CANDIDATES_MAX = 40
-KINDS_LOOKED_AT = 16
-KINDS_JOINED = 6
+KINDS_ADVISED = 32
+NEAR_MAX = 16
+"""The most further levels whose members are estimated at a time."""
+LEVELS_MAX = 24
+MEASURES_MAX = 32
+"""The numbers of levels and measures beyond which an aggregate has only those that queries have used."""
 ARRAYS_SAMPLED = 1_000
 SAME_SIZE = 1.25
-"""A wider aggregate replaces a narrower one if it has at most this many times its groups."""
+"""A level that multiplies the groups by at most this factor is added even to a large aggregate."""
+MARGIN = 0.75
+"""Further levels fill only this share of the limit, because the numbers of groups are estimates."""
 
 Levels = frozenset[str]
 
@@ -77,76 +90,6 @@ class Advice:
         return "\n".join([*lines, *(f"  {choice}" for choice in self.choices)])
 
 
-def candidates(asked: Mapping[Levels, float], coarser: Mapping[str, Levels]) -> list[Levels]:
-    """Return candidates for aggregates: the levels of queries, unions of them, and both with all coarser levels."""
-    often = sorted((levels for levels in asked if levels), key=lambda levels: -asked[levels])[:KINDS_LOOKED_AT]
-    joined = [one | other for one, other in combinations(often[:KINDS_JOINED], 2)]
-    narrow = dict.fromkeys([*often, *joined])
-    wide = [levels.union(*(coarser.get(name, frozenset()) for name in levels)) for levels in narrow]
-    return list(dict.fromkeys([*narrow, *wide]))[:CANDIDATES_MAX]
-
-
-def choose(
-    asked: Mapping[Levels, float],
-    sizes: Mapping[Levels, int],
-    base_rows: int,
-    *,
-    each_max: float,
-    all_max: int,
-    floor: int,
-) -> tuple[Choice, ...]:
-    """Return the chosen aggregates among the candidates in `sizes`.
-
-    Each step takes the candidate that saves most for its size, until none saves anything.
-
-    Args:
-        asked: the number of queries for each set of levels.
-        sizes: the number of groups of each candidate.
-        base_rows: the number of rows that a query reads without an aggregate.
-        each_max: the largest size of an aggregate.
-        all_max: the largest size of all chosen aggregates together.
-        floor: the size with which smaller aggregates are counted.
-    """
-    left = {levels: size for levels, size in _widest(sizes) if size <= each_max}
-    read: dict[Levels, tuple[int, Levels | None]] = dict.fromkeys(asked, (base_rows, None))
-    taken: dict[Levels, int] = {}
-
-    def spared(candidate: Levels) -> float:
-        cost = max(left[candidate], floor)
-        gains = (n * (max(read[q][0], floor) - cost) for q, n in asked.items() if candidate >= q)
-        return sum(gain for gain in gains if gain > 0) / (left[candidate] + floor)
-
-    while left:
-        best = max(left, key=lambda levels: (spared(levels), len(levels)))
-        if spared(best) <= 0:
-            break
-        size = left.pop(best)
-        if size + sum(taken.values()) > all_max:
-            continue
-        taken[best] = size
-        read |= {q: (size, best) for q in asked if best >= q and max(size, floor) < max(read[q][0], floor)}
-    return tuple(_choice(levels, size, asked, read, base_rows, floor) for levels, size in taken.items())
-
-
-def _widest(sizes: Mapping[Levels, int]) -> Iterable[tuple[Levels, int]]:
-    """Leave out candidates that are covered by a wider one of about the same size."""
-    for levels, size in sizes.items():
-        if not any(other > levels and more <= size * SAME_SIZE for other, more in sizes.items()):
-            yield levels, size
-
-
-def _choice(
-    levels: Levels,
-    size: int,
-    asked: Mapping[Levels, float],
-    read: Mapping[Levels, tuple[int, Levels | None]],
-    base_rows: int,
-    floor: int,
-) -> Choice:
-    questions = sum(n for q, n in asked.items() if read[q][1] == levels)
-    return Choice(tuple(sorted(levels)), size, questions, base_rows / max(size, min(floor, base_rows), 1))
-
-
 KINDS_MAX = 500
 
 
@@ -163,23 +106,26 @@ class QueryLog:
     def __init__(self, kinds_max: int = KINDS_MAX) -> None:
         self._kinds_max = kinds_max
         self._asked: OrderedDict[frozenset[str], float] = OrderedDict()
+        self._lock = threading.Lock()
 
     @property
     def asked(self) -> Mapping[frozenset[str], float]:
         """The number of queries for each set of levels."""
-        return dict(self._asked)
+        with self._lock:
+            return dict(self._asked)
 
     def note(self, levels: frozenset[str]) -> None:
         """Record a query."""
-        self._asked[levels] = self._asked.get(levels, 0.0) + 1.0
-        self._asked.move_to_end(levels)
-        if len(self._asked) > self._kinds_max:
-            self._asked.popitem(last=False)
+        with self._lock:
+            self._asked[levels] = self._asked.pop(levels, 0.0) + 1.0
+            if len(self._asked) > self._kinds_max:
+                self._asked.popitem(last=False)
 
     def decay(self) -> None:
         """Halve the weight of all recorded queries."""
-        for levels in self._asked:
-            self._asked[levels] /= 2
+        with self._lock:
+            for levels in self._asked:
+                self._asked[levels] /= 2
 
     def __len__(self) -> int:
         return len(self._asked)
@@ -188,102 +134,168 @@ class QueryLog:
         return f"<QueryLog {len(self)} kinds>"
 
 
-@dataclass(eq=False, repr=False)
 class Adviser:
-    """Records the queries of a cube, and advises which aggregates would answer them."""
+    """Records the queries of a cube, and advises which aggregates would answer them.
 
-    model: CubeModel  # the model of the cube
-    limits: AggregateLimits  # the limits on the cost of aggregates
-    summed_arrays: frozenset[str] = field(default=frozenset(), init=False)  # the sums of arrays that queries have read
-    _log: QueryLog = field(default_factory=QueryLog, init=False)
+    Args:
+        model: the model of the cube.
+        statistics: estimates the numbers of its rows and groups.
+        limits: the limits on the cost of aggregates.
+        bytes_max: the memory for the chosen aggregates of all cubes.
+    """
 
-    def __post_init__(self) -> None:
-        self._levels = {level.full_name: level for level in self.model.levels}
-        self._required = {
-            measure.name: _required_levels(self.model, measure)
-            for measure in self.model.measures.values()
-            if isinstance(measure, AggregateMeasure)
-        }
+    def __init__(self, model: CubeModel, statistics: CubeStatistics, limits: AggregateLimits, bytes_max: int) -> None:
+        self.limits = limits
+        self._bytes_max = bytes_max
+        self._model = model
+        self._statistics = statistics
+        self._log = QueryLog()
+        self._levels = {level.full_name: level for level in model.levels}
+        self._measures = {name: each for name, each in model.measures.items() if isinstance(each, AggregateMeasure)}
+        self._required = {name: _required_levels(model, measure) for name, measure in self._measures.items()}
+        self._used: frozenset[str] = frozenset()  # the measures that queries have read
+        self._summed_arrays: frozenset[str] = frozenset()  # the sums of arrays among them
 
-    def note(self, need: AggregateRequirement) -> bool:
-        """Record a query. Return False if no aggregate can answer it."""
+    def note(self, need: AggregateRequirement) -> Levels | None:
+        """Record a query. Return the levels that an aggregate needs to answer it, None if none can."""
         beside = [levels for measure in need.measures if (levels := self._required.get(measure.name)) is not None]
         if len(beside) < len(need.measures) or not need.levels <= self._levels.keys():
-            return False
-        self._log.note(need.levels.union(*beside))
-        self.summed_arrays |= {measure.name for measure in need.measures if ArraySum.of(measure)}
-        return True
+            return None
+        self._log.note(levels := need.levels.union(*beside))
+        for measure in (each for each in need.measures if each.name not in self._used):
+            self._used |= {measure.name}
+            if ArraySum.of(measure):
+                self._summed_arrays |= {measure.name}
+        return levels
 
-    def asked(self, *, decays: bool) -> Mapping[Levels, float]:
-        """Return the number of queries for each set of levels. `decays` halves their weight for later calls."""
+    def list_tables(self, levels: Levels, measures: Iterable[AggregateMeasure]) -> frozenset[str]:
+        """Return the joined tables that some levels and measures read."""
+        paths = {path for name in levels for path in _list_paths(self._levels[name])}
+        joins = self._model.joins.needed(paths.union(*(measure.joins for measure in measures)))
+        return frozenset(join.table.name for join in joins)
+
+    def advise(self, run: Run, declared: Sequence[Aggregate], refused: Collection[Levels]) -> Advice:
+        """Return the aggregates for the most frequent queries that the declared ones do not answer."""
         asked = self._log.asked
-        if decays:
-            self._log.decay()
-        return asked
+        left = {levels: n for levels, n in asked.items() if not any(each.shape.names >= levels for each in declared)}
+        questions, rows, choices = sum(left.values()), self.count_rows(run), []
+        limit, free = self.find_limit(run, declared), self.limits.rows_max - sum(each.rows for each in declared)
+        if rows * self.estimate_width(run) >= min(self.limits.floor_rows, self.limits.rows_min):
+            answered = {levels: sum(n for other, n in left.items() if other <= levels) for levels in left}
+            for levels in sorted(left, key=lambda levels: -answered[levels])[:KINDS_ADVISED]:
+                if levels in left and (choice := self._choose(run, levels, left, min(limit, free), refused)):
+                    choices.append(choice)
+                    free -= choice.rows
+                    left = {other: n for other, n in left.items() if not other <= {*choice.levels}}
+        return Advice(self._model.name, rows, questions, tuple(choices))
 
-    def advise(
-        self, cursor: Cursor, asked: Mapping[Levels, float], kept: Sequence[Aggregate], refused: Collection[Levels]
+    def advise_one(
+        self, run: Run, levels: Levels, limit: int, refused: Collection[Levels], avoided: frozenset[str]
     ) -> Advice:
-        """Return the aggregates that are useful in addition to those that are always kept."""
-        missed = {q: n for q, n in asked.items() if not any(aggregate.shape.names >= q for aggregate in kept)}
-        coarser = {
-            level.full_name: frozenset(other.full_name for other in hierarchy.levels[: level.ordinal])
-            for hierarchy in self.model.hierarchies
-            for level in hierarchy.levels
-        }
-        wanted = [levels for levels in candidates(missed, coarser) if levels not in refused]
-        base_rows = self.base_rows(cursor)
-        each_max = self.limits.share_max * base_rows
-        floor = ceil(self.limits.floor_rows / self.estimate_width(cursor))
-        choices = choose(
-            missed,
-            self._sizes(cursor, wanted, min(each_max, floor)),
-            base_rows,
-            each_max=each_max,
-            all_max=self.limits.rows_max - sum(aggregate.rows for aggregate in kept),
-            floor=floor,
-        )
-        return Advice(self.model.name, base_rows, sum(missed.values()), choices)
+        """Return the advice for one query. The further levels of its aggregate read none of the `avoided` tables."""
+        asked = self._log.asked
+        choice = self._choose(run, levels, asked, limit, refused, avoided)
+        return Advice(self._model.name, self.count_rows(run), sum(asked.values()), (choice,) if choice else ())
 
-    def base_rows(self, cursor: Cursor) -> int:
-        """Return the number of rows of the base table."""
-        return int(str(cursor.rows(f"SELECT count(*) FROM {quote(self.model.joins.base.name)}")[0][0]))
+    def decay(self) -> None:
+        """Let the queries so far count half as much as later ones."""
+        self._log.decay()
 
-    def estimate_width(self, cursor: Cursor) -> int:
+    def _choose(
+        self,
+        run: Run,
+        levels: Levels,
+        asked: Mapping[Levels, float],
+        limit: int,
+        refused: Collection[Levels],
+        avoided: frozenset[str] = frozenset(),
+    ) -> Choice | None:
+        """Return an aggregate with the levels of a query and the cheapest others, None if it has too many groups."""
+        own = frozenset(map(self._levels.__getitem__, levels))
+        apart = groups = self._statistics.estimate_groups(run, own, is_thorough=True)
+        if apart > limit:  # hierarchies may depend on each other, as the airports of a route do
+            groups = self._statistics.estimate_combinations(run, own, limit)
+        if groups > limit:
+            return None
+        rows, floor = self.count_rows(run), self.limits.floor_rows / self.estimate_width(run)
+        most = min(max(floor, groups * SAME_SIZE), max(groups, limit * MARGIN))
+        for chosen in (self._widen(run, own, most * apart / groups, avoided), own):
+            names = frozenset(level.full_name for level in chosen)
+            if names and names not in refused:
+                size = self._statistics.estimate_groups(run, chosen, is_thorough=True) * groups // apart
+                questions = sum(n for other, n in asked.items() if other <= names)
+                return Choice(tuple(sorted(names)), size, questions, rows / max(size, min(floor, rows), 1))
+        return None
+
+    def _widen(self, run: Run, chosen: frozenset[Level], most: float, avoided: frozenset[str]) -> frozenset[Level]:
+        """Add the cheapest level as long as there are at most so many groups."""
+        left = [level for level in self._levels.values() if self._may_add(level, avoided)]
+
+        def count(level: Level, *, is_thorough: bool = False) -> float:
+            try:
+                return self._statistics.estimate_groups(run, chosen | {level}, is_thorough=is_thorough)
+            except EngineError as error:  # the queries of this level report that it cannot be computed
+                if error.kind != "value":
+                    raise
+                return inf
+
+        while len(chosen) < LEVELS_MAX:
+            # The coarsest level of each hierarchy that is still missing.
+            near = {place_of(level): level for level in reversed(left) if level not in chosen}
+            candidates = [level for level in left if near.get(place_of(level)) is level][:NEAR_MAX]
+            fitting = (level for level in sorted(candidates, key=count) if count(level) <= most)
+            if (best := next((level for level in fitting if count(level, is_thorough=True) <= most), None)) is None:
+                break
+            chosen |= {best}
+        return chosen
+
+    def _may_add(self, level: Level, avoided: frozenset[str]) -> bool:
+        """Return whether a level may be stored although no query has used it. Trees and joins by time are costly."""
+        joins = self._model.joins.needed(_list_paths(level))
+        is_costly = any(join.flat or (join.reference and join.reference.latest) for join in joins)
+        is_avoided = any(join.table.name in avoided for join in joins)
+        return level.visible and not (level.derived or is_costly or is_avoided)
+
+    def shape(self, levels: Sequence[str], avoided: frozenset[str] = frozenset()) -> AggregateShape:
+        """Return the shape of a chosen aggregate. It has only the sums of arrays that queries have read."""
+        stored = [each for each in self._measures.values() if not avoided & self.list_tables(frozenset(), [each])]
+        used = [each for each in stored if each.name in self._used]
+        others = [each for each in stored if each.name not in self._used and not each.by_element]
+        in_order = [level for name, level in self._levels.items() if name in levels]
+        return AggregateShape.of(in_order, [*used, *others[:MEASURES_MAX]])
+
+    def find_limit(self, run: Run, declared: Iterable[Aggregate]) -> int:
+        """Return the largest number of groups in one chosen aggregate."""
+        free = self.limits.rows_max - sum(aggregate.rows for aggregate in declared)
+        widest = self.shape([*self._levels][:LEVELS_MAX])
+        return min(free, int(self.limits.share_max * self.count_rows(run)), self._bytes_max // widest.group_bytes)
+
+    def may_be_large(self, run: Run) -> bool:
+        """Return whether the cube may be large enough for automatic aggregates, without looking at its arrays."""
+        return bool(self._summed_arrays) or self.count_rows(run) >= self.limits.rows_min
+
+    def count_rows(self, run: Run) -> int:
+        """Return about how many rows the base table has."""
+        return self._statistics.estimate_rows(run, self._model.joins.base.name)
+
+    def estimate_width(self, run: Run) -> int:
         """Return for how many rows a row counts, which is the length of the longest arrays that queries add up."""
         width = 1
-        for measure in map(self.model.measures.__getitem__, self.summed_arrays):
-            assert isinstance(measure, AggregateMeasure)
-            rows = (
-                f"SELECT len({measure.arguments[0].sql}) AS n FROM {BaseRows(self.model.joins).source(measure.joins)}"
+        for measure in map(self._measures.__getitem__, self._summed_arrays):
+            source = BaseRows(self._model.joins).source(measure.joins)
+            sample = (
+                f"FROM (SELECT len({measure.arguments[0].sql}) AS n FROM {source}) WHERE n > 0 LIMIT {ARRAYS_SAMPLED}"
             )
-            sample = f"FROM ({rows}) WHERE n > 0 LIMIT {ARRAYS_SAMPLED}"
             try:
-                width = max(width, int(str(cursor.rows(f"SELECT coalesce(max(n), 0) FROM ({sample})")[0][0])))
+                width = max(width, int(str(run(f"SELECT coalesce(max(n), 0) FROM ({sample})", ())[0][0])))
             except EngineError as error:  # queries report an array that cannot be computed
                 if error.kind == "interrupted":
                     raise
         return width
 
-    def _sizes(self, cursor: Cursor, wanted: Sequence[Levels], small: float) -> dict[Levels, int]:
-        """Estimate the number of groups for each set of levels. Below `small`, an upper bound is enough."""
-        single = self._count(cursor, [frozenset({name}) for name in sorted(frozenset().union(*wanted))])
-        most = {names: prod(single[frozenset({name})] for name in names) for names in wanted}
-        return most | self._count(cursor, [names for names, size in most.items() if size > small])
 
-    def _count(self, cursor: Cursor, wanted: Sequence[Levels]) -> dict[Levels, int]:
-        """Estimate the number of combinations of members for each set of levels, in one pass over the rows."""
-        if not wanted:
-            return {}
-        levels = {name: self._levels[name] for name in sorted(frozenset().union(*wanted))}
-        hashes = {name: f"h{i}" for i, name in enumerate(levels)}
-        columns = ", ".join(f"hash({level.sql}) AS {hashes[name]}" for name, level in levels.items())
-        source = BaseRows(self.model.joins).source(path for level in levels.values() for path in level.joins)
-        counts = ", ".join(
-            f"approx_count_distinct(hash({', '.join(hashes[name] for name in sorted(names))}))" for names in wanted
-        )
-        sizes = cursor.rows(f"SELECT {counts} FROM (SELECT {columns} FROM {source})")[0]
-        return {names: int(str(size)) for names, size in zip(wanted, sizes, strict=True)}
+def _list_paths(level: Level) -> frozenset[Path]:
+    return level.joins | level.order.joins
 
 
 def _required_levels(model: CubeModel, measure: AggregateMeasure) -> Levels | None:

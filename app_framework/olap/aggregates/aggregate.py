@@ -17,12 +17,14 @@ from app_framework.olap.aggregates.array_sums import ArraySum, join_entries
 from app_framework.olap.model.aggregation import ROWS, Argument, FloatSumPart, StatePart
 from app_framework.olap.model.cube_model import AggregateMeasure
 from app_framework.olap.model.dimension import Condition, JoinTree, Level, Path, levels_of
-from app_framework.olap.planner.cells import BaseRows, key_expressions, sort_key, sort_key_columns
+from app_framework.olap.planner.cells import BaseRows, RowSource, key_expressions, sort_key, sort_key_columns
 from app_framework.olap.planner.cuboids import Cuboid, Key
 from app_framework.olap.planner.merged_rows import MergedRows
 from app_framework.olap.planner.plan import QueryPlan
 
 LEVELS_SHOWN = 8
+VALUE_BYTES = 20
+"""A generous size of a member or a part."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,6 +64,11 @@ class AggregateShape:
         keys = [sort_key(level.full_name) for level in self.levels if level.order.key]
         values = [*(name for _, name in self.parts.values()), *(each.name for each in self._arrays.values())]
         return (*(level.full_name for level in self.levels), *keys, *values)
+
+    @property
+    def group_bytes(self) -> int:
+        """About how much memory a group takes, without the elements of arrays."""
+        return VALUE_BYTES * len(self.columns)
 
     def covers(self, other: AggregateShape) -> bool:
         """Return whether an aggregate with another shape can be computed from one with this shape."""
@@ -242,6 +249,22 @@ def groups_of_rows(shape: AggregateShape, tree: JoinTree) -> str:
     return join_entries(f"SELECT {columns} FROM {source} {grouping}", list_level_columns(shape), entries)
 
 
+def groups_of_scan(shape: AggregateShape, facts: RowSource) -> str:
+    """Return the SQL that groups the rows of a rewritten scan to a shape without arrays."""
+    keys = key_expressions([Key(level.full_name, level) for level in shape.levels], facts)
+    parts = [
+        f"{_keep_narrow(part, facts.part(part)) if isinstance(facts, MergedRows) else part.sql} AS {quote(name)}"
+        for part, name in shape.parts.values()
+    ]
+    columns = ", ".join([*_key_columns(shape, keys, facts), *parts])
+    return f"SELECT {columns} FROM {facts.source(shape.joins)} GROUP BY {', '.join(keys)}"
+
+
+def _keep_narrow(part: StatePart, merged: str) -> str:
+    """Return the SQL of a merged part for storing. A sum of counts would take 128 bits, which are slower to add."""
+    return f"CAST({merged} AS BIGINT)" if part.counted == part.sql else merged
+
+
 def groups_of_groups(shape: AggregateShape, source: str, of: AggregateShape | None = None) -> str:
     """Return the SQL that groups the groups of a covering shape, or of the same shape."""
     kept = [f"{KEPT}.{quote(level.full_name)}" for level in shape.levels]
@@ -260,6 +283,6 @@ def list_level_columns(shape: AggregateShape) -> list[str]:
     return [quote(level.full_name) for level in shape.levels]
 
 
-def _key_columns(shape: AggregateShape, keys: list[str], facts: BaseRows) -> list[str]:
+def _key_columns(shape: AggregateShape, keys: list[str], facts: RowSource) -> list[str]:
     named = [f"{sql} AS {quote(level.full_name)}" for level, sql in zip(shape.levels, keys, strict=True)]
     return named + sort_key_columns([(level.full_name, level) for level in shape.levels], keys, facts, grouped=False)

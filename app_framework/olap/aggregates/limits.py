@@ -14,9 +14,10 @@ class AggregateLimits:
             element counts as a row.
         share_max: the largest number of groups in one aggregate, as a share of the rows of the base table.
         rows_max: the largest number of groups in all aggregates together.
-        questions: after this many queries that had to read rows, the aggregates are chosen again.
+        questions: after its first aggregates, a cube may build one more for this many queries. After this many
+            queries that had to read rows, a node without pauses builds one, too.
         floor_rows: the number of groups below which a smaller aggregate is not faster, because every statement takes
-            some time.
+            some time. Further levels are added to a chosen aggregate up to this size.
         tile_cells: has no effect.
         tile_bytes: has no effect.
         flat_rows: has no effect.

@@ -23,7 +23,6 @@ from app_framework.olap.execution.drillthrough import RowPlan, RowSet, open_rows
 from app_framework.olap.execution.kept_calendars import CalendarReader, KeptCalendars
 from app_framework.olap.execution.kept_keys import KeptKeys, KeyReader, has_few_keys, list_key_columns
 from app_framework.olap.execution.kept_trees import KeptTrees, TreeReader
-from app_framework.olap.optimizer.optimizer import Optimizer
 from app_framework.olap.planner.bitmaps import BITMAPS_FROM, DistinctBitmaps
 from app_framework.olap.planner.statement import Statement, may_be_untouched, write_touched
 
@@ -43,7 +42,7 @@ class LocalReader(CubeReader):
 
     def __init__(self, cube: Cube) -> None:
         super().__init__(cube)
-        self.optimizer = Optimizer(cube.database, cube.model.joins, cube.rewrites)
+        self.optimizer = cube._optimizer
         self.keys = KeptKeys(cube.database)
         self._trees = KeptTrees(cube.database)
         self._calendars = KeptCalendars(cube.database)

@@ -10,14 +10,15 @@ import pytest
 from app_framework.boot import EndpointRequest
 from app_framework.database import Database, Insert, ModelError
 from app_framework.olap import Cube, CubeDefinition, CubeQuery, Manager, TooLargeError, UnknownCubeError
-from app_framework.olap.aggregates.advisor import Choice, QueryLog, candidates, choose
+from app_framework.olap.aggregates.advisor import QueryLog
 from app_framework.olap.aggregates.limits import AggregateLimits
 from app_framework.olap.health import AggregatesEndpoint
 from app_framework.testing.virtual_time import until
 from tests.olap.aggregates.sales import SALES, TABLES, sale, scan
 from tests.olap.configured_cube import RUNNER, SALES as YAML
 
-A, B, C, AB, ABC = map(frozenset, ("A", "B", "C", "AB", "ABC"))
+A, B, C = map(frozenset, "ABC")
+NEVER = 10**9
 SMALL = AggregateLimits(rows_min=0, share_max=0.5, rows_max=100, questions=5, floor_rows=1)
 
 
@@ -35,32 +36,17 @@ def wait(condition: Callable[[], object]) -> None:
     asyncio.run(until(condition))
 
 
-def chosen(asked: dict[frozenset[str], float], sizes: dict[frozenset[str], int], **more: int) -> list[str]:
-    bounds = {"each_max": 50_000, "all_max": 200_000, "floor": 100, **more}
-    return ["".join(choice.levels) for choice in choose(asked, sizes, 1_000_000, **bounds)]
-
-
-def test_one_that_covers_much_is_taken_instead_of_several_that_cover_little() -> None:
-    """Below the floor all cost the same: the wider one answers the questions of both."""
-    assert chosen({A: 5, B: 5}, {A: 10, B: 10, AB: 90}) == ["AB"]
-    assert chosen({A: 50, B: 1}, {A: 10, B: 10, AB: 40_000}) == ["A", "B"]
-
-
-def test_what_is_too_large_is_left_out() -> None:
-    assert chosen({ABC: 9}, {ABC: 60_000}) == [], "more than a single one may have"
-    assert chosen({A: 9, B: 1}, {A: 30_000, B: 30_000}, all_max=40_000) == ["A"], "more than all may have"
-
-
-def test_the_gain_is_told_before_anything_is_built() -> None:
-    (choice,) = choose({A: 5, C: 2}, {A: 1_000}, 1_000_000, each_max=5_000, all_max=5_000, floor=100)
-    assert choice == Choice(("A",), 1_000, 5, 1_000.0)
-    assert str(choice) == "A: 1,000 rows, 5 queries, 1,000 times less to read"
-
-
-def test_candidates_are_what_was_asked_together_and_with_coarser_levels() -> None:
-    assert set(candidates({A: 2, B: 1}, {"A": C})) == {A, B, AB, A | C, AB | C}
-    many = {frozenset({f"{i}", f"{i + 1}"}): 1.0 for i in range(500)}
-    assert len(candidates(many, {})) <= 64
+def test_the_gain_is_told_before_anything_is_built(sales: Database) -> None:
+    cube = Cube.of(SALES, sales, limits=AggregateLimits(rows_min=NEVER, share_max=0.2, floor_rows=1))
+    for levels in (["item"], ["item"], ["city", "item"], ["shop", "item"], ["big"]):
+        cube.query_sync(CubeQuery(measures=["total"], levels=levels))
+        cube.query_sync(CubeQuery(measures=["middle"], levels=levels))
+    assert str(cube.advise()).splitlines() == [
+        "sales: 80% of 5 queries, 60 rows",
+        "  item x city: 9 rows, 3 queries, 7 times less to read",
+        "  big: 2 rows, 1 queries, 30 times less to read",
+    ]
+    assert len(cube.aggregates) == 0
 
 
 def test_the_log_forgets_what_was_not_asked_for_longest() -> None:
@@ -69,19 +55,6 @@ def test_the_log_forgets_what_was_not_asked_for_longest() -> None:
         log.note(kind)
     log.decay()
     assert log.asked == {A: 1.0, C: 0.5}
-
-
-def test_after_some_questions_a_cube_keeps_what_answers_them(sales: Database) -> None:
-    """Nobody asked for it; those that no aggregate can answer do not count."""
-    cube = Cube.of(SALES, sales, limits=SMALL)
-    for _ in range(4):
-        cube.query_sync(CubeQuery(measures=["total"], levels=["city"], where={"item": "a"}))
-        cube.query_sync(CubeQuery(measures=["middle"], levels=["shop"]))
-    assert len(cube.aggregates) == 0
-    cube.query_sync(CubeQuery(measures=["total"], levels=["city"], where={"item": "a"}))
-    wait(lambda: len(cube.aggregates) == 1)
-    assert scan(cube, "total", levels=["item"]) == "Scan aggregate item x city, 9 rows"
-    assert cube.advise().covered == 1.0
 
 
 def test_a_small_cube_is_read_as_it_is(sales: Database) -> None:
@@ -95,7 +68,7 @@ def test_a_small_cube_is_read_as_it_is(sales: Database) -> None:
 
 @pytest.mark.slow
 def test_what_is_not_asked_any_more_makes_place(sales: Database) -> None:
-    cube = Cube.of(SALES, sales, limits=AggregateLimits(rows_min=0, share_max=0.5, rows_max=9, floor_rows=1))
+    cube = Cube.of(SALES, sales, limits=AggregateLimits(rows_min=NEVER, share_max=0.5, rows_max=9, floor_rows=1))
     for _ in range(3):
         cube.query_sync(CubeQuery(measures=["total"], levels=["city"]))
     cube.aggregates.choose().result()
@@ -108,7 +81,7 @@ def test_what_is_not_asked_any_more_makes_place(sales: Database) -> None:
 @pytest.mark.slow
 def test_an_aggregate_that_was_built_by_name_is_never_dropped_by_a_choice(sales: Database) -> None:
     """Also if it had been chosen before."""
-    cube = Cube.of(SALES, sales, limits=AggregateLimits(rows_min=0, share_max=0.5, rows_max=4, floor_rows=1))
+    cube = Cube.of(SALES, sales, limits=AggregateLimits(rows_min=NEVER, share_max=0.5, rows_max=4, floor_rows=1))
     cube.query_sync(CubeQuery(measures=["total"], levels=["city"]))
     cube.aggregates.choose().result()
     cube.aggregates.build(cube.aggregates.shape(["city"])).result()

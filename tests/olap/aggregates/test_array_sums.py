@@ -9,7 +9,7 @@ import pytest
 
 from app_framework.database import Condition, Database, Delete, Insert, Table
 from app_framework.olap import AggregateLimits, Cube, CubeDefinition, CubeQuery, QueryError
-from app_framework.olap.aggregates import store
+from app_framework.olap.aggregates import maker
 from tests.olap.aggregates.sales import scan
 from tests.olap.oracle import element_wise, total
 from tests.olap.partial.splitting import split_table
@@ -100,7 +100,7 @@ def test_different_lengths_fail_only_in_the_cells_that_have_them():
     ("limit", "argument", "reason"), [(1, "pnl", "2 elements; the limit is 1"), (9, "pnl + [1]", "1 and 2 elements")]
 )
 def test_other_measures_are_stored_if_arrays_cannot_be(monkeypatch, caplog, limit, argument, reason):
-    monkeypatch.setattr(store, "ELEMENTS_MAX", limit)
+    monkeypatch.setattr(maker, "ELEMENTS_MAX", limit)
     with open_cube([make_trade(1, [1.0, 2.0])], other={"sum": argument}) as cube:
         assert "aggregate" in scan(cube, "trades")
         assert "aggregate" not in scan(cube, "pnl")
@@ -112,7 +112,7 @@ def test_the_automatic_choice_counts_the_elements_that_queries_read():
         for measure, is_stored in (("trades", False), ("pnl", True)):
             for _ in range(2):
                 read(cube, "book", measures=[measure])
-            cube.database.submit_background(lambda _: None).result()
+            cube.aggregates.settle()
             assert bool(len(cube.aggregates)) == is_stored
         assert (read(cube), count_hits(cube)) == ([([800.0] * 250,)], 1)
 

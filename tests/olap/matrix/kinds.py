@@ -195,6 +195,22 @@ def with_shortcuts(shop):
         yield subject
 
 
+@kind()
+def with_codes(shop):
+    settings = shop.configure(regions=WITH_SECRET) | {"olap": {"rewrites": {"member-codes": "always"}}}
+    with start_node(shop, add_rule(settings)) as subject:
+        yield subject.load().restrict()
+
+
+@kind(marks=None)
+def built_ahead(shop):
+    aggregates = {"min-rows": 0, "max-share": 1, "questions": 1}
+    settings = shop.configure() | {"olap": {"aggregates": aggregates, "rewrites": {"member-codes": "always"}}}
+    with start_node(shop, settings) as subject:
+        yield subject.load()
+        assert any(each["hits"] for each in subject.manager.cube("sales").aggregates.describe()["aggregates"])
+
+
 @kind("ReadableCube")
 def restricted(shop):
     with start_node(shop, add_rule(shop.configure(regions=WITH_SECRET))) as subject:

@@ -14,6 +14,7 @@ import pyarrow.parquet as pq
 import pytest
 
 from app_framework.database import Condition, Database, DatabaseLimits, Delete, Insert, ModelError, Source, Table
+from app_framework.database.database import core_of
 from app_framework.database.engine.duckdb import Cursor
 from app_framework.database.versions import snapshot
 from app_framework.olap import Cube, CubeDefinition, CubeQuery, Rewrites
@@ -243,6 +244,6 @@ def test_codes_apply_by_themselves_to_several_keys_of_compressed_rows(tmp_path: 
             return "member-codes" in asyncio.run(cube.explain(query))["rewrites"]
 
         assert not has_codes("channel", "size")
-        database.query("CHECKPOINT")
+        core_of(database).submit_checkpoint().result()
         assert has_codes("channel", "size")
-        assert not (has_codes("channel") or has_codes("channel", "id") or has_codes("channel", "size", size=1))
+        assert not any([has_codes("channel"), has_codes("channel", "id"), has_codes("channel", "size", size=1)])

@@ -1,0 +1,121 @@
+"""The automatic choice of aggregates: after a query has read rows, the cube builds one for it and for those ahead.
+
+`misses.py` decides for which query, `advisor.py` with which levels, and `build_queue.py` when.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Sequence
+from typing import TYPE_CHECKING
+
+from app_framework._internal.recent import RecentValues
+from app_framework.database.errors import EngineError, ResultTooLargeError
+from app_framework.olap.aggregates.advisor import Advice, Adviser
+from app_framework.olap.aggregates.build_queue import GaveWayError, Guard
+from app_framework.olap.aggregates.maker import Build
+from app_framework.olap.aggregates.misses import ESTIMATE_COST, Miss, Misses
+
+if TYPE_CHECKING:
+    from app_framework.database.engine.duckdb import Cursor
+    from app_framework.olap.aggregates.kept import KeptAggregate
+    from app_framework.olap.optimizer.statistics import Run
+
+UNFIT_MAX = 1_000
+
+
+class AheadBuilder:
+    """Builds aggregates for the queries of one cube that had to read rows.
+
+    Args:
+        adviser: chooses their levels.
+        list_kept: returns the aggregates of the cube.
+        refused: the levels of the aggregates that could not be kept.
+        keep: makes and keeps an aggregate for some advice, or adds it to `refused`.
+    """
+
+    def __init__(
+        self,
+        adviser: Adviser,
+        list_kept: Callable[[], Sequence[KeptAggregate]],
+        refused: Collection[frozenset[str]],
+        keep: Callable[[Cursor, Build, Advice], None],
+    ) -> None:
+        self._adviser = adviser
+        self._list_kept = list_kept
+        self._refused = refused
+        self._keep = keep
+        self._misses = Misses(adviser.limits.questions)
+        self._unfit = RecentValues[Miss, int](UNFIT_MAX)  # the misses without an aggregate, with the rows at that time
+
+    @property
+    def is_due(self) -> bool:
+        """Whether an aggregate may be built now."""
+        return self._misses.is_due
+
+    @property
+    def is_overdue(self) -> bool:
+        """Whether it must not wait for a pause any longer."""
+        return self._misses.is_overdue
+
+    def note_query(self, miss: Miss | None, run: Run) -> None:
+        """Record a query, with its kind if it reads rows that an aggregate could save."""
+        if miss is not None:
+            rows, rows_then = self._adviser.count_rows(run), self._unfit.get(miss)
+            is_unfit = rows_then is not None and rows_then / 2 <= rows <= rows_then * 2
+            if is_unfit or not self._adviser.may_be_large(run):
+                miss = None
+        self._misses.note_query(miss)
+
+    def forget_misses(self) -> None:
+        """Build nothing for the queries so far."""
+        self._misses.discard(lambda _: True)
+
+    def build_next(self, cursor: Cursor, guard: Guard) -> None:
+        """Build the aggregate for one miss.
+
+        Raises:
+            GaveWayError, EngineError: the build was given up or interrupted. The miss stays.
+        """
+        self._misses.discard(self._is_answered)
+        if (miss := self._misses.find_next()) is None:
+            return
+        rows, stays = 0, False
+        try:
+            rows = self._adviser.count_rows(cursor.rows)
+            stays = self._build(cursor, miss, rows, guard)
+        except GaveWayError:
+            stays = True
+            raise
+        except (EngineError, ResultTooLargeError) as error:  # such as a level that cannot be computed
+            self._misses.charge(1)
+            if isinstance(error, EngineError) and error.kind == "interrupted":
+                stays = True
+                raise
+        finally:
+            if not (stays or self._is_answered(miss)):
+                self._unfit.keep(miss, rows)
+                self._misses.discard(miss.__eq__)
+            self._misses.discard(self._is_answered)
+
+    def _build(self, cursor: Cursor, miss: Miss, rows: int, guard: Guard) -> bool:
+        """Build an aggregate if one fits. Return whether it was refused, so that a narrower one may follow."""
+        adviser, run = self._adviser, cursor.rows
+        declared = [kept.aggregate for kept in self._list_kept() if not kept.chosen]
+        with guard():
+            if rows * adviser.estimate_width(run) < adviser.limits.rows_min:
+                return False
+            limit = adviser.find_limit(run, declared)
+            advice = adviser.advise_one(run, miss.levels, limit, self._refused, miss.avoided)
+        if not advice.choices:
+            self._misses.charge(ESTIMATE_COST)
+            return False
+        shape = adviser.shape(advice.choices[0].levels, miss.avoided)
+        self._keep(cursor, Build(shape, limit, guard=guard), advice)
+        self._misses.charge(1)
+        return shape.names in self._refused
+
+    def _is_answered(self, miss: Miss) -> bool:
+        return any(
+            miss.levels <= each.shape.names and miss.measures <= each.shape.answers and not miss.avoided & each.tables
+            for each in (kept.aggregate for kept in self._list_kept())
+        )

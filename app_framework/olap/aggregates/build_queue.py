@@ -1,0 +1,197 @@
+"""The moments at which the cubes of one database build aggregates ahead: one at a time, while users read their answers.
+
+A build begins in a pause, and is given up if it delays a query or a commit. A node without long enough pauses builds
+beside its other work instead, for at most a third of the time.
+"""
+
+from __future__ import annotations
+
+import logging
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+from functools import partial
+from typing import TYPE_CHECKING, Protocol
+from weakref import WeakValueDictionary
+
+from app_framework._internal.concurrency.daemon_threads import DaemonThread
+from app_framework.database import Database, OverloadedError
+from app_framework.database.database import core_of
+from app_framework.database.errors import DatabaseError
+from app_framework.errors import ServiceUnavailableError
+from app_framework.olap.aggregates.kept import SharedMemory
+
+if TYPE_CHECKING:
+    from app_framework.database.engine.duckdb import Cursor
+
+PAUSE_S = 0.05
+"""The time without a query or a commit after which the next ones are probably not imminent."""
+POLL_S = 0.0125
+TURN_S = 0.25
+"""The longest wait for a pause, after which other background jobs have their turn."""
+DELAY_MAX_S = 0.025
+"""The time for which other work may run beside a build. Shorter work loses less than the build would."""
+ATTEMPTS_MAX = 3
+"""The number of builds in a row that give way. The next one runs to its end."""
+PATIENCE_S = 30.0
+"""The longest time for which a cube waits for a pause."""
+REST = 2
+"""After a build that has met other work, the next one waits for this many times as long as it took."""
+
+Guard = Callable[[], AbstractContextManager[None]]
+"""Returns a block that ends with a `GaveWayError` if the node has other work."""
+
+_log = logging.getLogger("app_framework.olap.aggregates.store")
+_queues: WeakValueDictionary[int, BuildQueue] = WeakValueDictionary()  # a queue keeps its database, and thus its id
+_creating = threading.Lock()
+
+
+class GaveWayError(Exception):
+    """Raised when a build is given up for a query or a commit. It may be tried again."""
+
+
+class Builder(Protocol):
+    """The part of a cube that builds aggregates ahead."""
+
+    @property
+    def is_due(self) -> bool:
+        """Whether it has something to build."""
+
+    @property
+    def is_overdue(self) -> bool:
+        """Whether it must not wait for a pause any longer."""
+
+    def build_next(self, cursor: Cursor, guard: Guard) -> None:
+        """Build one aggregate."""
+
+
+class BuildQueue:
+    """The cubes of a database that have something to build. It takes one place among the background jobs.
+
+    Attributes:
+        memory: the memory that their chosen aggregates share.
+    """
+
+    def __init__(self, database: Database) -> None:
+        self._database = database
+        self._core = core_of(database)
+        self.memory = SharedMemory(self._core.engine.memory_limit)
+        self._waiting: dict[Builder, float] = {}  # each with the time since which it has had no pause
+        self._changed = threading.Condition()
+        self._has_job = False
+        self._rests_until_s = 0.0
+        self._attempts = 0
+
+    @classmethod
+    def of(cls, database: Database) -> BuildQueue:
+        """Return the queue that all cubes of a database share."""
+        with _creating:
+            return _queues.get(id(database)) or _queues.setdefault(id(database), cls(database))
+
+    def __contains__(self, builder: Builder) -> bool:
+        return builder in self._waiting
+
+    def offer(self, builder: Builder) -> None:
+        """Let a cube join the queue if it has something to build."""
+        if not builder.is_due:
+            return
+        with self._changed:
+            self._waiting.setdefault(builder, time.monotonic())
+            had_job, self._has_job = self._has_job, True
+        if not had_job:
+            self._submit()
+
+    def wait_for(self, builder: Builder) -> None:
+        """Block this thread until a cube has nothing left to build."""
+        with self._changed:
+            self._changed.wait_for(lambda: builder not in self._waiting)
+
+    def _submit(self) -> None:
+        try:
+            pending = self._database.submit_background(self._take_turn)
+        except (OverloadedError, ServiceUnavailableError, RuntimeError):  # the last one if the process exits
+            self._continue(has_failed=True)
+        else:
+            pending.future.add_done_callback(
+                lambda done: self._continue(has_failed=done.cancelled() or bool(done.exception()))
+            )
+
+    def _continue(self, *, has_failed: bool) -> None:
+        """Submit the next job if there is more to build. After a failure, that is left to a later query."""
+        with self._changed:
+            waiting = () if has_failed else self._waiting.items()
+            self._waiting = {builder: since_s for builder, since_s in waiting if builder.is_due}
+            has_more = self._has_job = bool(self._waiting)
+            self._changed.notify_all()
+        if has_more:
+            self._submit()
+
+    def _take_turn(self, cursor: Cursor) -> None:
+        if self._core.is_inline:  # nothing runs beside it, and a simulation must not depend on the real clock
+            self._build(cursor, next(iter(self._waiting)), nullcontext)
+            return
+        has_pause = self._await_pause(cursor)
+        begun_s = time.monotonic()
+        if begun_s < self._rests_until_s or (builder := self._take_builder(has_pause=has_pause)) is None:
+            return
+        gives_way = has_pause and self._attempts < ATTEMPTS_MAX
+        try:
+            self._build(cursor, builder, partial(self._giving_way, cursor) if gives_way else nullcontext)
+        except GaveWayError:
+            self._attempts += 1
+        else:
+            self._attempts = 0
+        if self._attempts or not gives_way:
+            self._rests_until_s = time.monotonic() + REST * (time.monotonic() - begun_s)
+
+    def _await_pause(self, cursor: Cursor) -> bool:
+        """Wait for a pause after the end of the rest, and return whether one has begun."""
+        ends_s = time.monotonic() + TURN_S
+        while (now_s := time.monotonic()) < ends_s:
+            cursor.check_wanted()
+            if self._core.idle_s >= PAUSE_S and now_s >= self._rests_until_s:
+                return True
+            time.sleep(POLL_S)
+        return False
+
+    def _take_builder(self, *, has_pause: bool) -> Builder | None:
+        """Return the first cube that may build now, and move it to the end of the queue."""
+        now_s = time.monotonic()
+        with self._changed:
+            for builder, since_s in self._waiting.items():
+                if has_pause or builder.is_overdue or now_s - since_s >= PATIENCE_S:
+                    del self._waiting[builder]
+                    self._waiting[builder] = now_s if has_pause else since_s
+                    return builder
+        return None
+
+    def _build(self, cursor: Cursor, builder: Builder, guard: Guard) -> None:
+        try:
+            builder.build_next(cursor, guard)
+        except (GaveWayError, DatabaseError):  # the latter if the database is closed or lost
+            raise
+        except Exception:
+            _log.exception("an aggregate could not be built ahead")  # nobody waits for the result
+
+    @contextmanager
+    def _giving_way(self, cursor: Cursor) -> Iterator[None]:
+        ended, is_in_way = threading.Event(), threading.Event()
+
+        def watch() -> None:
+            busy_polls = 0
+            while not ended.wait(POLL_S):
+                busy_polls = 0 if self._core.idle_s else busy_polls + 1
+                if busy_polls * POLL_S > DELAY_MAX_S or is_in_way.is_set():
+                    is_in_way.set()
+                    cursor.interrupt()  # repeatedly, because it has no effect between two statements
+
+        watcher = DaemonThread(watch, "aggregate watcher", ended.set)
+        watcher.start()
+        try:
+            yield
+        finally:
+            ended.set()
+            watcher.join()
+            if is_in_way.is_set():
+                raise GaveWayError from None
