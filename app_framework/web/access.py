@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
     from app_framework.errors import NoSuchNameError
     from app_framework.security.audit import Audit
-    from app_framework.web.serving.request_middleware import RequestContext
+    from app_framework.web.serving.request_context import RequestContext
 
 LogRead = Callable[[AuditedRead], None]
 _UNPROTECTED = AccessRules().protected

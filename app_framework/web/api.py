@@ -36,12 +36,12 @@ from app_framework.web.problems import Mistake, Problem, ProblemPages, explained
 from app_framework.web.request_scope import direct_wiring
 from app_framework.web.request_scope.router_layer import wrap_routers
 from app_framework.web.routing import FastPath, HeadRequests, LaterRoutes, NodeRoutes, usable
+from app_framework.web.serving.request_log import route_template
 from app_framework.web.serving.request_middleware import (
     ANSWERED,
     BehindMiddleware,
     MiddlewareSettings,
     RequestMiddleware,
-    route_template,
 )
 from app_framework.web.studio.assets import Assets
 from app_framework.web.studio.frame import describe_node

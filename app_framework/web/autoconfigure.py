@@ -72,7 +72,7 @@ with lazy_exports(globals()):
 
     from app_framework.web.serving.cors import CorsPolicy
     from app_framework.web.serving.guard import ForwardedHeaders
-    from app_framework.web.serving.request_middleware import RequestTimer
+    from app_framework.web.serving.request_log import RequestTimer
 
 _logger = logging.getLogger(__name__)
 
@@ -204,7 +204,8 @@ class WebAutoConfiguration(RequestComponents):
         from app_framework.web.application.ownership import Owners
         from app_framework.web.serving.guard import RequestGuard
         from app_framework.web.serving.handler_threads import limit_threads
-        from app_framework.web.serving.request_middleware import MiddlewareSettings, is_unanswered
+        from app_framework.web.serving.request_context import is_unanswered
+        from app_framework.web.serving.request_middleware import MiddlewareSettings
 
         inner = actuator_rules(registry.base_path, registry.endpoints, registry.additional_paths)
         inner += LOGIN if sessions is not None else ()

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 
     from app_framework.boot.graph.wiring import Binding
     from app_framework.web.request_scope.direct_wiring import WiringPlan
-    from app_framework.web.serving.request_middleware import RequestContext
+    from app_framework.web.serving.request_context import RequestContext
 
 T = TypeVar("T")
 

@@ -27,7 +27,8 @@ from app_framework.security.tls import TlsFiles
 from app_framework.web.autowired import REQUEST_CONTEXT
 from app_framework.web.serving.disconnect import while_connected
 from app_framework.web.serving.guard import PREFIX_HEADER, SAFE_METHODS
-from app_framework.web.serving.request_middleware import RequestContext, route_template
+from app_framework.web.serving.request_context import RequestContext
+from app_framework.web.serving.request_log import route_template
 
 if TYPE_CHECKING:
     import httpx

@@ -32,7 +32,7 @@ from app_framework.web.content.encoding import dumps, loads, read_body, read_jso
 from app_framework.web.content.request_body import JsonBody, RequestBody
 from app_framework.web.errors import InvalidBodyError
 from app_framework.web.problems import Mistake, Problem, problem_of
-from app_framework.web.serving.request_middleware import reason_of
+from app_framework.web.serving.request_log import reason_of
 
 CHANGE_BYTES_MAX = 16 * 1024
 """The largest body of a change, which names only one node."""

@@ -25,7 +25,7 @@ from app_framework.web.api_docs.openapi import BINARY, Problem, about, answers
 from app_framework.web.autowired import REQUEST_CONTEXT
 from app_framework.web.content.encoding import dumps
 from app_framework.web.problems import problem_of
-from app_framework.web.serving.request_middleware import RequestContext
+from app_framework.web.serving.request_context import RequestContext
 
 BATCH_BYTES = 4 << 20
 """The size after which a transaction ends early."""

@@ -28,7 +28,7 @@ from app_framework.web.autowired import REQUEST_CONTEXT, Resolver
 from app_framework.web.errors import InvalidBodyError, NoReplicaAnswersError, WrongNodeError
 
 if TYPE_CHECKING:
-    from app_framework.web.serving.request_middleware import RequestContext
+    from app_framework.web.serving.request_context import RequestContext
 
 REVISION = "X-Database-Revision"
 """The header with the revision of the record of a database, from which clients see that their topology is old."""

@@ -9,7 +9,7 @@ from starlette.responses import Response
 
 from app_framework.web.autowired import REQUEST_CONTEXT
 from app_framework.web.content.encoding import dumps
-from app_framework.web.serving.request_middleware import RequestContext
+from app_framework.web.serving.request_context import RequestContext
 
 
 async def parts_of(request: Request) -> AsyncIterator[bytes]:

@@ -20,7 +20,7 @@ from app_framework.boot.deferred_calls import CURRENT_WORK, LazyWork, UnitTransa
 from app_framework.web.application.sources import layers_of
 
 if TYPE_CHECKING:
-    from app_framework.web.serving.request_middleware import RequestContext
+    from app_framework.web.serving.request_context import RequestContext
 
 _beginning = threading.Lock()  # handlers without `async` and `to_thread` begin transactions in threads
 

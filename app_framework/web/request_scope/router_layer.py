@@ -19,7 +19,7 @@ from app_framework.web.autowired import REQUEST_CONTEXT
 from app_framework.web.request_scope.route_work import RouteWork
 
 if TYPE_CHECKING:
-    from app_framework.web.serving.request_middleware import RequestContext
+    from app_framework.web.serving.request_context import RequestContext
 
 _LAST_PARTS = ("http.response.body", "http.response.pathsend")
 

@@ -18,7 +18,7 @@ from app_framework.database.engine.stream import RowStream
 from app_framework.olap.autoconfigure import OlapAutoConfiguration
 from app_framework.testing import ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
-from app_framework.web.serving.request_middleware import RequestContext
+from app_framework.web.serving.request_context import RequestContext
 from tests.acceptance.cluster import until
 
 MODEL = """

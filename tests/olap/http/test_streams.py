@@ -24,7 +24,7 @@ from app_framework.testing import ContextRunner
 from app_framework.testing.virtual_time import until
 from app_framework.web import WebApp
 from app_framework.web.autowired import REQUEST_CONTEXT
-from app_framework.web.serving.request_middleware import RequestContext
+from app_framework.web.serving.request_context import RequestContext
 from tests.olap.http.streamed_shop import AUTO, MODEL, WATCHED_AFTER_S, post, sell
 
 QUERY: dict[str, Any] = {"measures": ["sold", "revenue"], "levels": ["item"]}

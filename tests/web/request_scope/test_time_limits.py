@@ -6,7 +6,7 @@ import pytest
 
 from app_framework.testing.virtual_time import VirtualLoop
 from app_framework.web.request_scope.time_limits import TimeLimits
-from app_framework.web.serving.request_middleware import BODY_PAUSE_S, RequestContext
+from app_framework.web.serving.request_context import BODY_PAUSE_S, RequestContext
 
 
 async def ignore(_: object) -> None: ...

@@ -1,0 +1,296 @@
+"""What all layers know about one request: its id, its sender, its components, and the state of its answer."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import re
+from collections.abc import Callable, Iterable, Sequence
+from contextvars import ContextVar
+from typing import TYPE_CHECKING, Any
+from weakref import ReferenceType
+
+from starlette.requests import HTTPConnection, Request
+from starlette.types import Message, Receive, Scope, Send
+
+from app_framework.boot import ApplicationContext, RequestScope
+from app_framework.boot.deferred_calls import UnitTransaction
+from app_framework.boot.management.log_context import change_request_id
+from app_framework.security import Principal, UnauthenticatedError
+from app_framework.security.audit import AuditedRead
+from app_framework.security.login_watch import LoginWatch
+from app_framework.security.sessions import Sessions
+from app_framework.web.application.ownership import NODE, Destination
+from app_framework.web.autowired import HandlerComponents
+from app_framework.web.logins.guarded_socket import GuardedSocket
+from app_framework.web.request_scope.scoped_answer import ScopedAnswer
+from app_framework.web.serving.guard import SAFE_METHODS
+
+if TYPE_CHECKING:
+    from app_framework.web.serving.request_middleware import RequestMiddleware
+
+UNANSWERED = 499
+"""The status in log and metrics if the client disconnected before the answer."""
+
+BODY_PAUSE_S = 75.0
+"""The longest pause within a body that is stored while it arrives, and the least time for the answer after it. A client
+may wait for other replicas for nearly as long."""
+
+CLOSED_WITHIN_S = 1.0
+"""Seconds that an interrupted connection has to send what was already written."""
+
+WELL_FORMED_ID = re.compile(rb"[A-Za-z0-9._:/+=-]{1,128}\Z")
+
+SERVED_REQUEST: ContextVar[ReferenceType[RequestContext] | None] = ContextVar("request", default=None)
+"""The request that the current code serves.
+
+The reference is weak, because asyncio keeps the context of a cancelled timer until its time, which may be minutes after
+the end of the request. The task that serves a request keeps it.
+"""
+
+
+class RequestContext:
+    """One request and the state of its answer.
+
+    Args:
+        request_id: the id from the client if it is well-formed, otherwise a new one.
+        send: sends a message to the server.
+        headers: further headers of the answer.
+
+    Attributes:
+        principal: the sender of the request; None without a login.
+        is_long_poll: whether the request waits for new data, so that it ends with its login also as a POST.
+        login: ends the request when its login does; None without a login.
+        sessions: recognises the session in the cookies; None if the request has other credentials.
+        socket: the messages of a WebSocket; None for other requests.
+        due_s: the time of the event loop at which the answer must have begun, unless it gets more time.
+        error: the error that was answered with a problem.
+        is_complete: whether all of the answer was sent, or the handler of a WebSocket knows that its connection ended.
+        refusal: the reason of the refusal for the access log.
+        scope: the ASGI scope of the request until its route has answered; None for a WebSocket.
+        scoped: delays the answer if the request has components of its own.
+        reads: the reads of cubes, for the audit log.
+        destination: the owner of the request.
+        decided_for: the method and the path by which the owner was decided.
+        middleware: the request middleware that serves it.
+        state: that of the node's ASGI application, which a mounted one hides in the scope.
+        wrong_password: the failed login of a request that was passed on without a user.
+        cors_headers: the headers for pages of other sites, unless middleware of the application adds its own.
+        create_transaction: returns the transaction for a route; None without a relational database.
+        request_headers: the headers as they arrived.
+        former_id: the id that log lines had before the answer brought one of the application.
+        written: facts about a change of data for the audit log, such as the number of rows.
+    """
+
+    __slots__ = (
+        "__weakref__",
+        "_headers",
+        "_send",
+        "_tail",
+        "cors_headers",
+        "create_transaction",
+        "deadline",
+        "decided_for",
+        "destination",
+        "due_s",
+        "error",
+        "former_id",
+        "is_complete",
+        "is_long_poll",
+        "login",
+        "middleware",
+        "principal",
+        "reads",
+        "refusal",
+        "request_headers",
+        "request_id",
+        "scope",
+        "scoped",
+        "sessions",
+        "socket",
+        "state",
+        "status",
+        "written",
+        "wrong_password",
+    )
+
+    def __init__(self, request_id: bytes, send: Send, headers: Iterable[tuple[bytes, bytes]] = ()) -> None:
+        self.request_id = request_id
+        self.former_id = b""
+        self.request_headers: object = None
+        self.status = 0
+        self.is_complete = False
+        self.deadline: asyncio.Timeout | None = None
+        self.due_s = 0.0
+        self.principal: Principal | None = None
+        self.reads: list[AuditedRead] = []
+        self.written: dict[str, object] | None = None
+        self.is_long_poll = False
+        self.login: LoginWatch | None = None
+        self.sessions: Sessions | None = None
+        self.socket: GuardedSocket | None = None
+        self.error: Exception | None = None
+        self.refusal = ""
+        self._send = send
+        self._headers: Iterable[tuple[bytes, bytes]] = ()
+        self._tail = ((b"x-request-id", request_id), (b"x-content-type-options", b"nosniff"), *headers)
+        self.destination: Destination = NODE
+        self.decided_for = ("", "")
+        self.middleware: RequestMiddleware | None = None
+        self.state: Any = None
+        self.wrong_password: UnauthenticatedError | None = None
+        self.cors_headers: Sequence[tuple[bytes, bytes]] = ()
+        self.create_transaction: Callable[[Scope], UnitTransaction] | None = None
+        self.scope: Scope | None = None
+        self.scoped: ScopedAnswer | None = None
+
+    async def send(self, message: Message) -> None:
+        """Send a message. If the request has components of its own, the message may wait until they are closed."""
+        if self.scoped is not None:
+            await self.scoped.send(message, self.send_now)
+        else:
+            await self.send_now(message)
+
+    async def send_now(self, message: Message) -> None:
+        """Send a message at once.
+
+        The first one gets the request id and ends the time limit for the begin of an answer.
+        """
+        if message["type"] == "http.response.start":
+            self.status = message["status"]
+            headers = self._headers = message["headers"] = [*message.get("headers", ())]
+            for name, _ in headers:
+                if name.lower() == b"x-request-id":
+                    self.former_id = self.request_id
+                    self.adopt_id(headers)
+                    headers += self._tail[1:]
+                    break
+            else:
+                headers += self._tail
+            if self.cors_headers and all(name != b"access-control-allow-origin" for name, _ in headers):
+                headers += self.cors_headers
+            if self.deadline is not None and self.deadline.when() is not None and not self.deadline.expired():
+                self.deadline.reschedule(None)
+        elif message["type"] == "http.response.body" and not message.get("more_body"):
+            self.is_complete = True
+        await self._send(message)
+
+    def adopt_id(self, headers: Iterable[tuple[bytes, bytes]]) -> None:
+        """Use the id that the application has put into the headers of the request or of the answer."""
+        given = next((value for name, value in headers if name.lower() == b"x-request-id"), b"")
+        if WELL_FORMED_ID.match(given):
+            self.request_id, self._tail = given, ((b"x-request-id", given), *self._tail[1:])
+            change_request_id(given.decode())
+
+    def add_header(self, name: str, value: str) -> None:
+        """Add a header to the answer, also to that of an error."""
+        self._tail = (*self._tail, (name.lower().encode("latin-1"), value.encode("latin-1")))
+
+    def request_scope(self, context: ApplicationContext, scope: Scope) -> RequestScope:
+        """Return the scope with this request's own components. The first call opens it."""
+        if self.scoped is None:
+            components = RequestScope(context.store, context.wiring, context.binding_of)
+            _give_request(components, scope, self.principal)
+            self.scoped = ScopedAnswer(components)
+        self.scoped.watch(scope)
+        return self.scoped.components
+
+    def defer(self, call: Callable[[], object]) -> bool:
+        """Make a call when the request has succeeded. False if it has ended, or is a WebSocket without components."""
+        if self.scope is not None and not self.is_complete:
+            components: HandlerComponents | None = getattr(self.state, "components", None)
+            if components is not None:
+                components.request_scope(self.scope)
+        return self.scoped is not None and self.scoped.components.defer(call)
+
+    @property
+    def is_event_stream(self) -> bool:
+        """True if the answer is an event stream, which never ends by itself."""
+        return any(value.startswith(b"text/event-stream") for _, value in self._headers)
+
+    def extend(self, seconds: float | None = None) -> None:
+        """Give the request more time, by default for more of its body. An answer that has begun has no limit."""
+        if not self.status and self.deadline is not None and not self.deadline.expired():
+            until_s = asyncio.get_running_loop().time() + (seconds or BODY_PAUSE_S)
+            self.deadline.reschedule(max(self.deadline.when() or 0, self.due_s, until_s))
+
+    def end(self) -> None:
+        """Stop answering, as after a timeout."""
+        if self.deadline is not None and not self.deadline.expired():
+            self.deadline.reschedule(0)
+
+    @property
+    def has_login_ended(self) -> bool:
+        """True if the login has ended since the request was admitted."""
+        return self.login is not None and self.login.has_ended
+
+    @property
+    def is_interruptible(self) -> bool:
+        """True if the request can be ended without leaving its client unsure about a change."""
+        is_safe = self.scope is not None and self.scope["method"] in SAFE_METHODS
+        return is_safe or self.is_long_poll or bool(self.status)
+
+    def end_with_login(self) -> None:
+        """Stop answering, because the login has ended. A change that was accepted is still made and acknowledged."""
+        if self.socket is not None:
+            self.socket.close()
+        elif self.is_interruptible and not self.is_complete:
+            self.end()
+
+    def release(self) -> None:
+        """Break the reference cycles of an answered request, whose collection would take a tenth of its time."""
+        if self.is_complete:
+            self._send = _refuse_late_message
+            if self.scoped is not None:
+                self.scoped.release_request()
+
+    def stop_watching(self) -> None:
+        """Stop checking the login."""
+        if self.login is not None:
+            self.login.cancel()
+
+    def abort(self) -> None:
+        """Abort the connection if the server allows it. Data that the client has not read yet is lost."""
+        transport = self._transport
+        if transport is not None:
+            transport.abort()
+
+    async def break_off(self, receive: Receive) -> bool:
+        """Close the connection after the data that was written, which shows the client an error.
+
+        False if the server forbids it.
+        """
+        transport = self._transport
+        if transport is None:
+            return False
+        transport.close()
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(CLOSED_WITHIN_S):
+                while (await receive())["type"] != "http.disconnect":
+                    pass
+        return True
+
+    @property
+    def _transport(self) -> asyncio.Transport | None:
+        return getattr(getattr(self._send, "__self__", None), "transport", None)
+
+
+def is_unanswered() -> bool:
+    """Return whether the current code serves a request whose answer has not begun."""
+    reference = SERVED_REQUEST.get()
+    context = reference() if reference is not None else None
+    return context is not None and not context.status
+
+
+def _give_request(components: RequestScope, scope: Scope, principal: Principal | None) -> None:
+    """Add the components that `RequestComponents` declares."""
+    connection = Request(scope) if scope["type"] == "http" else HTTPConnection(scope)
+    components.give("http_connection", connection)
+    components.give("headers", connection.headers)
+    components.give("principal", principal)
+    if scope["type"] == "http":
+        components.give("http_request", connection)
+
+
+async def _refuse_late_message(message: Message) -> None:
+    raise RuntimeError(f"the ASGI message {message['type']!r} was sent after the response was complete")
