@@ -27,7 +27,7 @@ REMOVED_ROW_BYTES = 16_384
 HELD_SHARE_MAX = 0.25
 """The share of the memory limit that may wait for a checkpoint."""
 RETRY_TRANSACTIONS_MIN = 4
-_DELETION = re.compile(r'DELETE FROM (?P<table>\w+\.(?:\w+|(?:"[^"]*")+))')
+_DELETION = re.compile(r'(?:WITH removed AS \()?DELETE FROM (?P<table>\w+\.(?:\w+|(?:"[^"]*")+))')
 
 
 class Checkpoints:

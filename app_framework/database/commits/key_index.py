@@ -17,7 +17,7 @@ from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, replace
 from functools import partial
 from itertools import zip_longest
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from app_framework.database.engine.query_pool import PendingResult, QueryPool
 from app_framework.database.engine.scratch import Scratch
@@ -67,10 +67,11 @@ class KeyIndexes:
 
     def find_rows(self, cursor: Cursor, table: TableSchema, keys: KeyQuery) -> dict[int, int]:
         """Return the rowids of master's rows with some keys, each with the number of its key."""
-        index = self._indexes.get((table.name, keys.columns))
-        if index is None:
-            index = self._indexes[table.name, keys.columns] = KeyIndex(table, keys.columns)
-        return index.find_rows(cursor, keys)
+        return self._get_index(table, keys.columns).find_rows(cursor, keys)
+
+    def find_candidates(self, cursor: Cursor, table: TableSchema, keys: KeyQuery) -> list[Candidate]:
+        """Return the rows of master that may have some keys, for a statement that compares their keys itself."""
+        return self._get_index(table, keys.columns).find_candidates(cursor, keys)
 
     def count_changes(self, effects: Mapping[str, Effect]) -> None:
         """Take note of the rows that a transaction has added and removed."""
@@ -132,6 +133,11 @@ class KeyIndexes:
         """Stop a running build."""
         self._builder.close()
 
+    def _get_index(self, table: TableSchema, columns: tuple[str, ...]) -> KeyIndex:
+        if (table.name, columns) not in self._indexes:
+            self._indexes[table.name, columns] = KeyIndex(table, columns)
+        return self._indexes[table.name, columns]
+
 
 def has_rowids(table: TableSchema) -> bool:
     """Return whether SQL can read the rowids of a table. A column with this name hides them."""
@@ -173,10 +179,20 @@ class KeyQuery:
             return f"SELECT {quote(ID)}, 0 FROM ({rows}) AS held WHERE {same}"
         return f"SELECT {quote(ID)}, sought.{quote(ROW_NUMBER)} FROM ({rows}) AS held JOIN {self.source} ON {same}"
 
-    def match_hash(self) -> str:
-        """Return the condition for the entries of a run that may belong to the keys."""
-        hashed = _write_hash(self.values)
-        return f"key_hash IN (SELECT {hashed} FROM {self.source})" if self.source else f"key_hash = {hashed}"
+    def match_hash(self, run: str) -> str:
+        """Return the SQL of the rowid and the number of the key, for the entries of a run with the hash of a key."""
+        same = f"held.key_hash = {_write_hash(self.values)}"
+        if not self.source:
+            return f"SELECT held.place, 0 FROM {run} AS held WHERE {same}"
+        return f"SELECT held.place, sought.{quote(ROW_NUMBER)} FROM {run} AS held JOIN {self.source} ON {same}"
+
+
+class Candidate(NamedTuple):
+    """A row that may have a key."""
+
+    rowid: int
+    number: int  # the number of the key
+    is_certain: bool  # whether the keys were compared, and not only their hashes
 
 
 @dataclass(frozen=True, slots=True)
@@ -203,21 +219,29 @@ class KeyIndex:
         self.scan_s = 0.0  # the time of the last scan for keys
         self._lookups_needed = LOOKUPS_BEFORE_BUILD
         self._columns = columns
+        self._rows = f"SELECT rowid AS {quote(ID)}, {names(columns)} FROM {present_rows(table)}"
 
     def find_rows(self, cursor: Cursor, keys: KeyQuery) -> dict[int, int]:
         """Return the rowids of the rows with some keys, including rows of the open transaction."""
+        candidates = self.find_candidates(cursor, keys)
+        found = {each.rowid: each.number for each in candidates if each.is_certain}
+        if hints := [each.rowid for each in candidates if not each.is_certain]:
+            condition, bound = match_rowids(hints, len(keys.parameters) + 1)
+            # OFFSET keeps the comparison out of the scan, where it would unpack all keys of a row group.
+            rows = cursor.rows(keys.match(f"{self._rows} WHERE {condition} OFFSET 0"), [*keys.parameters, bound])
+            found |= {whole(rowid): whole(number) for rowid, number in rows}
+        return found
+
+    def find_candidates(self, cursor: Cursor, keys: KeyQuery) -> list[Candidate]:
+        """Return the rows behind the last run that have some keys, and the entries of the runs with their hashes."""
         self._lookups_needed -= 1
-        rows = f"SELECT rowid AS {quote(ID)}, {names(self._columns)} FROM {present_rows(self.table)}"
-        parts = [keys.match(f"{rows} WHERE rowid >= {self.runs[-1].end}" if self.runs else rows)]
-        parts += [f"SELECT place, NULL FROM {run.name} WHERE {keys.match_hash()}" for run in self.runs]
+        recent = keys.match(f"{self._rows} WHERE rowid >= {self.runs[-1].end}" if self.runs else self._rows)
+        parts = [f"SELECT *, true FROM ({recent})"]
+        parts += [f"SELECT *, false FROM ({keys.match_hash(run.name)})" for run in self.runs]
         began_s = time.monotonic()
         found = cursor.rows(" UNION ALL ".join(parts), keys.parameters)
         self.scan_s = time.monotonic() - began_s
-        if hints := [whole(rowid) for rowid, number in found if number is None]:
-            condition, bound = match_rowids(hints, len(keys.parameters) + 1)
-            # OFFSET keeps the comparison out of the scan, where it would unpack all keys of a row group.
-            found += cursor.rows(keys.match(f"{rows} WHERE {condition} OFFSET 0"), [*keys.parameters, bound])
-        return {whole(rowid): whole(number) for rowid, number in found if number is not None}
+        return [Candidate(whole(rowid), whole(number), bool(is_certain)) for rowid, number, is_certain in found]
 
     def plan_build(self, cursor: Cursor) -> int | None:
         """Return the first rowid of a run that is worth building now. Drop an index that is no longer worth having."""

@@ -58,7 +58,7 @@ class Transaction:
             change = change.insert
         self.flush()
         if isinstance(change, Delete):
-            return self._delete(table, change.condition, self._locate(table, change.condition), target)
+            return self._delete_where(table, change.condition, target)
         return self._insert(table, change, target, rejected_max)
 
     def flush(self) -> None:
@@ -83,9 +83,8 @@ class Transaction:
 
     def _upsert(self, table: TableSchema, rows: Sequence[tuple[Bound, ...]]) -> None:
         if places := find_key_places(table):
-            keys = KeyQuery.of_values(table, table.key, [[row[place] for place in places] for row in rows])
-            found = self._indexes.find_rows(self._cursor, table, keys)
-            self._remove(table, {rowid: whole(rows[number][-1]) for rowid, number in found.items()})
+            keys = [[row[place] for place in places] for row in rows]
+            self._remove_keys(table, table.key, keys, [whole(row[-1]) for row in rows])
         columns = [*table.columns, FROM]
         if len(rows) == 1:  # an appender would take twice as long
             marks = ", ".join("?" * len(columns))
@@ -117,6 +116,20 @@ class Transaction:
         same = " AND ".join(f"{BATCH}.{quote(c)} = {quote(table.name)}.{quote(c)}" for c in table.key)
         self._delete(table, Condition(f"EXISTS (SELECT 1 FROM {BATCH} WHERE {same})"), rowids, target)  # noqa: S608
 
+    def _delete_where(self, table: TableSchema, condition: Condition, target: Trunk | Overlay) -> int:
+        """Remove the rows that satisfy a condition. If it names a few keys, the index finds them."""
+        if not isinstance(condition, KeyCondition) or len(condition.keys) > FEW_KEYS or not has_rowids(table):
+            return self._delete(table, condition, None, target)
+        columns, keys = condition.columns, condition.keys
+        if not keys:
+            return self._delete(table, condition, [], target)
+        if condition.is_exact and isinstance(target, Trunk):
+            return self._remove_keys(table, columns, keys, [target.version] * len(keys))
+        rowids = [*self._indexes.find_rows(self._cursor, table, KeyQuery.of_values(table, columns, keys))]
+        if rowids and not condition.is_exact:
+            rowids = filter_rowids(self._cursor, table, rowids, condition)
+        return self._delete(table, condition, rowids, target)
+
     def _delete(
         self, table: TableSchema, condition: Condition, rowids: list[int] | None, target: Trunk | Overlay
     ) -> int:
@@ -126,25 +139,25 @@ class Transaction:
         elif rowids is None:
             removed = target.delete_rows(table, condition)
         else:
-            return self._remove(table, dict.fromkeys(rowids, target.version))
+            versions = dict.fromkeys(rowids, target.version)
+            removed = remove_rowids(self._cursor, table, versions, {}) if rowids else 0
         self._count(table, removed=removed)
         return removed
 
-    def _locate(self, table: TableSchema, condition: Condition) -> list[int] | None:
-        """Return the rowids of master's rows that satisfy a condition on a few keys; None for other conditions."""
-        if not isinstance(condition, KeyCondition) or len(condition.keys) > FEW_KEYS or not has_rowids(table):
-            return None
-        if not condition.keys:
-            return []
-        keys = KeyQuery.of_values(table, condition.columns, condition.keys)
-        rowids = [*self._indexes.find_rows(self._cursor, table, keys)]
-        return rowids if condition.is_exact or not rowids else filter_rowids(self._cursor, table, rowids, condition)
-
-    def _remove(self, table: TableSchema, versions: Mapping[int, int]) -> int:
-        if versions:
-            remove_rowids(self._cursor, table, versions)
-        self._count(table, removed=len(versions))
-        return len(versions)
+    def _remove_keys(
+        self, table: TableSchema, columns: tuple[str, ...], keys: Sequence[Sequence[object]], versions: Sequence[int]
+    ) -> int:
+        """Remove the rows of master with a few keys, each in its version, and return their number."""
+        candidates = self._indexes.find_candidates(self._cursor, table, KeyQuery.of_values(table, columns, keys))
+        removed = 0
+        while candidates:  # a row that is a candidate for two keys takes a second round
+            numbers = {each.rowid: each.number for each in candidates}
+            candidates = [each for each in candidates if each.number != numbers[each.rowid]]
+            ends = {rowid: versions[number] for rowid, number in numbers.items()}
+            expected = {name: [keys[n][place] for n in numbers.values()] for place, name in enumerate(columns)}
+            removed += remove_rowids(self._cursor, table, ends, expected)
+        self._count(table, removed=removed)
+        return removed
 
     def _count(self, table: TableSchema, added: int = 0, removed: int = 0) -> None:
         self.effects[table.name] = self.effects.get(table.name, Effect()).plus(added, removed)

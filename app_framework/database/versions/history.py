@@ -215,18 +215,30 @@ def remove_rows(
     return cursor.count(f"DELETE {source}", parameters) if kept or inserted else 0
 
 
-def remove_rowids(cursor: Cursor, table: TableSchema, versions: Mapping[int, int]) -> None:
-    """Remove present rows by their rowids, and keep each for the versions before the one that removes it."""
-    rowids, ends = [*versions], [*versions.values()]
-    condition, bound = match_rowids(rowids)
-    source = f"FROM {present_rows(table)} WHERE {condition}"
-    is_one_version = len({*ends}) == 1
-    end = "$2" if is_one_version else "list_extract($2, list_position($1, rowid))"
-    cursor.execute(
-        f"INSERT INTO {removed_rows(table)} BY NAME SELECT *, {end} AS {quote(TO)} {source}",
-        [bound, ends[0] if is_one_version else ends],
-    )
-    cursor.execute(f"DELETE {source}", [bound])
+def remove_rowids(
+    cursor: Cursor, table: TableSchema, versions: Mapping[int, int], expected: Mapping[str, Sequence[object]]
+) -> int:
+    """Remove present rows by their rowids, keep them for earlier versions, and return their number.
+
+    It is one statement, because each one scans the row groups of the rows, and unpacks their dictionaries of texts.
+
+    Args:
+        cursor: the cursor of a commit's transaction.
+        table: a table with a history.
+        versions: for each rowid, the version that removes its row.
+        expected: for some columns, a value for each rowid. A row with another value stays.
+    """
+    rowids = [*versions]
+    condition, bound = match_rowids(rowids, 3)
+    parameters = [rowids, [*versions.values()], bound]
+    for name, values in expected.items():
+        parameters.append(values)
+        value = f"list_extract(${len(parameters)}, list_position($1, rowid))"
+        condition += f" AND {quote(name)} = TRY_CAST({value} AS {table.columns[name].type.sql})"
+    # RETURNING accepts no parameters, so the column of the version first carries the rowid.
+    removed = f"DELETE FROM {present_rows(table)} WHERE {condition} RETURNING *, rowid AS {quote(TO)}"
+    rows = f"SELECT * REPLACE (list_extract($2, list_position($1, {quote(TO)})) AS {quote(TO)}) FROM removed"
+    return cursor.count(f"WITH removed AS ({removed}) INSERT INTO {removed_rows(table)} BY NAME {rows}", parameters)
 
 
 def filter_rowids(cursor: Cursor, table: TableSchema, rowids: Sequence[int], condition: Condition) -> list[int]:
