@@ -27,7 +27,7 @@ from benchmarks.facts import Ground
 from benchmarks.ingest import ingestion
 from benchmarks.live.commits import compare_commits
 from benchmarks.live.dashboards import compare_dashboards
-from benchmarks.live.table_size import compare_sizes, compare_small_actions
+from benchmarks.live.table_size import compare_corrections, compare_sizes, compare_small_actions
 from benchmarks.loading import lake_tables, sample_data
 from benchmarks.memory import memory_after_a_small_start, memory_after_the_suite
 from benchmarks.messages import messenger_request
@@ -259,6 +259,7 @@ thread. The processor time of the node includes HTTP, and that of DuckDB does no
             "live-dashboards": Comparison(compare_dashboards, 50),
             "size-restart": Comparison(compare_sizes, 20),
             "small-actions": Comparison(compare_small_actions, 35),
+            "corrections": Comparison(compare_corrections, 30),
         },
     ),
     Section(

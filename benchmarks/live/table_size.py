@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import hashlib
+import random
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
@@ -9,14 +11,20 @@ from functools import partial
 from itertools import islice
 from pathlib import Path
 from statistics import median
+from tempfile import TemporaryDirectory
+from uuid import UUID
+
+import duckdb
 
 from app_framework.database import Database, DatabaseLimits, Insert, Source, Table
+from app_framework.database.database import core_of
 from app_framework.olap import Cube, CubeDefinition, CubeQuery
 from benchmarks.comparison import Case, Side, Target
 from benchmarks.facts import Ground
 from benchmarks.live.workload import choose_size, generate_upserts, write_sales
 
 SCENARIO_ROWS = 5
+CORRECTIONS = 20
 REPEATS = 5
 
 
@@ -69,6 +77,47 @@ def compare_small_actions(ground: Ground) -> Iterator[Sequence[Case]]:
         ]
 
 
+@contextmanager
+def compare_corrections(ground: Ground) -> Iterator[Sequence[Case]]:
+    """Replace a few lines of orders by their composite key, in compressed tables in memory of two sizes."""
+    with ExitStack() as stack:
+        cases = []
+        for kind, title in (
+            ("uuid", f"Processor time: {CORRECTIONS} corrections by a UUID and a line number in {ground.rows:,} rows"),
+            ("text", "… if the UUID is a text"),
+        ):
+            large, small = (_time_corrections(stack, rows, kind) for rows in (ground.rows, ground.rows // 200))
+            cases.append(Case(f"size-corrections-{kind}", title, large, {"a 200th of the rows": small}, Target(2)))
+        yield cases
+
+
+def _time_corrections(stack: ExitStack, rows: int, kind: str) -> Side:
+    file = Path(stack.enter_context(TemporaryDirectory(prefix="benchmark-live-")), "lines.parquet")
+    with duckdb.connect() as connection:
+        connection.sql(_LINES.format(kind=kind, rows=rows)).write_parquet(str(file))
+    database = stack.enter_context(Database.open(tables=[Table("lines", Source.of(parquet=file), key=["id", "line"])]))
+    chance = random.Random(1)
+
+    def correct() -> None:
+        lines = [
+            {"id": str(UUID(hashlib.md5(b"%d" % (number // 4), usedforsecurity=False).hexdigest())), "line": number % 4}
+            for number in chance.sample(range(rows), CORRECTIONS)
+        ]
+        database.commit([Insert("lines", lines)])
+
+    for _ in range(REPEATS):  # these begin the index, and the checkpoint waits for it
+        correct()
+    core_of(database).submit_checkpoint().result()
+    if database.query("SELECT count(*) FROM lines") != [(rows,)]:
+        raise RuntimeError("the corrections have added rows")
+    return _time(correct)
+
+
+_LINES = """
+SELECT md5((i // 4)::text)::uuid::{kind} AS id, (i % 4)::int AS line, 'product ' || hash(i) % 500 AS product,
+  'shop ' || hash(i + 1) % 50 AS shop, (1 + i % 9)::int AS qty, hash(i) % 10000 / 100 AS price
+FROM range({rows}) AS numbers(i)
+"""
 _EXCLUDING = "SELECT shop, sum(qty) FROM sales WHERE channel <> 'channel 1' GROUP BY 1 ORDER BY 1"
 
 

@@ -11,6 +11,7 @@ import pytest
 from app_framework.database import Condition, Database, DatabaseLimits, Delete, Insert, InvalidRowsError, Source, Table
 from app_framework.database.engine.duckdb import Cursor
 from app_framework.database.errors import ResultTooLargeError
+from app_framework.database.model.keys import with_keys
 from app_framework.database.model.rows import Row, whole
 from app_framework.olap import delete_where
 
@@ -110,6 +111,11 @@ def test_keys_with_the_same_hash_stay_apart(tmp_path: Path) -> None:
             upsert(database, number)
         assert read_totals(database) == (200_000, 3)
         assert read_keys(database, twin)
+        upsert(database, one, twin)  # each row is now a candidate for both keys
+        assert read_totals(database) == (200_000, 4)
+        keys = [[key["k0"]] for key in read_keys(database, 3, twin)]
+        assert database.commit([Delete("sales", with_keys(database.tables["sales"], [*keys, *keys]))]).rows == (2,)
+        assert read_totals(database) == (199_998, 3)
 
 
 @pytest.mark.slow
