@@ -31,6 +31,7 @@ from app_framework.boot.actuator import EndpointRegistry
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.boot.context import ApplicationContext
 from app_framework.boot.graph.scanning import read_scans
+from app_framework.boot.inspection.own_code import Home
 from app_framework.boot.management.startup import StarterLine, startup_summary
 from app_framework.boot.process_end import ProcessEnd
 from app_framework.boot.run_options import RunOptions
@@ -77,11 +78,11 @@ class Application:
         exclude: Iterable[str] = (),
         directory: Path | None = None,
     ) -> None:
-        caller = sys._getframe(2).f_globals  # behind the decorator
+        self._home = home = Home.of(sys._getframe(2).f_globals)  # behind the decorator
         self.name = name
-        self.sources = (*sources, *read_scans(scan, caller.get("__package__") or ""))
+        self.sources = (*sources, *read_scans(scan, home.package))
         self.exclude = tuple(exclude)
-        self.directory = directory or _find_folder(caller)
+        self.directory = directory or (home.file.parent if home.file else None)
         self._units = UnitRegistry()
         self._command_line: RunOptions | None = None  # the options of `af exec`, while it runs
 
@@ -123,6 +124,7 @@ class Application:
                 overrides=overrides or {},
                 exclude=self.exclude,
                 manage_logging=manage_logging,
+                _home=self._home,
                 _units=self._units,
             )
         )
@@ -200,6 +202,7 @@ class Application:
                 arguments=tuple(each for each in given if each != "--debug"),
                 exclude=self.exclude,
                 process_end=process_end,
+                _home=self._home,
                 _units=self._units,
             )
         )
@@ -340,10 +343,3 @@ def _report(context: ApplicationContext, error: Exception, debug: bool, write: C
         sys.stderr.write(redactor.mask("".join(traceback.format_exception(error))))
     write(failure.to_text())
     sys.stderr.flush()
-
-
-def _find_folder(caller: Mapping[str, Any]) -> Path | None:
-    """Return the folder of the module that creates the application, which may contain an `application.yml`."""
-    name = caller.get("__file__")
-    inside = caller.get("__name__", "").startswith("app_framework.")
-    return Path(name).resolve().parent if name and not inside else None

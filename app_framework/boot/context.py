@@ -50,6 +50,7 @@ from app_framework.boot.graph.definition import Definition, FactoryKind, is_ours
 from app_framework.boot.graph.report import ConditionReport
 from app_framework.boot.graph.scanning import import_scanned
 from app_framework.boot.graph.wiring import Binding, NoSuchComponentError, Wiring, binding_of, wire
+from app_framework.boot.inspection.start_warnings import drop_ignored, inspect_application, inspect_created
 from app_framework.boot.lifecycle import LateStartError, LifecycleRunner, StopFailure
 from app_framework.boot.management.availability import APPLICATION, Availability
 from app_framework.boot.management.logs import LoggingSystem
@@ -166,7 +167,9 @@ class ApplicationContext:
         if options.auto is None:  # a test that chooses its auto-configurations lacks the others on purpose
             environment._check_starters(self._is_installed)
         with self.startup.step("wire"):
-            self._wiring = wire(self._assembly)
+            inspect_application(options._home, options.sources, auto, self._assembly, environment)
+            wiring = wire(self._assembly)
+            self._wiring = replace(wiring, warnings=drop_ignored(wiring.warnings, environment))
         for each in self.definitions.values():
             for name, mark in marked_attributes(each.provided_class, ScheduledMark):
                 configured(mark, f"{each.name}.{name}", getattr(each.provided_class, name), environment)
@@ -262,6 +265,8 @@ class ApplicationContext:
                 self._add_request_listeners(self.definitions[name])
             await runner.create(self._add_listeners)
             self._check_absent()
+            for sentence in inspect_created(self._assembly, self.store, self.environment):
+                _logger.warning("%s", sentence)
         with self.startup.step("start"):
             await runner.start()
         await self.events.publish(Started(self.application_name))

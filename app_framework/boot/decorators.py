@@ -55,6 +55,8 @@ class BeanMark(ComponentMark):
 class FunctionMark:
     """Base of marks for functions that can be sources themselves, and not only methods of components."""
 
+    decorator: ClassVar[str] = ""  # its name, for warnings
+
 
 @dataclass(frozen=True, slots=True)
 class ConfigurationMark:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 from app_framework.boot.units.registry import UnitRegistry
 
 if TYPE_CHECKING:
+    from app_framework.boot.inspection.own_code import Home
     from app_framework.boot.process_end import ProcessEnd
 
 
@@ -54,4 +55,5 @@ class RunOptions:
     manage_logging: bool = True
     process_end: ProcessEnd | None = None
     data_dir: Path | None = None
+    _home: Home | None = None  # the module of the `Application`, if the run is that of one
     _units: UnitRegistry = field(default_factory=UnitRegistry, compare=False)

@@ -74,10 +74,12 @@ def _import(name: str, attribute: str, folder: Path) -> ModuleType:
             'Put the code that runs the application under: if __name__ == "__main__":',
         ) from error
     except Exception as error:  # a module may fail in any way while it is imported
+        from app_framework.boot.autowiring.diagnosis import advise_on_route
+
         raise CommandError(
             f"Module '{name}' cannot be imported: {type(error).__name__}: {error}\n"
             f"It was raised at {_raised_at(error, folder)}.",
-            "Fix the error above. Run with --debug for the full traceback.",
+            advise_on_route(error) or "Fix the error above. Run with --debug for the full traceback.",
         ) from error
 
 

@@ -336,9 +336,10 @@ class WebAutoConfiguration(RequestComponents):
 
         if not isinstance(source, BaseRoute | Router | Starlette):
             return []
+        from app_framework.web.application.plain_parameters import list_plain_parameters
         from app_framework.web.autowired import requirements_of
 
-        return requirements_of([source])
+        return [*requirements_of([source]), *list_plain_parameters(source)]
 
     @failure_analyzer
     def explain_certificate(self, error: TlsFileError, environment: Environment) -> FailureAnalysis:

@@ -228,7 +228,7 @@ def requirements_of(sources: Iterable[BaseRoute | Router | Starlette]) -> list[R
             parameter.default is not parameter.empty,
         )
         for source in sources
-        for handler, dependant in _handlers(source)
+        for handler, dependant in list_handlers(source)
         for resolver, parameter in _resolvers(dependant)
     ]
 
@@ -238,7 +238,7 @@ def autowired_types(routers: Iterable[APIRouter]) -> list[tuple[type, str, str]]
     return [(each.parameter.type, each.asker, each.place) for each in requirements_of(routers)]
 
 
-def _handlers(source: Any, around: tuple[int, ...] = ()) -> Iterator[tuple[Any, Dependant]]:
+def list_handlers(source: Any, around: tuple[int, ...] = ()) -> Iterator[tuple[Any, Dependant]]:
     """Yield the handlers of a route, router or application, also those of included routers and of mounts."""
     if "fastapi" not in sys.modules or id(source) in around:  # without it there is no `Autowired`
         return
@@ -251,7 +251,7 @@ def _handlers(source: Any, around: tuple[int, ...] = ()) -> Iterator[tuple[Any, 
         if isinstance(route.original_route, Mount | Host):
             *_, app = layers_of(route.app)
             if isinstance(getattr(app, "router", app), Router):
-                yield from _handlers(app, (*around, id(source)))
+                yield from list_handlers(app, (*around, id(source)))
         elif hasattr(route, "dependant"):
             yield route.endpoint, route.dependant
 

@@ -35,6 +35,8 @@ WEBSOCKET_FAILED = 1011
 class ExceptionHandlerMark(FunctionMark):
     """The arguments of `@exception_handler`."""
 
+    decorator = "@exception_handler"
+
     errors: tuple[type[Exception], ...]
     status: int
     code: str

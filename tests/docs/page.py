@@ -45,6 +45,7 @@ DEFAULT = "default of ServerProperties"
 
 _FENCES = RawFencedCodeBlockLexer(re.compile(r"(?P<info>[^\n]*)$\n", re.MULTILINE))
 _TARGET = re.compile(r"make (?P<target>[a-z]+)(?: +#.*)?")
+_WARNING = re.compile(r'If this is intended, add \\?"(.+?)\\?" to app.ignore-warnings')
 _KILL = re.compile(r"<!-- The reader kills node (\w+)\. -->")
 _SECTION = re.compile(r"^## (?P<heading>.+)$", re.MULTILINE)
 
@@ -91,6 +92,12 @@ class Page:
         """Evaluate every block."""
         for example in Document.parse(str(self.path), self._regions).examples():
             example.evaluate()
+
+    def find_unshown_warnings(self, logged: str) -> list[str]:
+        """Return the subjects of the start's warnings that the page does not show. `logged` is from this process."""
+        shown = self.path.read_text(encoding="utf-8")
+        found = set(_WARNING.findall(" ".join(f"{logged} {self.terminal.read_everything()}".split())))
+        return sorted(each for each in found if f'add "{each}" to' not in shown)
 
     def close(self) -> None:
         """End the shell, and the nodes that still run."""

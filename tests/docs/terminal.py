@@ -45,6 +45,7 @@ class Terminal:
         self._run: list[Foreground] = []
         self._cluster: list[Foreground] = []
         self._kills = False
+        self._printed: list[str] = []
         self._shell = subprocess.Popen(
             ["bash", "--noprofile", "--norc"],  # it ends with this process, whose end closes its standard input
             stdin=subprocess.PIPE,
@@ -91,7 +92,12 @@ class Terminal:
             if line is None:
                 raise TimeoutError(f"$ {command}\ndid not end within {TIMEOUT_S:g} s; it printed {''.join(printed)!r}")
             printed.append(line)
+        self._printed += printed
         return "".join(printed).removesuffix("\n")
+
+    def read_everything(self) -> str:
+        """Return all that commands and nodes have printed, also to logs in the page's folder."""
+        return "".join([*self._printed, *(each.read_text(errors="replace") for each in self._logs.rglob("*.log"))])
 
     def kill_node(self, name: str) -> None:
         """Kill the running node of a cluster that has this name."""

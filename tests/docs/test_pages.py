@@ -57,11 +57,21 @@ def marked(page: Path) -> object:
 
 @pytest.mark.filterwarnings("ignore:Only master was saved")  # the tutorial about notebooks announces it
 @pytest.mark.parametrize("page", [*map(marked, pages())], ids=lambda page: page.relative_to(ROOT).as_posix())
-def test_every_block_of(page: Path, open_page: PageFactory) -> None:
-    """What the page shows happens, from top to bottom, and its nodes end well."""
+def test_every_block_of(page: Path, open_page: PageFactory, caplog: pytest.LogCaptureFixture) -> None:
+    """What the page shows happens, from top to bottom, its nodes end well, and no start warns unexpectedly."""
     opened = open_page(page)
     opened.run()
     assert opened.terminal.stop_nodes() is None
+    assert opened.find_unshown_warnings(caplog.text) == []
+
+
+@pytest.mark.processes
+def test_a_warning_that_a_page_does_not_show_is_found(open_page: PageFactory, tmp_path: Path) -> None:
+    page = tmp_path / "page.md"
+    page.write_text("```console\n$ af config check --profile nowhere\n...\n```\n")
+    opened = open_page(page)
+    opened.run()
+    assert opened.find_unshown_warnings("") == ["profile nowhere"]
 
 
 def test_what_could_run_is_not_plain_text() -> None:

@@ -44,6 +44,7 @@ def test_following_the_page_gives_a_working_starter(open_page: PageFactory, envi
     page.run()
     assert page.terminal.stop_nodes() is None
     assert not installed(page)
+    assert page.find_unshown_warnings("") == []
 
 
 def test_the_page_has_every_part_of_a_starter() -> None:

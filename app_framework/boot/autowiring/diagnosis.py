@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import inspect
+import re
 import typing
 from collections.abc import Iterator
 from functools import partialmethod, singledispatchmethod
@@ -27,6 +28,15 @@ from app_framework.boot.injection import Lazy, Named
 _BARE = (list, tuple, set, dict, typing.List, typing.Tuple, typing.Set, typing.Dict)  # noqa: UP006
 _VAGUE = (Any, typing.Self, *_BARE)
 _COLLECTIONS = "Components are collected in list[T], tuple[T, ...], set[T] or dict[str, T]"
+
+
+def advise_on_route(error: BaseException) -> str:
+    """Return the remedy if FastAPI has refused the type of a handler's parameter, as it does for a component."""
+    refused = re.search(r"Invalid args for response field.*?check that (.*) is a valid Pydantic", str(error))
+    if refused is None:
+        return ""
+    name = re.sub(r"<class '|'>|\b(?:\w+\.|<locals>\.)+", "", refused[1])
+    return f"If a parameter of the route is to receive a component, write its type as Autowired[{name}]."
 
 
 def find_flaw(selection: ComponentChoice, definitions: Definitions) -> str:

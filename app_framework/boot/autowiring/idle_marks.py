@@ -6,6 +6,7 @@ import inspect
 import types
 from collections.abc import Iterator, Mapping
 
+from app_framework.boot.config.errors import offer_to_ignore
 from app_framework.boot.decorators import (
     AutoConfigurationMark,
     BackgroundTaskMark,
@@ -38,6 +39,7 @@ _DECORATORS: Mapping[type, str] = {
     RunnerMark: "@runner",
     ScheduledMark: "@scheduled",
 }
+_METHODS = (types.FunctionType, staticmethod, classmethod)
 
 
 def idle_marks_of_module(module: types.ModuleType) -> Iterator[str]:
@@ -56,6 +58,7 @@ def idle_marks_of_component(definition: Definition) -> Iterator[str]:
     """Yield a warning for each mark of a component, or of its methods, that is not used."""
     cls = definition.provided_class
     yield from _repeated(definition.target)
+    yield from find_dropped_marks(cls)
     if definition.scope not in ("application", "request"):
         yield (
             f"component {definition.name!r} ({definition.origin}) has the unknown scope {definition.scope!r}, and is "
@@ -82,6 +85,32 @@ def idle_marks_of_component(definition: Definition) -> Iterator[str]:
                     yield _warning(member, mark, reason)
 
 
+def find_dropped_marks(cls: type, declared: type = object) -> Iterator[str]:
+    """Yield a warning for each mark of a base class whose method is overridden by one without that mark.
+
+    Args:
+        cls: the class of a component.
+        declared: the base class that its bean declares. Listeners of messages are read from that.
+    """
+    if cls.__module__.startswith("app_framework."):
+        return
+    members: dict[str, tuple[type, object]] = {}
+    for base in cls.__mro__[:-1]:
+        for name, member in vars(base).items():
+            owner, used = members.setdefault(name, (base, member))
+            if used is member or type(used) not in _METHODS or type(member) not in _METHODS or _hidden_function(used):
+                continue
+            kept = {type(each) for each in marks_of(used)}
+            kept |= {type(each) for each in marks_of(getattr(declared, name, None)) if getattr(each, "is_unit", False)}
+            for mark in effective_marks(member):
+                if type(mark) not in kept and (decorator := name_decorator(mark)):
+                    method = f"{describe(owner)}.{name}"
+                    yield (
+                        f"{decorator} on {describe(base)}.{name} has no effect, because {method} ({locate(used)}) "
+                        f"overrides it without the mark. Repeat {decorator} there. {offer_to_ignore(method)}"
+                    )
+
+
 def _idle_reason(mark: object, definition: Definition) -> str:
     """Return why the mark of a method has no effect in a component, or nothing."""
     target = definition.target
@@ -101,7 +130,7 @@ def _idle_reason(mark: object, definition: Definition) -> str:
 def _repeated(target: object) -> Iterator[str]:
     effective = effective_marks(target)
     for mark in marks_of(target):
-        if mark not in effective and _name_decorator(mark):
+        if mark not in effective and name_decorator(mark):
             yield _warning(target, mark, "another one is applied above it. Remove one of them")
 
 
@@ -114,7 +143,7 @@ def _hidden_function(member: object) -> types.FunctionType | None:
         is_wrapper = member.__code__.co_flags & inspect.CO_VARARGS or "<locals>" in member.__qualname__
         inner = [_content(cell) for cell in member.__closure__] if is_wrapper else []
     marked = (each for each in inner if inspect.isfunction(each))
-    return next((each for each in marked if _name_decorator(next(iter(marks_of(each)), None))), None)
+    return next((each for each in marked if name_decorator(next(iter(marks_of(each)), None))), None)
 
 
 def _content(cell: types.CellType) -> object:
@@ -133,10 +162,13 @@ def _hidden_warning(function: types.FunctionType) -> str:
     return _warning(function, marks_of(function)[0], reason)
 
 
-def _name_decorator(mark: object) -> str:
-    return _DECORATORS.get(type(mark), mark.decorator if isinstance(mark, MethodMark) else "")
+def name_decorator(mark: object) -> str:
+    """Return the decorator that sets a mark, such as ``@scheduled``; empty for an unknown mark."""
+    if getattr(mark, "is_implied", False):
+        return "@after_commit"
+    return _DECORATORS.get(type(mark), mark.decorator if isinstance(mark, MethodMark | FunctionMark) else "")
 
 
 def _warning(target: object, mark: object, reason: str) -> str:
-    decorator = _name_decorator(mark) or "the mark"
+    decorator = name_decorator(mark) or "the mark"
     return f"{decorator} on {describe(target)} ({locate(target)}) has no effect, because {reason}"

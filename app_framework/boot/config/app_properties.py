@@ -110,6 +110,11 @@ class AppProperties(ConfigProperties, prefix="app"):
         description="Files with environment variables, such as .env; variables of the process take precedence. From "
         "the command line or the environment only.",
     )
+    ignore_warnings: list[str] = Field(
+        default=[],
+        description="Warnings of the start about code and settings are not shown if they contain one of these texts, "
+        "such as the name of a class, a package or a variable.",
+    )
     profiles: ProfilesProperties = Field(default=ProfilesProperties(), description="Profiles.")
     config: ConfigDataProperties = Field(default=ConfigDataProperties(), description="Configuration files.")
     autoconfigure: AutoConfigureProperties = Field(default=AutoConfigureProperties(), description="Auto-configuration.")

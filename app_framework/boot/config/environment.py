@@ -24,7 +24,7 @@ from pydantic import BaseModel, TypeAdapter, ValidationError
 from app_framework._internal.wrong_names import refuse_attribute
 from app_framework.boot.config.app_properties import OWN_MODELS
 from app_framework.boot.config.binding import BindingContext, Bound, bind, every_problem, plain_output
-from app_framework.boot.config.errors import MASK, ConfigProblem, ConfigurationError, is_secret_name, scrub
+from app_framework.boot.config.errors import MASK, ConfigProblem, ConfigurationError, is_ignored, is_secret_name, scrub
 from app_framework.boot.config.external import COMMAND_LINE, find_path, known_paths
 from app_framework.boot.config.files import TEST_PROPERTIES, Gathered, gather
 from app_framework.boot.config.missing_starters import find_idle_settings, is_always_refused
@@ -41,6 +41,11 @@ from app_framework.boot.config.property_source import (
     segments,
 )
 from app_framework.boot.config.shape import Canonical, Shape, key_of, shape_of_models
+from app_framework.boot.config.unread_settings import (
+    find_unknown_profiles,
+    find_unprefixed_variables,
+    find_unread_env_file,
+)
 from app_framework.boot.origin import Origin
 from app_framework.errors import UserError, did_you_mean, near_matches
 
@@ -96,6 +101,8 @@ class Environment:
         self._again = again
         self._gathered = gathered
         self._idle: list[ConfigProblem] = []
+        self._unread: list[ConfigProblem] = []
+        self._asked_profiles: set[str] = set()  # the expressions that code has tested
         self._interpret(OWN_MODELS, open_root=True)
 
     @classmethod
@@ -236,7 +243,10 @@ class Environment:
     @property
     def warnings(self) -> tuple[ConfigProblem, ...]:
         """The probable mistakes that do not prevent a start: unknown ``APP_*`` variables, deprecated keys."""
-        return self._ordered([*self._warned, *self._idle, *(self._unknown if self._is_lenient else [])])
+        found = self._ordered([*self._warned, *self._idle, *self._unread, *(self._unknown if self._is_lenient else [])])
+        ignored = self.get("app.ignore-warnings")
+        texts = list(map(str, ignored)) if isinstance(ignored, list) else []
+        return tuple(each for each in found if not is_ignored(f"{each}. {each.action}", texts))
 
     def accepts_profiles(self, expression: str) -> bool:
         """Return whether the profiles satisfy an expression such as ``prod & (us | eu) & !test``.
@@ -244,6 +254,7 @@ class Environment:
         Raises:
             ProfileSyntaxError: if the expression cannot be read.
         """
+        self._asked_profiles.add(expression)
         return self._gathered.profiles.accepts(expression)
 
     def get(self, key: Key, default: object = None) -> object:
@@ -443,6 +454,19 @@ class Environment:
         if refused := [problem for problem in self._idle if is_always_refused(problem)]:
             raise ConfigurationError(refused)
 
+    def _check_unread(self, texts: Iterable[str], profiles: Iterable[str] | None) -> None:
+        """Add a warning for each variable, profile and `.env` file that nothing reads.
+
+        Args:
+            texts: the texts in code that may have placeholders.
+            profiles: the profile expressions of all conditions; None for a part of an application, without its files.
+        """
+        gathered = self._gathered
+        self._unread = [*find_unprefixed_variables(gathered, self._shape, self._merged, self._sources, texts)]
+        if profiles is not None:
+            self._unread += find_unknown_profiles(gathered, self._resolved, (*profiles, *self._asked_profiles))
+            self._unread += find_unread_env_file(gathered)
+
     def _problems_with(self, required: Iterable[type[ConfigProperties]]) -> tuple[ConfigProblem, ...]:
         """Return all problems, including values that the `required` models lack."""
         found = [*self._found, *([] if self._is_lenient else self._unknown)]
@@ -593,6 +617,8 @@ class Environment:
     def _default(self, path: KeyPath, *, winner: bool) -> Setting | None:
         """Return the default of the model at a path."""
         for model in self.models:
+            if (section := prefix_of(model).partition(".")[0]) and path[:1] not in ((), (section,)):
+                continue  # its defaults are only known after it has been built
             below = {}
             for known, value in self._declared(model):
                 if known == path:

@@ -65,6 +65,20 @@ class ConfigurationError(FrameworkError):
         return describe(self.problems)
 
 
+def offer_to_ignore(subject: str) -> str:
+    """Return the last sentence of a warning, which tells how to silence it. The warning must name the subject."""
+    return f'If this is intended, add "{subject}" to app.ignore-warnings'
+
+
+def is_ignored(warning: str, ignored: Iterable[str]) -> bool:
+    """Return whether a warning has one of some texts as whole words.
+
+    >>> is_ignored("@component on shop.old.Till has no effect", ["shop.old"]), is_ignored("shop.older", ["shop.old"])
+    (True, False)
+    """
+    return any(re.search(rf"(?<![\w-]){re.escape(each)}(?![\w-])", warning) for each in ignored if each.strip())
+
+
 def describe(problems: Sequence[ConfigProblem]) -> str:
     """Return the *Description* part of a failure: every problem, grouped by file."""
     if len(problems) == 1:

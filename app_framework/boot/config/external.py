@@ -72,7 +72,7 @@ def variables(
 
     settings: list[Setting] = []
     unknown: list[str] = []
-    links = _service_links(environ, prefix)
+    links = find_service_links(environ, prefix)
     environ = {name: value for name, value in environ.items() if name not in links}
     for name in sorted(environ):
         if not name.startswith(prefix) or name in (prefix, prefix + JSON_VARIABLE):
@@ -108,7 +108,7 @@ def _find_unowned_key(name: str, root: Shape) -> str | None:
     return key if key and root.at(segments(key)) is None else None
 
 
-def _service_links(environ: Mapping[str, str], prefix: str) -> dict[str, str]:
+def find_service_links(environ: Mapping[str, str], prefix: str) -> dict[str, str]:
     """Return the variables that Kubernetes sets for services whose names begin like ours.
 
     For a service called ``app-server`` it sets ``APP_SERVER_PORT=tcp://10.0.0.1:80`` and others beside it.

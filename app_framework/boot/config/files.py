@@ -41,6 +41,11 @@ def is_profile_name(name: str) -> bool:
     return _PROFILE.match(name) is not None
 
 
+def list_profile_names(expression: str) -> list[str]:
+    """Return the profiles that an expression or a list with commas names."""
+    return [each for each in _TOKEN.findall(expression) if is_profile_name(each)]
+
+
 @dataclass(frozen=True, slots=True)
 class Profiles:
     """The profiles of one application."""
@@ -154,6 +159,8 @@ class Gathered:
     # Random values that were generated for placeholders.
     drawn: dict[tuple[KeyPath, str], str] = field(default_factory=dict)
     env_files: tuple[EnvFile, ...] = ()  # the ``.env`` files, the lowest precedence first
+    stems: tuple[Path, ...] = ()  # the files that can have a variant for each profile
+    activations: tuple[str, ...] = ()  # the profile expressions of all documents, also of unused ones
 
     def above_files(self, below: ConfigValue, canonical: Canonical) -> Iterator[external.External]:
         """Yield the sources that override files, the lowest precedence first. Each is read with the values below it."""
@@ -254,7 +261,14 @@ class _FirstPass:
         profiles = self._resolve_profiles([source.root for source in first.sources])
         files = self._read(profiles)
         problems = (*problems, *files.problems, *self._problems)
-        return replace(self._start, files=tuple(files.sources), profiles=profiles, problems=problems)
+        return replace(
+            self._start,
+            files=tuple(files.sources),
+            profiles=profiles,
+            problems=problems,
+            stems=tuple(files.stems),
+            activations=tuple(files.activations),
+        )
 
     def _read(self, profiles: Profiles | None) -> ConfigFiles:
         files = ConfigFiles(self._start.directory, self._start.environ, profiles, self._substituted, self._texts)
@@ -375,6 +389,8 @@ class ConfigFiles:
     Attributes:
         sources: the documents that are used.
         problems: the mistakes in the files and their imports.
+        stems: the files whose variants for profiles were looked for.
+        activations: the profile expressions of the documents.
     """
 
     def __init__(
@@ -387,6 +403,8 @@ class ConfigFiles:
     ) -> None:
         self.sources: list[PropertySource] = []
         self.problems: list[ConfigProblem] = []
+        self.stems: list[Path] = []
+        self.activations: list[str] = []
         self._directory = directory
         self._environ = environ
         self._profiles = profiles
@@ -419,6 +437,7 @@ class ConfigFiles:
         """Read a file, or the ``application`` files of a folder. Return whether one exists."""
         stems = [path / f"{_NAME}{suffix}" for suffix in _SUFFIXES] if path.is_dir() else [path]
         found = [self._file(stem, specific=False) for stem in stems]
+        self.stems += stems
         for profile in self._profiles.accepted if self._profiles else ():
             for stem in stems:
                 variant = stem.with_name(f"{stem.stem}-{profile}{stem.suffix}")
@@ -486,6 +505,7 @@ class ConfigFiles:
             return False
         held = False
         for entry in _listed(self._substitute(activation, document, _ACTIVATION)):
+            self.activations.append(str(entry.value))
             try:
                 held = self._profiles.accepts(str(entry.value)) or held
             except ProfileSyntaxError as error:
@@ -542,6 +562,7 @@ class ConfigFiles:
             if not self._at(path) and not optional:
                 self._missing(target, path, origin)
         elif self._file(path, specific):
+            self.stems.append(path)
             for profile in self._profiles.accepted if self._profiles else ():
                 self._file(path.with_name(f"{path.stem}-{profile}{path.suffix}"), specific=True)
         elif not optional:

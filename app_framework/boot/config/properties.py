@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from functools import lru_cache
 from pathlib import Path
-from typing import Annotated, Any, ClassVar, Literal
+from typing import Annotated, Any, ClassVar, Literal, TypeGuard
 
 from pydantic import (
     AfterValidator,
@@ -94,6 +94,13 @@ class ConfigProperties(BaseModel):
     def __pydantic_init_subclass__(cls, *, prefix: str | None = None, **kwargs: Any) -> None:
         """Accept the class keyword ``prefix``, which pydantic also passes to this method."""
         super().__pydantic_init_subclass__(**kwargs)
+
+
+def is_model(candidate: object) -> TypeGuard[type[ConfigProperties]]:
+    """Return whether something is a class of properties with a section of its own."""
+    return (
+        isinstance(candidate, type) and issubclass(candidate, ConfigProperties) and candidate.config_prefix is not None
+    )
 
 
 def prefix_of(model: type[ConfigProperties]) -> str:

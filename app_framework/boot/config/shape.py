@@ -448,7 +448,10 @@ def unknown_section(
             f"Write '{absent[0]}' instead of '{key}', and install its owner: {install_command(starters[absent[0]])}"
         )
     else:
-        action = f"Remove the section '{key}', or install the starter that owns it."
+        action = (
+            f"Remove the section '{key}', install the starter that owns it, or declare it in a ConfigProperties class "
+            "that is scanned, listed or injected."
+        )
     message = f"unknown section '{key}': no installed starter uses it"
     return ConfigProblem("unknown-section", message, origin, near or absent, action, key=key)
 

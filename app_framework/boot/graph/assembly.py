@@ -13,7 +13,7 @@ from dataclasses import dataclass, field, replace
 from functools import cache, lru_cache, partial
 from pkgutil import resolve_name
 from types import FunctionType, ModuleType
-from typing import TYPE_CHECKING, Any, TypeGuard, get_args, get_origin
+from typing import TYPE_CHECKING, Any, get_args, get_origin
 
 from app_framework.boot.autowiring.annotations import UnresolvableHintError, read_annotations, read_hints
 from app_framework.boot.autowiring.class_cache import cached_by_class
@@ -25,7 +25,7 @@ from app_framework.boot.autowiring.names import DuplicateName, add_namesake, add
 from app_framework.boot.autowiring.parameters import Parameter, read_parameter
 from app_framework.boot.autowiring.selection import best_fitting
 from app_framework.boot.autowiring.spring_habits import find_spring_habits
-from app_framework.boot.config.properties import ConfigProperties
+from app_framework.boot.config.properties import ConfigProperties, is_model
 from app_framework.boot.config.property_source import segments
 from app_framework.boot.config.shape import Shape, model_of_key, shape_of_models
 from app_framework.boot.decorators import (
@@ -100,6 +100,11 @@ class Requirement:
         return read_parameter(self.name, self.type, self.has_default)
 
 
+@dataclass(frozen=True, slots=True)
+class PlainParameter(Requirement):
+    """A parameter of a request handler that is filled from the request. The type of a component is a mistake there."""
+
+
 class UnknownExclusionError(UserError):
     """Raised when an excluded auto-configuration does not exist."""
 
@@ -148,6 +153,10 @@ class Assembly:
     late: list[Candidate] = field(default_factory=list)  # the components that are created when one is first looked up
     # The user's components that have conditions, whether these match or not. Other processes may run them.
     conditional: list[tuple[Definition, tuple[Condition, ...]]] = field(default_factory=list)
+    declared: list[Definition] = field(default_factory=list)  # all components of the user's sources, used or not
+    # Each condition of these, with the class or function on which it is written.
+    conditions: list[tuple[object, Condition]] = field(default_factory=list)
+    plain_parameters: list[PlainParameter] = field(default_factory=list)
 
     def late_ones(self, wanted: Any) -> list[Definition]:
         """Return the late components of a type, or of a class that is named as ``module:Class``.
@@ -201,7 +210,9 @@ def property_models(
     readers = [read for auto in auto_configurations for read in _marked(auto.target, RequirementReaderMark)]
     for source in _readable(sources, auto_configurations):
         definitions = [candidate.definition for candidate in candidates_of(source)]
-        found.update(_models_of(definitions, _requirements(definitions, readers, Assembly())))
+        notes = Assembly()
+        required = _requirements(definitions, readers, notes)
+        found.update(_models_of(definitions, [*required, *notes.plain_parameters]))
         marks = [mark for each in definitions for _, mark in marked_attributes(each.provided_class, ScheduledMark)]
         keys.update(dict.fromkeys(key for mark in marks for key in mark.keys))
     found.update(dict.fromkeys(source for source in sources if is_model(source)))
@@ -242,6 +253,7 @@ def assemble(
     context = ConditionContext(environment, assembly.definitions, hidden_modules, assembly.late_ones)
     context._conditional = assembly.conditional
     for source in _read(sources, auto_configurations, assembly):
+        _note_declarations(source, assembly)
         _decide_source(source, assembly, context)
     providers = withdraw_providers(assembly.definitions)
     kept = _without_excluded(auto_configurations, tuple(excluded), assembly.report)
@@ -252,10 +264,10 @@ def assemble(
         _decide_auto_configuration(auto, assembly, context)
     restore_providers(providers, assembly.definitions)
     assembly.requirements = _requirements(assembly.definitions.values(), assembly.requirement_readers, assembly)
-    own = [each for each in assembly.definitions.values() if not is_ours(each)]
-    for definition in own:
-        assembly.warnings += idle_marks_of_component(definition)
-    assembly.warnings += find_spring_habits(own)
+    for definition in assembly.definitions.values():  # also those of other people's starters
+        if not str(getattr(definition.target, "__module__", "")).startswith("app_framework."):
+            assembly.warnings += idle_marks_of_component(definition)
+    assembly.warnings += find_spring_habits([each for each in assembly.definitions.values() if not is_ours(each)])
     _bind_properties(assembly, environment)
     if assembly.late and any(map(assembly.late_ones, (*_required_types(assembly), *(overrides or ())))):
         complete = assembly.with_late(environment)
@@ -296,10 +308,12 @@ def _requirements(
 ) -> list[Requirement]:
     """Return the components that ready-made sources, such as routers, and marked methods require when they are used.
 
-    The assembly receives the mistakes in the methods.
+    The assembly receives the mistakes in the methods, and the parameters of handlers that are not injected.
     """
     values = [each.factory() for each in definitions if each.kind is FactoryKind.VALUE]
     found = [requirement for read in readers for value in values for requirement in read(value)]
+    assembly.plain_parameters += [each for each in found if isinstance(each, PlainParameter)]
+    found = [each for each in found if not isinstance(each, PlainParameter)]
     for each in definitions:
         cls, seen = each.provided_class, set()
         for name, mark in marked_attributes(cls, MethodMark):
@@ -372,6 +386,14 @@ def _readable(
 ) -> list[Candidate | ConfigurationSource]:
     """Read the sources for their property models. Mistakes in them are reported later, by `assemble`."""
     return _read(sources, auto_configurations, Assembly())
+
+
+def _note_declarations(source: Candidate | ConfigurationSource, assembly: Assembly) -> None:
+    if isinstance(source, ConfigurationSource):
+        assembly.conditions += [(source.target, each) for each in source.conditions]
+    for candidate in candidates_of(source):
+        assembly.declared.append(candidate.definition)
+        assembly.conditions += [(candidate.definition.target, each) for each in candidate.conditions]
 
 
 def _decide_source(source: Candidate | ConfigurationSource, assembly: Assembly, context: ConditionContext) -> None:
@@ -643,10 +665,3 @@ def _models_in_hints(target: type) -> tuple[type[ConfigProperties], ...]:
 
 def _is_model_of(module: ModuleType, candidate: object) -> bool:
     return issubclass(type(candidate), type) and is_model(candidate) and candidate.__module__ == module.__name__
-
-
-def is_model(candidate: object) -> TypeGuard[type[ConfigProperties]]:
-    """Return whether something is a class of properties with a section of its own."""
-    return (
-        isinstance(candidate, type) and issubclass(candidate, ConfigProperties) and candidate.config_prefix is not None
-    )

@@ -11,7 +11,7 @@ import importlib
 import importlib.metadata
 import importlib.util
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -108,14 +108,41 @@ class Condition:
         return self.name
 
 
+@dataclass(frozen=True, repr=False, kw_only=True)
+class PropertyCondition(Condition):
+    """The result of `on_property`, with its arguments."""
+
+    key: str
+    equals: object = field(compare=False)
+    match_if_missing: bool
+
+    def accepts(self, value: object) -> bool:
+        """Return whether it matches if the property has a value."""
+        text = str(value).lower()
+        return text != "false" if self.equals is None else text == str(self.equals).lower()
+
+
+@dataclass(frozen=True, repr=False, kw_only=True)
+class ProfileCondition(Condition):
+    """The result of `on_profile`, with its argument."""
+
+    expression: str
+
+
+@dataclass(frozen=True, repr=False, kw_only=True)
+class _Combination(Condition):
+    parts: tuple[Condition, ...]
+
+
 @explain_arguments
 def on_property(name: str, equals: object = None, *, match_if_missing: bool = False) -> Condition:
     """Match when a property is set and not false, or has the value `equals`.
 
     Args:
-        name: the key, ``nats.enabled``.
+        name: the key, ``nats.enabled``. A settings class has to declare it.
         equals: the value to compare with, as text and without regard to case; None for "set and not false".
-        match_if_missing: the outcome when the property is not set anywhere.
+        match_if_missing: the outcome when the property is not set anywhere. The default of its settings class does not
+            count, so the start warns if that would decide otherwise.
     """
 
     def evaluate(context: ConditionContext) -> Outcome:
@@ -129,12 +156,13 @@ def on_property(name: str, equals: object = None, *, match_if_missing: bool = Fa
         value = environment.get(name)
         shown = environment.mask(name, value)
         switch = environment.boolean(name)
-        text = str(value if switch is None else switch).lower()
-        matched = text != "false" if equals is None else text == str(equals).lower()
+        matched = condition.accepts(value if switch is None else switch)
         origin = environment.origin(name)
         return Outcome(matched, f"found {shown!r}", origin, f"{remedy} ({origin})")
 
-    return Condition(f"on_property({name}{'' if equals is None else f'={equals}'})", evaluate)
+    written = f"on_property({name}{'' if equals is None else f'={equals}'})"
+    condition = PropertyCondition(written, evaluate, key=name, equals=equals, match_if_missing=match_if_missing)
+    return condition
 
 
 def on_module(name: str) -> Condition:
@@ -193,7 +221,7 @@ def on_profile(expression: str) -> Condition:
         fits = context.environment.accepts_profiles(expression)
         return Outcome(fits, f"found active profiles: {active}", remedy=f"activate profiles that match {expression!r}")
 
-    return Condition(f"on_profile({expression})", evaluate)
+    return ProfileCondition(f"on_profile({expression})", evaluate, expression=expression)
 
 
 def on_resource(path: str | Path) -> Condition:
@@ -239,6 +267,13 @@ def in_order(conditions: Iterable[Condition]) -> list[Condition]:
     return sorted(conditions, key=lambda condition: condition.late)
 
 
+def list_parts(condition: Condition) -> list[Condition]:
+    """Return the single conditions that one combines, or else itself."""
+    if isinstance(condition, _Combination):
+        return [each for part in condition.parts for each in list_parts(part)]
+    return [condition]
+
+
 def _combine(word: str, conditions: tuple[Condition, ...], decide: Callable[[Iterable[bool]], bool]) -> Condition:
     def evaluate(context: ConditionContext) -> Outcome:
         outcomes = [condition(context) for condition in in_order(conditions)]
@@ -248,7 +283,7 @@ def _combine(word: str, conditions: tuple[Condition, ...], decide: Callable[[Ite
         remedy = "" if word == "none_of" else (" or " if word == "any_of" else " and ").join(remedies)
         return Outcome(decide([outcome.matched for outcome in outcomes]), f"found [{sentence}]", origin, remedy)
 
-    return Condition(word, evaluate, late=any(condition.late for condition in conditions))
+    return _Combination(word, evaluate, late=any(condition.late for condition in conditions), parts=conditions)
 
 
 def _on_components(name: str, wanted: Any, *, matched_when_found: bool) -> Condition:

@@ -298,14 +298,14 @@ def locate(target: object) -> Origin:
     target = inspect.unwrap(target) if callable(target) else target
     code = getattr(target, "__code__", None)
     if code is not None:
-        return _file_origin(code.co_filename, code.co_firstlineno)
+        return locate_line(code.co_filename, code.co_firstlineno)
     subject = target if isinstance(target, type | types.ModuleType) else type(target)
     try:
         source = inspect.getsourcefile(subject)
         line = _line_of_class(subject, source) if isinstance(subject, type) else inspect.getsourcelines(subject)[1]
     except (OSError, TypeError):
         return Origin(f"{subject.__module__}.{subject.__qualname__}" if isinstance(subject, type) else str(subject))
-    return _file_origin(source or "?", max(line, 1))
+    return locate_line(source or "?", max(line, 1))
 
 
 def describe(target: object) -> str:
@@ -358,7 +358,8 @@ def _index_classes(source: str) -> dict[str, int]:
         return {}
 
 
-def _file_origin(filename: str, line: int) -> Origin:
+def locate_line(filename: str, line: int) -> Origin:
+    """Return a line of a file, with the shortest path that is clear."""
     shown, path = _shorten(filename, os.getcwd(), tuple(sys.path))  # noqa: PTH109 - a `Path` takes longer than the rest
     return Origin(shown, line, None, path)
 

@@ -13,6 +13,7 @@ from functools import cached_property
 from pathlib import Path
 from types import ModuleType
 
+from app_framework.boot.autowiring.diagnosis import advise_on_route
 from app_framework.boot.failure import describe_error
 from app_framework.errors import UserError, did_you_mean, near_matches
 
@@ -50,6 +51,7 @@ class Scan:
             reason = str(error) if isinstance(error, SyntaxError) else describe_error(error)
             if isinstance(error, SystemExit):
                 reason += '\nPut the code of a script under `if __name__ == "__main__":`.'
+            reason = f"{reason}\n{advise_on_route(error)}".rstrip()
             raise ScanError(f"scan={self.package!r} cannot import the module {name}: {reason}") from error
 
 

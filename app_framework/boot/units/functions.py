@@ -16,7 +16,7 @@ from app_framework.boot.autowiring.annotations import UnresolvableHintError, rea
 from app_framework.boot.autowiring.forms import is_union
 from app_framework.boot.autowiring.parameters import Parameter, read_parameter
 from app_framework.boot.autowiring.selection import is_value_type
-from app_framework.boot.graph.assembly import is_model
+from app_framework.boot.config.properties import is_model
 from app_framework.boot.graph.definition import describe, locate, type_name
 from app_framework.boot.graph.wiring import Binding
 from app_framework.boot.injection import is_autowired

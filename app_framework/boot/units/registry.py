@@ -13,7 +13,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from app_framework.boot.autowiring.annotations import UnresolvableHintError
-from app_framework.boot.graph.assembly import is_model
+from app_framework.boot.config.properties import is_model
 from app_framework.boot.units.functions import WRAPPED, UnitFunction
 
 if TYPE_CHECKING:

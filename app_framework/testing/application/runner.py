@@ -77,6 +77,7 @@ class ContextRunner:
             data_dir=_NOWHERE,
             packaged=application.directory,
             exclude=application.exclude,
+            _home=application._home,
             _units=application._units,
             auto=None,
         )

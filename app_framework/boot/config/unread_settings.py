@@ -1,0 +1,108 @@
+"""Finds settings that were written or chosen, but that nothing reads."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
+
+from app_framework.boot.config.errors import ConfigProblem, offer_to_ignore
+from app_framework.boot.config.external import find_service_links, read_env_files, variable_place
+from app_framework.boot.config.files import Gathered, list_profile_names
+from app_framework.boot.config.property_source import ConfigValue, PropertySource, dotted
+from app_framework.boot.config.shape import Shape
+from app_framework.boot.origin import Origin
+from app_framework.errors import near_matches
+
+_ENV_FILE = ".env"
+
+
+def find_unknown_profiles(
+    gathered: Gathered, values: ConfigValue, expressions: Iterable[str]
+) -> Iterator[ConfigProblem]:
+    """Yield the active profiles that no file, no group and none of the `expressions` of conditions knows."""
+    if not gathered.profiles.active:
+        return
+    groups = values.find(("app", "profiles", "group"))
+    known = {"default", *(groups.children if groups else ())}
+    known.update(name for each in (*gathered.activations, *expressions) for name in list_profile_names(each))
+    known.update(name for name, _ in _list_variants(gathered))
+    written = values.find(("app", "profiles"))
+    for name in (each for each in gathered.profiles.active if each not in known):
+        leaves = written.leaves() if written else ()
+        origin = next((each.origin for _, each in leaves if name in list_profile_names(str(each.value))), None)
+        yield ConfigProblem(
+            "unknown-profile",
+            f"the active profile {name} has no effect, because no file and no condition knows it",
+            origin,
+            near_matches(name, known),
+            f"Correct its name, or create application-{name}.yml. {offer_to_ignore(f'profile {name}')}.",
+        )
+
+
+def find_unread_env_file(gathered: Gathered) -> Iterator[ConfigProblem]:
+    """Yield the `.env` file of the working folder, unless another file is named or something else has loaded it."""
+    if gathered.env_files:
+        return
+    for file in read_env_files([f"optional:{_ENV_FILE}"], Origin(_ENV_FILE), gathered.directory, gathered.environ):
+        if unset := [name for name in file.values if name not in gathered.environ]:
+            yield ConfigProblem(
+                "unread-env-file",
+                f"this file is not read, so {unset[0]} is not set",
+                file.origins[unset[0]],
+                action=f"Start with --env-file {_ENV_FILE}, or set {gathered.prefix}ENV_FILE={_ENV_FILE}. "
+                f"{offer_to_ignore(_ENV_FILE)}.",
+            )
+
+
+def find_unprefixed_variables(
+    gathered: Gathered, shape: Shape, values: ConfigValue, sources: Sequence[PropertySource], texts: Iterable[str]
+) -> Iterator[ConfigProblem]:
+    """Yield the variables that would set a property if they had the prefix, and that no placeholder reads.
+
+    Args:
+        gathered: the variables.
+        shape: the combined shape of the models.
+        values: the effective values.
+        sources: the sources with their placeholders.
+        texts: further texts with placeholders.
+    """
+    environ, prefix = gathered.environ, gathered.prefix
+    names = (name for name in environ if "_" in name and name.isupper() and not name.startswith(prefix))
+    paths = {name: path for name in names if prefix + name not in environ and (path := _find_key(name, shape, values))}
+    if not paths:
+        return
+    leaves = (str(each.value) for source in sources for _, each in source.root.leaves())
+    written = " ".join([*texts, *leaves, *_read_files(gathered)])
+    used = {*re.findall(r"\$\{\s*(\w+)", written), *find_service_links(environ, "")}
+    origins = {name: origin for file in gathered.env_files for name, origin in file.origins.items()}
+    for name in sorted(paths.keys() - used):
+        yield ConfigProblem(
+            "unprefixed-variable",
+            f"{name} does not set {paths[name]}, because only variables that begin with {prefix} are settings",
+            origins.get(name, Origin(f"environment variable {name}")),
+            action=f"Rename it to {prefix}{name}. {offer_to_ignore(name)}.",
+        )
+
+
+def _find_key(name: str, shape: Shape, values: ConfigValue) -> str:
+    """Return the key that a variable spells. A name such as `DATA_DIR` or `INFO_PATH` is too common to be meant."""
+    place = variable_place(name, shape, values, text="")
+    if place is None or len(path := place[0]) < 2 or path[0] == "app" or place[1].has_fields:
+        return ""
+    return dotted(path) if path[1] in shape.fields[str(path[0])].fields else ""
+
+
+def _list_variants(gathered: Gathered) -> Iterator[tuple[str, Path]]:
+    """Yield the files of all profiles, active or not, each with the name of its profile."""
+    for stem in gathered.stems:
+        for path in stem.parent.glob(f"{stem.stem}-*{stem.suffix}"):
+            yield path.stem.removeprefix(f"{stem.stem}-"), path
+
+
+def _read_files(gathered: Gathered) -> Iterator[str]:
+    """Yield the texts of the configuration files, in which another profile may have a placeholder."""
+    for path in (*gathered.stems, *(path for _, path in _list_variants(gathered))):
+        with contextlib.suppress(OSError):  # most of the stems do not exist
+            yield path.read_text(encoding="utf-8", errors="replace")

@@ -1,0 +1,160 @@
+"""Reads what a module declares and what it refers to from its text, so that none of its code runs."""
+
+from __future__ import annotations
+
+import ast
+import re
+import sys
+import warnings
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from types import FunctionType
+
+from app_framework.boot.inspection.own_code import OwnFile
+
+ROUTER = "APIRouter"
+_DECORATORS = {
+    *("after_commit", "background_task", "bean", "component", "configuration", "exception_handler"),
+    *("on_event", "on_message", "runner", "scheduled"),
+}
+MAY_DECLARE = re.compile("|".join(["app_framework", ROUTER, *(f"@{each}" for each in _DECORATORS)]))
+"""Tells the texts that are worth parsing."""
+_Function = ast.FunctionDef | ast.AsyncFunctionDef
+
+
+@dataclass(frozen=True)
+class Declared:
+    """A marked class or function, or a router."""
+
+    file: OwnFile
+    name: str  # its name in the module
+    line: int
+    decorator: str  # such as ``@component``; empty for a router
+    method: str = ""  # the marked method of a class that has no mark itself
+
+
+class SourceText:
+    """The syntax of a module, in which names are resolved by its imports."""
+
+    def __init__(self, file: OwnFile) -> None:
+        self._file = file
+        self._package = file.name if file.path.stem == "__init__" else file.name.rpartition(".")[0]
+        try:
+            with warnings.catch_warnings(action="ignore"):  # about escapes in texts; they are not our business
+                self._tree = ast.parse(file.text)
+        except (SyntaxError, ValueError, RecursionError):
+            self._tree = ast.Module([], [])
+        self._imports = dict(self._read_imports())
+
+    def list_declared(self) -> Iterator[Declared]:
+        """Yield the marked classes and functions, and the routers."""
+        for node in _list_statements(self._tree.body):
+            if isinstance(node, ast.ClassDef | _Function):
+                yield from self._read_marks(node)
+            elif isinstance(node, ast.Assign | ast.AnnAssign) and _is_call_of(node.value, ROUTER):
+                target = node.targets[0] if isinstance(node, ast.Assign) else node.target
+                if isinstance(target, ast.Name):
+                    yield Declared(self._file, target.id, node.lineno, "")
+
+    def list_sources(self) -> Iterator[str]:
+        """Yield the full names of what may be a source of some application: items of lists, and scanned packages."""
+        for node in ast.walk(self._tree):
+            if isinstance(node, ast.Call) and _is_call_of(node, "Application"):
+                yield from self._resolve_all([*node.args, *(each.value for each in node.keywords)])
+                scans = (inner for each in node.keywords if each.arg == "scan" for inner in ast.walk(each.value))
+                for name in (str(each.value) for each in scans if isinstance(each, ast.Constant)):
+                    yield f"{self._package}{name}".strip(".") if name.startswith(".") else name
+            elif isinstance(node, ast.Call) and _is_call_of(node, "append", "insert", "extend"):
+                yield from self._resolve_all(node.args)
+            elif isinstance(node, ast.List):
+                yield from self._resolve_all(node.elts)
+            elif isinstance(node, ast.Assign | ast.AnnAssign | ast.AugAssign) and isinstance(
+                node.value, ast.Tuple | ast.IfExp
+            ):
+                yield from self._resolve_all([node.value])
+
+    def list_arguments(self) -> Iterator[str]:
+        """Yield the full names of what is given to a function or returned by one, as a router is to be served."""
+        for node in ast.walk(self._tree):
+            if isinstance(node, ast.Call) and not _is_call_of(node, "Application"):
+                given = self._resolve_all([*node.args, *(each.value for each in node.keywords)])
+                yield from (each.removesuffix(".routes") for each in given)
+            elif isinstance(node, ast.Return) and node.value is not None:
+                yield from self._resolve_all([node.value])
+
+    def includes_any_router(self) -> bool:
+        """Return whether it includes routers whose names the text does not tell, as a loop does."""
+        known = {*self._imports, *(each.name for each in self.list_declared())}
+        calls = (each for each in ast.walk(self._tree) if isinstance(each, ast.Call))
+        included = (each.args[0] for each in calls if _is_call_of(each, "include_router") and each.args)
+        return any(_read_dotted(each).partition(".")[0] not in known for each in included)
+
+    def _read_marks(self, node: ast.ClassDef | _Function) -> Iterator[Declared]:
+        names = [self._name_decorator(each) for each in node.decorator_list]
+        if own := next((each for each in names if each in _DECORATORS), ""):
+            yield Declared(self._file, node.name, node.decorator_list[0].lineno, f"@{own}")
+        elif isinstance(node, ast.ClassDef) and "auto_configuration" not in names:
+            for method in (each for each in node.body if isinstance(each, _Function)):
+                for each in self._read_marks(method):
+                    yield Declared(self._file, node.name, each.line, each.decorator, method.name)
+
+    def _name_decorator(self, node: ast.expr) -> str:
+        """Return the name of a decorator of the framework; empty for that of a library."""
+        written = _read_dotted(node.func if isinstance(node, ast.Call) else node)
+        module, _, name = self._resolve(written).rpartition(".")
+        # A module of the application may pass it on.
+        decorator = getattr(sys.modules.get(module), "__dict__", {}).get(name)
+        module = decorator.__module__ if isinstance(decorator, FunctionType) else module
+        is_ours = module.partition(".")[0] == "app_framework" or ("*" in self._imports and written not in self._imports)
+        return name if is_ours else ""
+
+    def _resolve_all(self, nodes: Iterable[ast.expr]) -> Iterator[str]:
+        for node in nodes:
+            if isinstance(node, ast.List | ast.Tuple | ast.Set):
+                yield from self._resolve_all(node.elts)
+            elif isinstance(node, ast.IfExp):
+                yield from self._resolve_all([node.body, node.orelse])
+            elif isinstance(node, ast.BinOp):
+                yield from self._resolve_all([node.left, node.right])
+            elif isinstance(node, ast.Starred | ast.Subscript):
+                yield from self._resolve_all([node.value])
+            elif written := _read_dotted(node):
+                yield self._resolve(written)
+
+    def _resolve(self, written: str) -> str:
+        first, dot, rest = written.partition(".")
+        return f"{self._imports.get(first, f'{self._file.name}.{first}')}{dot}{rest}"
+
+    def _read_imports(self) -> Iterator[tuple[str, str]]:
+        """Yield each imported name with its full name. ``*`` is among them if it imports all of the framework."""
+        for node in ast.walk(self._tree):
+            if isinstance(node, ast.Import):
+                for each in node.names:
+                    top = each.name.partition(".")[0]
+                    yield (each.asname, each.name) if each.asname else (top, top)
+            elif isinstance(node, ast.ImportFrom):
+                above = self._package.rsplit(".", node.level - 1)[0] if node.level else ""
+                module = f"{above}.{node.module or ''}".strip(".")
+                names = (each for each in node.names if each.name != "*" or module.startswith("app_framework"))
+                yield from ((each.asname or each.name, f"{module}.{each.name}") for each in names)
+
+
+def _list_statements(body: Iterable[ast.stmt]) -> Iterator[ast.stmt]:
+    """Yield the statements that an import would run, also those in `if` and `try`."""
+    for node in body:
+        if isinstance(node, ast.If | ast.Try):
+            is_script = isinstance(node, ast.If) and "__main__" in ast.unparse(node.test)
+            yield from _list_statements([] if is_script else [*node.body, *node.orelse])
+        else:
+            yield node
+
+
+def _is_call_of(node: ast.expr | None, *names: str) -> bool:
+    return isinstance(node, ast.Call) and _read_dotted(node.func).rpartition(".")[2] in names
+
+
+def _read_dotted(node: ast.expr) -> str:
+    """Return a name such as ``shop.orders.router``; empty for any other expression."""
+    if isinstance(node, ast.Attribute):
+        return (owner := _read_dotted(node.value)) and f"{owner}.{node.attr}"
+    return node.id if isinstance(node, ast.Name) else ""

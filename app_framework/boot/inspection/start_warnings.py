@@ -1,0 +1,101 @@
+"""Collects the warnings that need the whole application: its sources, its conditions and its configuration."""
+
+from __future__ import annotations
+
+import inspect
+import sys
+from collections.abc import Iterable, Iterator, Sequence
+from enum import Enum
+
+from app_framework.boot.autowiring.forms import alternatives, class_of, unwrap
+from app_framework.boot.autowiring.idle_marks import find_dropped_marks
+from app_framework.boot.config.app_properties import AppProperties
+from app_framework.boot.config.environment import Environment
+from app_framework.boot.config.errors import is_ignored, offer_to_ignore
+from app_framework.boot.config.properties import is_model
+from app_framework.boot.decorators import ComponentMark, ScheduledMark, mark_of, marked_attributes
+from app_framework.boot.graph.assembly import Assembly, PlainParameter
+from app_framework.boot.graph.conditions import Condition, ProfileCondition, PropertyCondition, list_parts
+from app_framework.boot.graph.container import ComponentStore
+from app_framework.boot.graph.definition import Definition, FactoryKind, is_ours
+from app_framework.boot.graph.sources import read_beans
+from app_framework.boot.inspection.doubtful_conditions import check_condition
+from app_framework.boot.inspection.own_code import Home
+from app_framework.boot.inspection.unreached import find_unreached
+from app_framework.boot.starters import AutoConfiguration
+
+
+def inspect_application(
+    home: Home | None,
+    sources: Sequence[object],
+    starters: Sequence[AutoConfiguration],
+    assembly: Assembly,
+    environment: Environment,
+) -> None:
+    """Add the warnings about code to the assembly, and those about settings to the environment.
+
+    Args:
+        home: the module of the `Application`; None for a test that lists components without one.
+        sources: the user's sources.
+        starters: the installed auto-configurations.
+        assembly: the components.
+        environment: the configuration.
+    """
+    definitions = [*assembly.definitions.values(), *assembly.declared]
+    conditions = [(target, part) for target, each in _list_conditions(assembly, starters) for part in list_parts(each)]
+    is_whole = home is not None and home.is_project
+    for target, condition in conditions:
+        if isinstance(condition, PropertyCondition):
+            assembly.warnings += check_condition(target, condition, environment, is_whole=is_whole)
+    assembly.warnings += _find_uninjected(assembly.plain_parameters, definitions)
+    schedules = (mark for each in definitions for _, mark in marked_attributes(each.provided_class, ScheduledMark))
+    texts = (str(text) for mark in schedules for text in mark.written.values())
+    profiles = [each.expression for _, each in conditions if isinstance(each, ProfileCondition)]
+    environment._check_unread(texts, None if home is None else profiles)
+    if home is not None:
+        assembly.warnings += find_unreached(home, sources, definitions, (each.target for each in starters))
+
+
+def inspect_created(assembly: Assembly, store: ComponentStore, environment: Environment) -> tuple[str, ...]:
+    """Return the warnings about what the application's beans have returned, which their hints may not tell."""
+    warnings: list[str] = []
+    for name, definition in assembly.definitions.items():
+        is_bean = inspect.isroutine(definition.target) and definition.kind is not FactoryKind.VALUE
+        if is_bean and not is_ours(definition) and store.has(name):
+            component = store.get(name)
+            if type(component) is not definition.provided_class:
+                warnings += find_dropped_marks(type(component), definition.provided_class)
+            required = (each for read in assembly.requirement_readers for each in read(component))
+            plain = [each for each in required if isinstance(each, PlainParameter)]
+            warnings += _find_uninjected(plain, assembly.definitions.values())
+    return drop_ignored((each for each in warnings if each not in assembly.warnings), environment)
+
+
+def drop_ignored(warnings: Iterable[str], environment: Environment) -> tuple[str, ...]:
+    """Return each warning once, without those that `app.ignore-warnings` silences."""
+    ignored = environment.bind(AppProperties).ignore_warnings
+    return tuple(each for each in dict.fromkeys(warnings) if not is_ignored(each, ignored))
+
+
+def _find_uninjected(parameters: Iterable[PlainParameter], definitions: Iterable[Definition]) -> Iterator[str]:
+    """Yield a warning for each parameter of a route that has the type of a component, but no `Autowired`."""
+    provided = {each.provided_class for each in definitions}
+    for parameter in parameters:
+        for cls in (class_of(unwrap(each)[0]) for each in alternatives(parameter.type)):
+            is_value = cls.__module__.partition(".")[0] in sys.stdlib_module_names or issubclass(cls, Enum)
+            if is_model(cls) or mark_of(cls, ComponentMark) is not None or (cls in provided and not is_value):
+                what = "the configured settings" if is_model(cls) else "the component"
+                yield (
+                    f"the parameter `{parameter.name}` of {parameter.asker} ({parameter.place}) does not receive "
+                    f"{what}: FastAPI creates a new {cls.__name__} from what the client sends. "
+                    f"Write `{parameter.name}: Autowired[{cls.__name__}]`. {offer_to_ignore(parameter.asker)}"
+                )
+
+
+def _list_conditions(assembly: Assembly, starters: Iterable[AutoConfiguration]) -> Iterator[tuple[object, Condition]]:
+    """Yield the conditions of the application and of other people's starters, each with its class or function."""
+    yield from assembly.conditions
+    for starter in (each for each in starters if not each.target.__module__.startswith("app_framework.")):
+        yield from ((starter.target, each) for each in starter.mark.conditions)
+        for bean in read_beans(starter.target, starter.id):
+            yield from ((bean.definition.target, each) for each in bean.conditions)

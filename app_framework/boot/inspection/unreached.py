@@ -1,0 +1,184 @@
+"""Finds components, listeners, schedules and routers in an application's own code that none of its sources reaches.
+
+Imported modules are asked for their marks, and the others are read as text. What the code lists as a source under
+some condition, or for another application, is left out on purpose.
+"""
+
+from __future__ import annotations
+
+import inspect
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from types import CodeType, FunctionType, ModuleType
+from typing import Any
+
+from app_framework.boot.autowiring.idle_marks import idle_marks_of_module, name_decorator
+from app_framework.boot.config.errors import offer_to_ignore
+from app_framework.boot.decorators import (
+    AutoConfigurationMark,
+    ComponentMark,
+    ConfigurationMark,
+    FunctionMark,
+    MethodMark,
+    mark_of,
+    marks_of,
+)
+from app_framework.boot.graph.definition import Definition, FactoryKind, locate, locate_line
+from app_framework.boot.graph.scanning import import_scanned
+from app_framework.boot.inspection.own_code import Home, OwnFile, list_own_files
+from app_framework.boot.inspection.source_text import MAY_DECLARE, ROUTER, Declared, SourceText
+
+_CREATES_APPLICATION = re.compile(r"\bApplication\(")
+
+
+def find_unreached(
+    home: Home, sources: Sequence[object], definitions: Iterable[Definition], starters: Iterable[type]
+) -> Iterator[str]:
+    """Yield a warning for each mark and router that no source reaches.
+
+    Args:
+        home: the module of the application.
+        sources: its sources.
+        definitions: its components, also those that a condition leaves out.
+        starters: the installed auto-configurations. A starter may be developed within the project.
+    """
+    listed = [each for each in sources if isinstance(each, ModuleType)]
+    read = [*listed, *import_scanned(sources)]
+    foreign = {each.__module__.partition(".")[0] for each in starters} - {home.package.partition(".")[0], home.name}
+    files = [each for each in list_own_files(home, read, listed) if each.name.partition(".")[0] not in foreign]
+    reach = _Reach(sources, definitions)
+    found: list[Declared] = []
+    for file in files:
+        if file.module is not None:
+            found += _search_module(file, file.module, reach)
+            yield from idle_marks_of_module(file.module) if file.module not in read else ()
+        elif MAY_DECLARE.search(file.text) and not _has_other_application(file, home):
+            found += [each for each in SourceText(file).list_declared() if each.name not in reach.names]
+    found = [each for each in found if not (_has_other_application(each.file, home) or _works_by_hand(each, files))]
+    for each in _drop_intended(found, files, {each.__name__ for each in read}):
+        yield _describe(each, is_read=each.file.module in read)
+
+
+class _Reach:
+    """The classes, functions and instances that an application has.
+
+    Attributes:
+        names: the names in the code of its beans, which may create or import what they return.
+    """
+
+    def __init__(self, sources: Iterable[object], definitions: Iterable[Definition]) -> None:
+        self.names: set[str] = set()
+        self._ids = set(map(id, sources))
+        self._returned: set[type] = set()
+        for each in definitions:
+            self._ids.update(map(id, (each.target, *each.provided_class.__mro__)))
+            if isinstance(each.target, type):
+                self._ids.update(map(id, each.target.__mro__))
+            if each.kind is FactoryKind.VALUE:
+                self._ids.add(id(each.factory()))
+            elif each.owner is None and inspect.isroutine(each.target):
+                self._returned.add(each.provided_class)
+                self.names.update(_list_names(getattr(inspect.unwrap(each.target), "__code__", None)))
+
+    def has(self, target: object) -> bool:
+        """Return whether something is a source, the class or a base class of a component, or may be that of a bean."""
+        if id(target) in self._ids:
+            return True
+        if not isinstance(target, type):
+            return False
+        is_returned = mark_of(target, ComponentMark) is None and not self._returned.isdisjoint(target.__mro__[1:-1])
+        return is_returned or target.__name__ in self.names or any(map(self.has, type.__subclasses__(target)))
+
+
+def _list_names(code: CodeType | None) -> Iterator[str]:
+    if code is not None:
+        yield from code.co_names
+        for inner in (each for each in code.co_consts if isinstance(each, CodeType)):
+            yield from _list_names(inner)
+
+
+def _search_module(file: OwnFile, module: ModuleType, reach: _Reach) -> Iterator[Declared]:
+    yield from _search_members(file, vars(module), module.__name__, "", reach)
+    routers = {name for name, each in vars(module).items() if type(each).__name__ == ROUTER and not reach.has(each)}
+    if routers := {name for name in routers if vars(module)[name].routes}:
+        yield from (each for each in SourceText(file).list_declared() if each.name in routers)
+
+
+def _search_members(
+    file: OwnFile, members: Mapping[str, Any], module: str, prefix: str, reach: _Reach
+) -> Iterator[Declared]:
+    """Yield what a module, or a class in it, defines with a mark that is not reached."""
+    # Objects are not asked themselves, because proxies and mocks compute their attributes.
+    kinds = type if prefix else (type, FunctionType)
+    named = {id(each): each for each in list(members.values()) if issubclass(type(each), kinds)}
+    for target in (each for each in named.values() if each.__module__ == module):
+        name = target.__qualname__
+        if isinstance(target, type) and name == f"{prefix}{target.__name__}":
+            yield from _search_members(file, vars(target), module, f"{name}.", reach)
+        elif prefix:
+            continue  # the class only refers to it
+        if reach.has(target) or mark_of(target, AutoConfigurationMark) is not None:
+            continue
+        own = [each for each in marks_of(target) if isinstance(each, ComponentMark | ConfigurationMark | FunctionMark)]
+        if own:
+            yield Declared(file, name, locate(target).line or 1, name_decorator(own[0]))
+        elif isinstance(target, type) and not inspect.isabstract(target):
+            yield from _search_methods(file, target)
+
+
+def _search_methods(file: OwnFile, cls: type) -> Iterator[Declared]:
+    for name, method in vars(cls).items():
+        marks = marks_of(method) if issubclass(type(method), FunctionType | staticmethod | classmethod) else ()
+        for mark in (each for each in marks if isinstance(each, ComponentMark | MethodMark | FunctionMark)):
+            yield Declared(file, cls.__qualname__, locate(method).line or 1, name_decorator(mark), name)
+
+
+def _has_other_application(file: OwnFile, home: Home) -> bool:
+    return _CREATES_APPLICATION.search(file.text) is not None and file.path.resolve() != home.file
+
+
+def _works_by_hand(declared: Declared, files: Iterable[OwnFile]) -> bool:
+    """Return whether it is `@after_commit`, which needs no component, in a class that the code creates itself."""
+    creates = rf"(?<!class )\b{declared.name}\("
+    return declared.decorator == "@after_commit" and any(re.search(creates, each.text) for each in files)
+
+
+def _drop_intended(found: list[Declared], files: Iterable[OwnFile], read: set[str]) -> list[Declared]:
+    """Leave out what the code lists for some application, and the routers that it includes in others."""
+    if not found:
+        return []
+    words = {word for each in found for word in (each.name, *each.file.name.split("."))}
+    mentions = re.compile("|".join([_CREATES_APPLICATION.pattern, "include_router", *map(re.escape, words)]))
+    texts = [SourceText(each) for each in files if mentions.search(each.text)]
+    listed = {name for each in texts for name in each.list_sources()} - read
+    passed = {name for each in texts for name in each.list_arguments()} - read
+    has_unknown_routers = any(each.includes_any_router() for each in texts)
+    return [
+        each
+        for each in found
+        if not _is_among(each, listed) and (each.decorator or not (has_unknown_routers or _is_among(each, passed)))
+    ]
+
+
+def _is_among(declared: Declared, names: set[str]) -> bool:
+    """Return whether one of some full names is its own, also in a package around it, or that of such a package."""
+    parts = declared.file.name.split(".")
+    around = [".".join(parts[: at + 1]) for at in range(len(parts))]
+    return any(each in names or f"{each}.{declared.name}" in names for each in around)
+
+
+def _describe(declared: Declared, *, is_read: bool) -> str:
+    file = declared.file
+    name = ".".join(filter(None, (file.name, declared.name, declared.method)))
+    subject = f"{declared.decorator} on {name}" if declared.decorator else f"the router {name}"
+    if is_read and declared.method:
+        remedy = f"Mark {declared.name} with @component"
+    elif is_read or "." not in file.name:
+        remedy = f"Add {declared.name} to Application(sources=[…])"
+    else:
+        marked = f"Mark {declared.name} with @component, and scan" if declared.method else "Scan"
+        remedy = f'{marked} its package with Application(scan="{file.name.partition(".")[0]}"), or add it to `sources`'
+    return (
+        f"{subject} ({locate_line(str(file.path), declared.line)}) has no effect, because no source of the application "
+        f"reaches it. {remedy}. {offer_to_ignore(name)}"
+    )

@@ -1,0 +1,30 @@
+"""Finds the parameters of request handlers that FastAPI fills itself, so that a missing `Autowired` is noticed."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING
+
+from app_framework.boot.graph.assembly import PlainParameter
+from app_framework.boot.graph.definition import describe, locate
+from app_framework.web.autowired import list_handlers
+
+if TYPE_CHECKING:
+    from fastapi.dependencies.models import Dependant
+
+
+def list_plain_parameters(source: object) -> Iterator[PlainParameter]:
+    """Yield those of a router, a route or an application that are models, or classes behind `Depends`."""
+    for _, dependant in list_handlers(source):
+        yield from _read_dependant(dependant)
+
+
+def _read_dependant(dependant: Dependant) -> Iterator[PlainParameter]:
+    fields = (*dependant.body_params, *dependant.query_params, *dependant.header_params, *dependant.cookie_params)
+    hints: dict[str, object] = {each.name: each.field_info.annotation for each in fields}
+    hints |= {each.name: each.call for each in dependant.dependencies if each.name and isinstance(each.call, type)}
+    for name, hint in hints.items():
+        if hint not in (str, int, float, bool):  # most parameters, and finding their places takes time
+            yield PlainParameter(hint, describe(dependant.call), str(locate(dependant.call)), name)
+    for each in dependant.dependencies:
+        yield from _read_dependant(each)
