@@ -116,15 +116,6 @@ class DamagedSourceError(ServiceUnavailableError):
         super().__init__(f"the copy of {file} {damage}. Earlier backups are kept: check the disks, and restore one")
 
 
-class NodeWithoutBackupsError(ServiceUnavailableError):
-    """Raised when a node cannot back its analytic database up, because of its release or its starters."""
-
-    code = "UNAVAILABLE"
-
-    def __init__(self, node: str) -> None:
-        super().__init__(f"node {node!r} cannot make backups: upgrade it, or install the starter `documents` there")
-
-
 class NoSpaceError(ServiceUnavailableError):
     """Raised when the disk of a node has no space for a backup on its way."""
 

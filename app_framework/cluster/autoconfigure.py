@@ -308,6 +308,7 @@ class ClusterAutoConfiguration:
                 rules=rules_of(properties),
                 features=features,
                 stop_node=context.request_stop,
+                fail_node=partial(context.request_stop, 1),
                 view_changed=view_changed,
                 entered=entered,
                 first_entries=[(INSTALLATION, restore.founding_record)] if restore else (),

@@ -10,6 +10,7 @@ UserError
 │   ├── WrongClusterError
 │   ├── NodeNameInUseError
 │   ├── CopiedFolderError
+│   ├── OlderNodeError
 │   ├── WrongSecretError
 │   └── SecretMissingError
 ├── OperationRefusedError      a member cannot be removed now
@@ -163,6 +164,18 @@ class CopiedFolderError(NodeRefusedError):
             node,
             f"it is already running at {url}, and this data folder is a copy of its own. "
             "Choose another cluster.node.name and an empty folder (app.data-dir), or stop the other process",
+        )
+
+
+class OlderNodeError(NodeRefusedError):
+    """Raised when two nodes cannot share a cluster, because one of them is older than the other's previous release."""
+
+    def __init__(self, node: str, older: str, version: str, *, own: str, oldest: str) -> None:
+        super().__init__(
+            node,
+            f"{older} runs release {version}, and nodes of {own} work only with those of {oldest} or later. "
+            f"Upgrade the cluster node by node, one release at a time, or stop all nodes, install {own} on each, "
+            "and start them again (docs/how-to/upgrade.md)",
         )
 
 

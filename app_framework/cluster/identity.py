@@ -76,6 +76,10 @@ class NodeIdentity:
         """The first tokens of every subject of this cluster."""
         return f"af.{self.cluster_uid[:12]}"
 
+    def subject_of(self, uid: str) -> str:
+        """Return the first tokens of the subjects of one member."""
+        return f"{self.subject}.node.{uid}"
+
     def alone(self) -> NodeIdentity:
         """Return the identity without any cluster."""
         return NodeIdentity(self.name, self.uid, ports=self.ports, attempts=self.attempts)

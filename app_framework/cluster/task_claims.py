@@ -64,7 +64,7 @@ class ClusterTaskClaims:
 
     def _is_from_wrong_clock(self, record: dict[str, Any]) -> bool:
         """Return whether the last run began at a time that has not come yet. Such a run must not hold up others."""
-        began = record.get("began", record["due"])  # nodes of 0.4 store only the due time
+        began = record.get("began", record["due"])  # a stored record may have only the due time
         return self.clock.is_in_future(datetime.fromisoformat(began).timestamp())
 
     async def _claim(self, task: str, due_of: Callable[[dict[str, Any]], str]) -> ClusterTaskClaim | None:

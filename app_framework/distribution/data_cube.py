@@ -151,7 +151,6 @@ class DataCube:
         self._changing = asyncio.Lock()
         self._reading = asyncio.Lock()
         self._incarnation = ""
-        self._opening: tuple[int, int] | None = None
         self._publisher: Publisher | None = None
         self._service: DataCubeService | None = None
         self._request_subscription: Subscription | None = None
@@ -190,7 +189,6 @@ class DataCube:
             if self.state != "closed":
                 return
             await self._change(self._opened)
-            self._opening = self._record.opened  # release 0.4 drops it when it changes the record
             self._incarnation = uuid4().hex
             await self._subscribe()
             try:
@@ -473,7 +471,7 @@ class DataCube:
                 raise IncompleteTableError(name, "it has not caught up with its source since the start")
 
     def _read_stored(self) -> StoredVersions | None:
-        database, (opened_ms, start) = self._database, self._opening or (None, 0)
+        database, (opened_ms, start) = self._database, self._record.opened or (None, 0)
         if opened_ms != core_of(database).writer.opened_ms:
             return None
         written = core_of(database).find_last_write([*self._tables, *self._looked_up])

@@ -218,9 +218,7 @@ class Distribution(CubeSource):
         published = [each.contribution for each in registry.view.newest.published.values()] if registry else []
         # Data cubes publish only the columns of their facts.
         used = [
-            {*(each.outline.columns or ())} - {*each.unused_columns}
-            if each.tables[table] == "facts" and each.unused_columns is not None
-            else set()
+            {*(each.outline.columns or ())} - {*each.unused_columns} if each.tables[table] == "facts" else set()
             for each in published
             if table in each.tables
         ]
@@ -517,7 +515,7 @@ class Distribution(CubeSource):
                 await self._open(name)
 
     def _find_cluster(self, name: str) -> str:
-        if self._is_placed(name):  # declared query cubes, also of earlier releases, must not see these data cubes
+        if self._is_placed(name):  # declared query cubes must not see these data cubes
             return f"{self.cluster}/placement"
         if self._is_private(name):
             return f"{self.cluster}/{self.node}/{name.partition('/')[0]}"

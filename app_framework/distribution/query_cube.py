@@ -507,7 +507,7 @@ class QueryCube(BaseCube, Forwarder):
             return await CubeWriter(registry).write(write, node)
         if registry.view.topology.gate.placement is None:  # its data cubes are all on this node
             return await SharedWriter(shared, self._list_own_tables())._send_write(write, node)
-        async with shared.changing(write.branch, needs_all=False):  # the data cubes of release 0.5 take part too
+        async with shared.changing(write.branch, needs_all=False):  # the writer checks the nodes that it needs
             return await CubeWriter(registry).write(write, node)
 
     async def _send_branch_change(self, change: BranchChange, caller: Caller | None) -> dict[str, int]:

@@ -419,14 +419,11 @@ class DocumentsAutoConfiguration:
         return DocumentService(databases, declared, [supervisor.run, transactions.run])
 
     @bean(late=UNUSED)
-    def cluster_transactions(
-        self, databases: DocumentDatabases, node: ClusterNode | None, clock: Clock
-    ) -> ClusterTransactions:
+    def cluster_transactions(self, databases: DocumentDatabases, clock: Clock) -> ClusterTransactions:
         """Compare-exchange values, and transactions that the whole cluster agrees on."""
         from app_framework.documents.transactions.cluster_transactions import ClusterTransactions
 
-        lacking = (lambda: node.lacking(Feature.SPREAD_VALUES)) if node else tuple
-        return ClusterTransactions(databases, lacking=lacking, clock=clock)
+        return ClusterTransactions(databases, clock)
 
     @bean(late=UNUSED)
     def subscriptions(self, databases: DocumentDatabases, clock: Clock) -> Subscriptions:

@@ -13,7 +13,7 @@ import functools
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Sequence
 from concurrent.futures import Executor
 from contextlib import asynccontextmanager, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Literal, TypeVar
 
 from app_framework._internal.clock import Clock, RetentionClock, SystemClock
@@ -375,8 +375,7 @@ class DocumentDatabase:
         await self.admit(pull.corrected(self.file.knowledge[1]))
         with self.file.snapshot() as connection:
             pull = pull.corrected(self.file.restarts_in(connection))
-            page = self.file.changes_in(connection, pull.cursors, pull.seen)
-            yield page if pull.restarts or Restarts.of_reader(pull.cursors) else replace(page, restarts=None)
+            yield self.file.changes_in(connection, pull.cursors, pull.seen)
 
     async def _compare_restarts(self, pull: Pull) -> None:
         """Rename the changes here that another replica shows to be lost, and note whether it knows restarts at all."""

@@ -21,11 +21,10 @@ NEXT_CHARS_MAX = 1_500
 ENDED_S = 86_400
 """The time that browsers keep the cookie of a session after its end, so that the login page can say why it appears."""
 BEGUN = "af-login"
-"""The beginning of the names of the cookies of begun logins, and the whole name of the one that nodes of 0.2 read."""
+"""The beginning of the names of the cookies of begun logins."""
 BEGUN_S = 600
 BEGUN_CHARS_MAX = 4_500
 """The size of all cookies of begun logins, about 20 tabs. By default, nginx refuses more than 8 kB of cookies."""
-SHARED_NEXT_CHARS_MAX = 200
 _URL_CHARS = "/:?#[]@!$&'()*+,;=%"
 
 
@@ -57,13 +56,11 @@ def delete_session_cookie(response: Response, sessions: BrowserSessions) -> None
 def remember_login(request: Request, response: Response, key: SessionKey, state: str, goal: str) -> None:
     """Bind a login to this browser, beside those of other tabs. The oldest ones are dropped if there are too many."""
     path, is_secure = _login_path(request), request.url.scheme == "https"
-    shared_goal = goal if len(goal) <= SHARED_NEXT_CHARS_MAX else own_path(request, "")
-    size = 0
-    for name, page in ((f"{BEGUN}-{state[:8]}", goal), (BEGUN, shared_goal)):
-        sealed = key.seal(BEGUN, {"state": state, "next": page, "until": int(time.time()) + BEGUN_S})
-        response.set_cookie(name, sealed, max_age=BEGUN_S, path=path, httponly=True, samesite="lax", secure=is_secure)
-        size += len(name) + len(sealed)
-    others = {name: begun for name, begun in _begun_logins(request, key).items() if name != BEGUN}
+    name = f"{BEGUN}-{state[:8]}"
+    sealed = key.seal(BEGUN, {"state": state, "next": goal, "until": int(time.time()) + BEGUN_S})
+    response.set_cookie(name, sealed, max_age=BEGUN_S, path=path, httponly=True, samesite="lax", secure=is_secure)
+    size = len(name) + len(sealed)
+    others = _begun_logins(request, key)
     for name in reversed(sorted(others, key=lambda name: others[name]["until"])):  # noqa: C413 (keeps ties in order)
         size += len(name) + len(request.cookies[name])
         if size > BEGUN_CHARS_MAX:

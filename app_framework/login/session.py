@@ -27,7 +27,7 @@ COOKIE_JSON_MAX = 1_000
 
 @dataclass(frozen=True, slots=True)
 class Session:
-    """The login of a person. Nodes of 0.2 fail on a cookie with further fields, so `SessionDetails` has those.
+    """The login of a person. `SessionDetails` has what its cookie does not.
 
     Args:
         name: the name of the user.
@@ -59,7 +59,7 @@ class Session:
         return len(json.dumps(self.to_document(), separators=(",", ":"))) <= COOKIE_JSON_MAX
 
     def to_cookie(self) -> dict[str, Any]:
-        """Return the document for a cookie: the session, or a reference that nodes of 0.2 take for an expired one."""
+        """Return the document for a cookie: the session, or a reference to its record."""
         return (self if self.fits_cookie else Session("", 0, source=STORED, id=self.id)).to_document()
 
     @staticmethod

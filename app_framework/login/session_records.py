@@ -26,7 +26,7 @@ REMOVED_UNTIL = "session-removed-until"
 
 @dataclass(frozen=True, slots=True)
 class SessionRecord:
-    """The record of a session. Nodes of 0.2 fail on further fields, so `SessionDetails` has those."""
+    """The record of a session. `SessionDetails` has its further fields."""
 
     id: str  # the id of the session
     name: str  # the name of the user
@@ -210,7 +210,7 @@ class SessionRecords:
         await change_record(self._store, _details_key(id_), lambda known: known.value if known else details.to_bytes())
 
     async def remove_stray_details(self) -> None:
-        """Remove the details of sessions that nodes of 0.2 have ended or removed."""
+        """Remove the details that have outlived their sessions."""
         keys = [entry.key for entry in await self._store.entries(DETAILS)]  # first, because they are written last
         records = [SessionRecord.from_bytes(entry.value) for entry in await self._store.entries(PREFIX)]
         for key in set(keys) - {_details_key(each.id) for each in records if not each.is_ended}:

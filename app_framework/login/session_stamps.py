@@ -1,6 +1,6 @@
 """Stamps in the ids of sessions, which end a session when the password or the groups of its user change.
 
-The stamp is in the id because both the cookie and the record have the id, and nodes of 0.2 accept any text there.
+The stamp is in the id because both the cookie and the record have the id.
 """
 
 from __future__ import annotations

@@ -75,7 +75,7 @@ class UnusedFiles:
         )
 
     def note_deletion(self, id_: str) -> None:
-        """Remember that a record was marked as deleted. Nodes of version 0.4 replace it without leaving evidence."""
+        """Remember that a record was marked as deleted. That stays evidence if the record is replaced."""
         self._deleted.add(id_)
 
     async def discard_pending(self, id_: str) -> None:

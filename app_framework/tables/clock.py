@@ -101,11 +101,9 @@ class TableClock:
 
         Args:
             node: the other node.
-            told: its announcement. Nodes of earlier versions send none.
+            told: its announcement.
             leads: whether this node leads.
         """
-        if "time" not in told:
-            return
         self._has_heard_others = True
         difference_ms = told["time"] - self.now_ms()
         if not self.is_settled:

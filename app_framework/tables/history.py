@@ -14,6 +14,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Literal, NamedTuple
 
+ReplicaId = tuple[str, str]
+"""The node of a replica, and the id of its file. A lost, restored or copied file gets another id."""
 Epochs = Sequence[Sequence[int]]
 """The epochs of a log, each with the number after which it began."""
 Fate = Literal["drop", "save", "merge"]

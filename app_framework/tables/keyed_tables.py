@@ -86,7 +86,7 @@ class KeyedTables(WaitingStorage):
         store: returns the consensus store.
         messenger: communicates with other nodes; None on a node that is alone.
         nodes: returns the nodes that may have entries; None without a cluster.
-        lacking: returns the nodes that cannot have entries, because of their release or their starters.
+        lacking: returns the nodes that cannot have entries, because they lack the starter.
         leads: returns whether this node leads the cluster.
         is_starting: see `TableNodes`.
         clock: the time of expiry.

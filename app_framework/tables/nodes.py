@@ -16,7 +16,8 @@ from app_framework.messaging.bus import Message
 from app_framework.messaging.messenger import Messenger
 from app_framework.storage.soundness import DamagedFileError
 from app_framework.tables.clock import TableClock
-from app_framework.tables.partition import SILENCE_S, ReplicaId
+from app_framework.tables.history import ReplicaId
+from app_framework.tables.partition import SILENCE_S
 
 _logger = logging.getLogger(__name__)
 
@@ -43,7 +44,7 @@ class TableNodes:
         clock: the time of the tables.
         messenger: communicates with other nodes; None on a node that is alone.
         members: returns the nodes that may have entries; None without a cluster.
-        lacking: returns the nodes that cannot have entries, because of their release or their starters.
+        lacking: returns the nodes that cannot have entries, because they lack the starter.
         leads: returns whether this node leads the cluster.
         is_starting: returns whether the application of this node is starting. Until then, others own its partitions.
         links: returns the faults of the network between the nodes.
@@ -171,11 +172,11 @@ class TableNodes:
     async def hear(self, message: Message) -> None:
         """Note the announcement of a node."""
         beacon = json.loads(message.data)
-        self.sizes[beacon["node"]] = beacon.get("sizes", {})
+        self.sizes[beacon["node"]] = beacon["sizes"]
         if beacon["node"] != self.name:
-            self.clock.hear(beacon["node"], beacon.get("clock", {}), leads=self.leads())
-            self._note_return(beacon["node"], is_starting=beacon.get("starting", False))
-        self._note(beacon["node"], ("", *beacon["files"]), is_starting=beacon.get("starting", False))
+            self.clock.hear(beacon["node"], beacon["clock"], leads=self.leads())
+            self._note_return(beacon["node"], is_starting=beacon["starting"])
+        self._note(beacon["node"], ("", *beacon["files"]), is_starting=beacon["starting"])
 
     def report_missing(self, active: Iterable[str]) -> None:
         """Say which nodes with active replicas are missing since the start, because they may have newer entries."""

@@ -36,6 +36,7 @@ from app_framework.tables.forwarding import RETRY_S, ForwardingEngine
 from app_framework.tables.nodes import Sizes, TableNodes
 from app_framework.tables.operations import read_result, result_of, work_of
 from app_framework.tables.partition import FeedPosition, PartitionRecord, Row, next_record, without_older_copy
+from app_framework.tables.partition_messages import Addressed, Pull, read_messages, write_messages
 from app_framework.tables.record import TableRecord, TableSettings
 from app_framework.tables.registry import TableRegistry
 from app_framework.tables.replicas import Outcome, TableReplicas
@@ -295,10 +296,10 @@ class OwnedTables(ForwardingEngine):
 
     # -- messages between replicas -------------------------------------------------------------------------------------
 
-    async def _send(self, table_id: str, node: str, messages: list[tuple[int, Sequence[Any]]]) -> None:
+    async def _send(self, table_id: str, node: str, messages: list[Addressed]) -> None:
         if (messenger := self.nodes.messenger) is None or self.nodes.links().has_diverged:
             return
-        data = json.dumps({"table": table_id, "messages": messages}).encode()
+        data = json.dumps({"table": table_id, "messages": write_messages(messages)}).encode()
         with suppress(MessengerError):  # the follower asks again
             await messenger.publish(subject_of(node, "partitions"), await pack(messenger, data))
 
@@ -306,14 +307,13 @@ class OwnedTables(ForwardingEngine):
         """Hand messages from the replicas of another node over to those of this one."""
         assert self.nodes.messenger is not None
         document = json.loads(await unpack(self.nodes.messenger, message.data))
+        messages = read_messages(document["messages"])
         if cut := self.nodes.links().unreachable_from(self.nodes.name):
             # A follower that gets no answers has to count as silent, or every write would wait for it.
-            document["messages"] = [
-                (n, each) for n, each in document["messages"] if each[0] != "pull" or each[1][0] not in cut
-            ]
+            messages = [(n, each) for n, each in messages if not isinstance(each, Pull) or each.follower[0] not in cut]
         for name, replicas in self._replicas.items():
             if self.registry.records[name].id == document["table"]:
-                replicas.receive(document["messages"])
+                replicas.receive(messages)
 
     # -- placement -----------------------------------------------------------------------------------------------------
 

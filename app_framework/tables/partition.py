@@ -24,7 +24,8 @@ from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple, Protocol
 
 from app_framework.tables.copy_window import CopyWindow
-from app_framework.tables.history import Epochs, Restart, fate_after, restarts_after
+from app_framework.tables.history import Epochs, Fate, ReplicaId, Restart, fate_after, restarts_after
+from app_framework.tables.partition_messages import Back, Merge, Offer, Page, Pull, ReplicaMessage, Rest, Wake
 
 LEASE_S = 1.0
 """An owner answers reads only while every active replica has confirmed it within this time."""
@@ -42,8 +43,6 @@ REST_S = 600.0
 """The longest rest. Then followers pull once, in case that they have missed something."""
 ANNOUNCED_S = 1.5
 """The longest time between two announcements of a node whose replicas may rest."""
-NEWER_MESSAGES = ("rest", "wake")
-"""The kinds of messages that nodes of version 0.2 do not know."""
 TRACES_KEPT_S = 300.0
 """The time for which traces of removed rows are kept. A replica that was away for less need not copy everything."""
 PAGE_ROWS = 1_000
@@ -57,9 +56,6 @@ EPOCHS_LEFT_OUT = 1 << 20
 node started. This one may know later epochs, because the consensus store may have returned to an earlier state."""
 LOST_NUMBERS = 1 << 40
 """The numbers that are left out after an older copy, because clients may know changes with them that it lacks."""
-
-ReplicaId = tuple[str, str]
-"""The node of a replica, and the id of its file. A lost, restored or copied file gets another id."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -312,7 +308,7 @@ class Send(NamedTuple):
     """A message for the replica of another node."""
 
     node: str
-    message: tuple[Any, ...]
+    message: ReplicaMessage
 
 
 @dataclass(frozen=True, slots=True)
@@ -390,8 +386,6 @@ class PartitionReplica:
         """The time until which `tick` has nothing to do, as long as the other replicas are announced."""
         self._may_rest: set[ReplicaId] = set()
         """The followers whose last pull said that they can rest."""
-        self._can_save: set[ReplicaId] = set()
-        """The followers that know restarts, and save changes on request. Those of version 0.3 do not."""
         self._resting: set[ReplicaId] = set()
         """The followers whose last pull was answered with a rest. It stays parked."""
         self._woken_s = -math.inf
@@ -413,7 +407,8 @@ class PartitionReplica:
         """The time at which this follower received its last page. The owner's lease ends at most one lease later."""
         self._heard_s = dict.fromkeys(state.record.active if state.record else (), now_s + starting_s)
         self._needs_traces: dict[ReplicaId, int] = {}
-        self._parked: dict[ReplicaId, tuple[int, int, str | None, tuple[str, ...]]] = {}
+        self._parked: dict[ReplicaId, Pull] = {}
+        """For each follower, the pull that waits for its answer."""
         self._waiting: list[_Waiting] = []
         self.met = {me} if state.record is None else set[ReplicaId]()
         """The replicas with which this one has exchanged changes since its start. An owner does not write before it has
@@ -659,7 +654,7 @@ class PartitionReplica:
         late = [each for each in absent if now_s - self._sent_s.get(each, -10.0) > PULL_AGAIN_S]
         if late:
             self._woken_s = now_s
-        return [Send(node, ("wake", self.me, self.state.epoch)) for node, _ in sorted(late)]
+        return [Send(node, Wake(self.me, self.state.epoch)) for node, _ in sorted(late)]
 
     def _is_quiet(self, now_s: float) -> bool:
         """Return whether this owner has no requests, and all of its followers rest."""
@@ -708,29 +703,32 @@ class PartitionReplica:
         heard_s = self._heard_s.get(other, -10.0)
         return max(heard_s, self._announced_s(other)) if other in self._resting else heard_s
 
-    def receive(self, message: Sequence[Any], now_s: float) -> list[Effect]:
+    def receive(self, message: ReplicaMessage, now_s: float) -> list[Effect]:
         """Handle a message of another replica."""
-        kind, *parts = message
-        handlers: Mapping[str, Callable[..., list[Effect]]] = {
-            "pull": self._receive_pull,
-            "back": self._receive_back,
-            "merge": self._receive_merge,
-            "offer": self._receive_offer,
-            "page": self._receive_page,
-            "rest": self._receive_rest,
-            "wake": self._receive_wake,
-        }
-        return handlers[kind](now_s, *parts)
+        match message:
+            case Pull():
+                return self._receive_pull(message, now_s)
+            case Page():
+                return self._receive_page(message, now_s)
+            case Back():
+                return self._receive_back(message, now_s)
+            case Merge():
+                return self._receive_merge(message, now_s)
+            case Offer():
+                return self._receive_offer(message, now_s)
+            case Rest():
+                return self._receive_rest(message, now_s)
+            case Wake():
+                return self._receive_wake(message, now_s)
 
-    def is_confirmed_by(self, message: Sequence[Any]) -> bool:
+    def is_confirmed_by(self, message: ReplicaMessage) -> bool:
         """Return whether a message only tells that a follower has everything. Handling it changes no file."""
-        if message[0] in NEWER_MESSAGES:
+        if isinstance(message, Rest | Wake):
             return True
-        if message[0] != "pull" or not self.is_owner:
+        if not isinstance(message, Pull) or not self.is_owner or message.epoch != self.state.epoch:
             return False
-        epoch, _, _, end, top, copying, is_whole, _, repair = message[2:11]
-        state = self.state
-        return epoch == state.epoch and end == top == state.end and copying is None and is_whole and not repair
+        has_everything = message.end == message.top == self.state.end and message.is_whole
+        return has_everything and message.copying is None and not message.repair
 
     # -- followers -----------------------------------------------------------------------------------------------------
 
@@ -746,115 +744,124 @@ class PartitionReplica:
         self._repeats = self._repeats + 1 if is_repeated else 0
         self._requested_s = now_s
         end = state.end if self._back_to is None else min(state.end, self._back_to)
-        knows = (
-            *((_epoch_at(state.epochs, end)[0], end) if state.is_whole else state.copied_at),
-            -1 if state.is_older else state.record.revision,  # an older copy must not be admitted
-            self.is_ahead,
-            self.is_leaving,
-            not self._waiting and not self.is_leaving,  # whether it can rest
-            max(self._acknowledged, state.forgotten),
-            state.restarts[-1].id if state.restarts else 0,
+        complete_epoch, complete_to = (_epoch_at(state.epochs, end)[0], end) if state.is_whole else state.copied_at
+        pull = Pull(
+            follower=self.me,
+            epoch=state.epoch,
+            request=self._request,
+            epochs=state.epochs,
+            end=end,
+            top=max(end, self.rows.top()) if self._back_to is None else end,
+            copying=state.copying,
+            is_whole=state.is_whole,
+            complete_epoch=complete_epoch,
+            complete_to=complete_to,
+            revision=-1 if state.is_older else state.record.revision,
+            is_ahead=self.is_ahead,
+            is_leaving=self.is_leaving,
+            may_rest=not self._waiting and not self.is_leaving,
+            acknowledged=max(self._acknowledged, state.forgotten),
+            last_restart=state.restarts[-1].id if state.restarts else 0,
+            repair=self._repair,
+            echo_s=self._echo_s,
         )
-        top = max(end, self.rows.top()) if self._back_to is None else end  # a copy may have newer rows than `end`
-        position = (state.epochs, end, top, state.copying, state.is_whole, knows, self._repair)
-        message = ("pull", self.me, state.epoch, self._request, *position, self._echo_s)
         owner = state.record.owner[0]
-        return [Send(owner, message)] if owner != self.me[0] else []
+        return [Send(owner, pull)] if owner != self.me[0] else []
 
-    def _receive_rest(self, now_s: float, request: int, epoch: int) -> list[Effect]:
-        """Stop pulling. The owner answers the last pull when it has changes, or needs a lease."""
-        if request == self._request and epoch == self.state.epoch and not self.is_owner:
+    def _is_awaited(self, answer: Back | Merge | Rest) -> bool:
+        """Return whether the present owner answers the last pull of this follower."""
+        return answer.request == self._request and answer.epoch == self.state.epoch and not self.is_owner
+
+    def _receive_rest(self, rest: Rest, now_s: float) -> list[Effect]:
+        """Stop pulling."""
+        if self._is_awaited(rest):
             self.rests_until_s, self._answered_within_s = _end_of_rest(now_s, REST_S), PULL_AGAIN_S
         return []
 
-    def _receive_wake(self, now_s: float, owner: Sequence[str], epoch: int) -> list[Effect]:
-        """Pull again, because the owner has no pull of this replica."""
+    def _receive_wake(self, wake: Wake, now_s: float) -> list[Effect]:
+        """Pull again, if this follower rests."""
         is_resting = now_s < self.rests_until_s and not self.is_owner and self.state.record is not None
-        return self._pull(now_s) if is_resting and epoch == self.state.epoch and owner[0] != self.me[0] else []
-
-    def _receive_back(
-        self, now_s: float, request: int, epoch: int, same: int, save_after: int | None = None
-    ) -> list[Effect]:
-        """Prepare to take back the changes after `same`, which the owner does not have."""
-        state = self.state
-        if request != self._request or epoch != state.epoch or self.is_owner:
+        if not is_resting or wake.epoch != self.state.epoch or wake.owner[0] == self.me[0]:
             return []
-        self._discard(same, save_after)
         return self._pull(now_s)
 
-    def _receive_merge(
-        self, now_s: float, request: int, epoch: int, same: int, after: str | None, lost: Sequence[str]
-    ) -> list[Effect]:
-        """Offer the next rows to the owner, which lacks the changes after `same`.
-
-        Args:
-            now_s: the present time.
-            request: the request that the owner answers.
-            epoch: its epoch.
-            same: the last number up to which both logs are the same.
-            after: the key up to which the owner has compared everything; None at the end.
-            lost: keys whose changes the owner did not take, because it has later ones.
-        """
-        state = self.state
-        if request != self._request or epoch != state.epoch or self.is_owner or state.record is None:
+    def _receive_back(self, back: Back, now_s: float) -> list[Effect]:
+        """Prepare to take back the changes that the owner does not have."""
+        if not self._is_awaited(back):
             return []
-        self.rows.keep(row for key in lost if (row := self.rows.get(key)) is not None)
-        if after is None:
+        self._discard(back.same, back.save_after)
+        return self._pull(now_s)
+
+    def _receive_merge(self, merge: Merge, now_s: float) -> list[Effect]:
+        """Offer the next rows to the owner. At the end, give up the changes that it has taken over."""
+        state, same = self.state, merge.same
+        if not self._is_awaited(merge) or state.record is None:
+            return []
+        self.rows.keep(row for key in merge.lost if (row := self.rows.get(key)) is not None)
+        if merge.after is None:
             self._discard(same if self.me in state.record.active else -1)  # an active one may become the owner
             return self._pull(now_s)
         self._requested_s = now_s + SILENCE_S  # a repeated request would begin again
         self._repeats = 0
-        rows, is_last = _take_page(self.rows.page(after, PAGE_ROWS + 1))
-        until = None if is_last else rows[-1].key
-        listed = [(key, sequence, value if sequence > same else None) for key, sequence, value in rows]
-        offer = ("offer", self.me, request, epoch, same, after, until, max(state.end, self.rows.top()), listed)
+        rows, is_last = _take_page(self.rows.page(merge.after, PAGE_ROWS + 1))
+        offer = Offer(
+            follower=self.me,
+            request=merge.request,
+            epoch=merge.epoch,
+            same=same,
+            after=merge.after,
+            until=None if is_last else rows[-1].key,
+            top=max(state.end, self.rows.top()),
+            rows=[(key, sequence, value if sequence > same else None) for key, sequence, value in rows],
+        )
         return [Send(state.record.owner[0], offer), *self._give_up(lambda each: True)]
 
-    def _receive_page(
-        self, now_s: float, request: int, epoch: int, rows: Sequence[Sequence[Any]], end: int, copying: str | None,
-        is_whole: bool, log_end: int, epochs: Sequence[tuple[int, int]], forgotten: int, sent_s: float,
-        acknowledged: int = 0, restarts: Sequence[Sequence[Any]] = (), has_own_epoch: bool = True,
-    ) -> list[Effect]:  # fmt: skip
+    def _receive_page(self, page: Page, now_s: float) -> list[Effect]:
         """Take over a page of the owner."""
         state = self.state
-        oldest = self._request - (self._repeats if rows else 0)  # rows may take longer than the pause between requests
-        if not oldest <= request <= self._request or epoch != state.epoch or self.is_owner:
+        # Rows may take longer than the pause between requests.
+        oldest = self._request - (self._repeats if page.rows else 0)
+        if not oldest <= page.request <= self._request or page.epoch != state.epoch or self.is_owner:
             return []
         self._received_s, self._answered_within_s = now_s, PULL_AGAIN_S
         if state.record is not None:
             self.met.add(state.record.owner)
-        if has_own_epoch:
+        if page.has_own_epoch:
             self.met.add(self.me)
         effects = self._finish_writes()
         if self._has_moved or state.is_older:  # a page shows that the owner lacks nothing of this replica
             self._discard(-1)
-            return effects + self._pull(now_s)
+        else:
+            self._apply_page(page)
+        return effects + self._pull(now_s)
+
+    def _apply_page(self, page: Page) -> None:
+        """Store the rows of a page, and move to its place in the owner's log."""
+        state = self.state
         if self._back_to is not None:
             state.forgotten = min(state.forgotten, self._back_to)
             state.acknowledged = self._acknowledged = min(self._acknowledged, self._back_to)
         self.rows.drop(self._repair)
-        self.rows.put(Row(*row) for row in rows)
+        self.rows.put(Row(*row) for row in page.rows)
         if state.copying == "":
-            state.copied_at = (epoch, log_end)
-        elif state.copying is None and state.is_whole and not is_whole:
+            state.copied_at = (page.epoch, page.log_end)
+        elif state.copying is None and state.is_whole and not page.is_whole:
             state.copied_at = (_epoch_at(state.epochs, state.end)[0], state.end)
         if self._back_to is not None and state.copied_at[1] > self._back_to:
-            state.copied_at = (epoch, self._back_to)
+            state.copied_at = (page.epoch, self._back_to)
         if state.copying is None:
-            state.end = end
+            state.end = page.end
         else:
-            state.end = state.copied_at[1] if copying is None else 0
-        state.copying, state.is_whole, self._echo_s = copying, is_whole, sent_s
+            state.end = state.copied_at[1] if page.copying is None else 0
+        state.copying, state.is_whole, self._echo_s = page.copying, page.is_whole, page.sent_s
         self.is_ahead, self.is_current = False, True
-        self._acknowledged = max(self._acknowledged, min(acknowledged, state.end))
-        if restarts or state.restarts:
-            state.restarts = tuple(Restart(*each) for each in restarts)
+        self._acknowledged = max(self._acknowledged, min(page.acknowledged, state.end))
+        state.restarts = tuple(page.restarts)
         self._repair, self._back_to = (), None
-        state.epochs = [(number, start) for number, start in epochs]
-        state.forgotten = max(state.forgotten, forgotten)
-        if is_whole:
-            self.rows.drop_traces(forgotten)
-        return effects + self._pull(now_s)
+        state.epochs = [(number, start) for number, start in page.epochs]
+        state.forgotten = max(state.forgotten, page.forgotten)
+        if page.is_whole:
+            self.rows.drop_traces(page.forgotten)
 
     def _finish_writes(self) -> list[Effect]:
         """Answer the writes of a former owner: the next one has those that this replica need not take back."""
@@ -866,62 +873,82 @@ class PartitionReplica:
 
     # -- the owner -----------------------------------------------------------------------------------------------------
 
-    def _receive_pull(
-        self, now_s: float, follower: Sequence[str], epoch: int, request: int, epochs: Sequence[tuple[int, int]],
-        end: int, top: int, copying: str | None, is_whole: bool, knows: Sequence[int], repair: Sequence[str],
-        echo_s: float,
-    ) -> list[Effect]:  # fmt: skip
+    def _receive_pull(self, pull: Pull, now_s: float) -> list[Effect]:
         """Note what a follower has, and let it wait for the next changes."""
-        state, other = self.state, (follower[0], follower[1])
-        effects: list[Effect] = [FetchRecord()] if epoch > state.epoch else []
-        if not self.is_owner or epoch != state.epoch:
-            return effects
+        state, other = self.state, pull.follower
+        if pull.epoch > state.epoch:
+            return [FetchRecord()]
+        if not self.is_owner or pull.epoch != state.epoch:
+            return []
         self._resting.discard(other)
-        (self._may_rest.add if len(knows) > 5 and knows[5] else self._may_rest.discard)(other)
-        (self._can_save.add if len(knows) > 6 else self._can_save.discard)(other)
-        began = dict(epochs).get(epoch)  # the follower knows it from this owner
-        if began is not None and (top > state.end or began != dict(state.epochs).get(epoch, began)):
+        if pull.may_rest:
+            self._may_rest.add(other)
+        else:
+            self._may_rest.discard(other)
+        # The follower knows from this owner where the epoch began.
+        began = next((start for epoch, start in pull.epochs if epoch == pull.epoch), None)
+        if began is not None and (pull.top > state.end or began != dict(state.epochs).get(pull.epoch, began)):
             return [ReplaceFile()]
-        same = _common_end(epochs, top, state.epochs, state.end)
-        save_after: tuple[int, ...] = ()
-        if same < top:
+        same, save_after = _common_end(pull.epochs, pull.top, state.epochs, state.end), None
+        if same < pull.top:
             self.rests_until_s = -math.inf
-            acknowledged = top if len(knows) > 3 and knows[3] else knows[6] if other in self._can_save else 0
-            restarts = restarts_after(knows[7] if other in self._can_save else 0, state.restarts)
-            fate = fate_after(same, state.epochs, restarts, acknowledged)
-            if any(_common_end(epochs, top, *log) == top for each, log in self._merged.items() if each != other):
-                fate = "drop"  # another follower has brought the same changes
-            if self.me not in self.met or (fate == "merge" and is_whole):
-                self._heard_s[other], self._diverged[other] = now_s, (epochs, top)
-                self.met.add(other)
-                return [Send(other[0], ("merge", request, epoch, same, "", ()))] * self._may_merge(other, now_s)
-            save_after = (same,) if fate != "drop" and other in self._can_save else ()
+            fate = self._decide_fate(pull, same)
+            if self.me not in self.met or (fate == "merge" and pull.is_whole):
+                return self._begin_merge(pull, same, now_s)
+            if fate != "drop":
+                save_after = same
+        self._note_follower(pull, now_s)
+        if self._needs_traces[other] < state.forgotten:
+            same = -1  # it has missed removals that are forgotten, so it copies everything again
+        if same < pull.top:
+            return [Send(other[0], Back(pull.request, state.epoch, same, save_after))]
+        self.met.add(other)
+        assert state.record is not None
+        if pull.is_whole and (other in self._others or pull.revision >= state.record.revision):
+            self._stored[other] = pull.end
+            # Another time is that of another owner, whose clock differs.
+            if pull.echo_s == self._sent_s.get(other):
+                self._confirmed_s[other] = pull.echo_s
+        self._parked[other] = pull
+        return self._settle(now_s)
+
+    def _decide_fate(self, pull: Pull, same: int) -> Fate:
+        """Return what becomes of a follower's changes after `same`, which this owner lacks."""
+        merged = (log for each, log in self._merged.items() if each != pull.follower)
+        if any(_common_end(pull.epochs, pull.top, *log) == pull.top for log in merged):
+            return "drop"  # another follower has brought the same changes
+        acknowledged = pull.top if pull.is_ahead else pull.acknowledged
+        restarts = restarts_after(pull.last_restart, self.state.restarts)
+        return fate_after(same, self.state.epochs, restarts, acknowledged)
+
+    def _begin_merge(self, pull: Pull, same: int, now_s: float) -> list[Effect]:
+        """Request the changes of a follower after `same`, as soon as it is its turn."""
+        other = pull.follower
+        self._heard_s[other], self._diverged[other] = now_s, (pull.epochs, pull.top)
+        self.met.add(other)
+        if not self._may_merge(other, now_s):
+            return []
+        return [Send(other[0], Merge(pull.request, pull.epoch, same))]
+
+    def _note_follower(self, pull: Pull, now_s: float) -> None:
+        """Note that a follower is there and has nothing to merge, and which traces of removed rows it needs."""
+        other = pull.follower
         self._diverged.pop(other, None)
         if other[0] in self._awaited:
             self._awaited.remove(other[0])
             if not self._awaited:
                 self.serves_after_s = min(self.serves_after_s, now_s + LEASE_S)
-        needs = state.end if copying == "" else min([knows[1], *(start for e, start in state.epochs if e > knows[0])])
-        if needs < state.forgotten:
-            same = -1  # it has missed removals that are forgotten, so it copies everything again
+        if pull.copying == "":
+            self._needs_traces[other] = self.state.end
+        else:
+            later = (start for epoch, start in self.state.epochs if epoch > pull.complete_epoch)
+            self._needs_traces[other] = min([pull.complete_to, *later])
         # A replica that leaves counts as silent. It still confirms changes until it is not active any more.
-        is_leaving = len(knows) > 4 and knows[4]
-        self._heard_s[other], self._needs_traces[other] = now_s - SILENCE_S * is_leaving, needs
+        self._heard_s[other] = now_s - SILENCE_S if pull.is_leaving else now_s
         if other not in self._others:
             for former in self._others:
                 if former[0] == other[0]:  # its node is back with another file, so nobody waits for this one
                     self._heard_s[former] = min(self._heard(former), now_s)
-        if same < top:
-            return [*effects, Send(other[0], ("back", request, state.epoch, same, *save_after))]
-        self.met.add(other)
-        assert state.record is not None
-        knows_record = len(knows) < 3 or knows[2] >= state.record.revision  # nodes of earlier versions do not tell
-        if is_whole and (other in self._others or knows_record):
-            self._stored[other] = end
-            if echo_s == self._sent_s.get(other):  # otherwise, it is the time of another owner, whose clock differs
-                self._confirmed_s[other] = echo_s
-        self._parked[other] = (request, end, copying, tuple(repair))
-        return effects + self._settle(now_s)
 
     def _may_merge(self, follower: ReplicaId, now_s: float) -> bool:
         """Return whether it is the turn of a follower. The longest log comes first, because it has the last values."""
@@ -931,21 +958,18 @@ class PartitionReplica:
         present = (each for each in self._diverged if now_s - self._heard(each) < 2 * SILENCE_S)
         return follower == max(present, key=lambda each: (self._diverged[each][1], each))
 
-    def _receive_offer(
-        self, now_s: float, follower: Sequence[str], request: int, epoch: int, same: int, after: str, until: str | None,
-        top: int, listed: Sequence[Sequence[Any]],
-    ) -> list[Effect]:  # fmt: skip
+    def _receive_offer(self, offer: Offer, now_s: float) -> list[Effect]:
         """Take over what a follower has changed after `same`, except for keys that were also changed here."""
-        state = self.state
-        if not self.is_owner or epoch != state.epoch or (other := (follower[0], follower[1])) not in self._diverged:
+        state, other, same = self.state, offer.follower, offer.same
+        if not self.is_owner or offer.epoch != state.epoch or other not in self._diverged:
             return []
         self._heard_s[other] = now_s
-        page, is_last = _take_page(self.rows.page(after, PAGE_ROWS + 1))
-        ends = ([until] if until is not None else []) + ([] if is_last else [page[-1].key])
+        page, is_last = _take_page(self.rows.page(offer.after, PAGE_ROWS + 1))
+        ends = ([offer.until] if offer.until is not None else []) + ([] if is_last else [page[-1].key])
         end = min(ends, default=None)
         ours = {row.key: row for row in page if end is None or row.key <= end}
-        theirs = {row.key: row for row in (Row(*each) for each in listed) if end is None or row.key <= end}
-        state.end = max(state.end, top)  # clients may know these numbers
+        theirs = {row.key: row for row in (Row(*each) for each in offer.rows) if end is None or row.key <= end}
+        state.end = max(state.end, offer.top)  # clients may know these numbers
         taken, lost = list[Row](), list[str]()
         for key in sorted({*ours, *theirs}):
             our, their = ours.get(key), theirs.get(key)
@@ -963,7 +987,7 @@ class PartitionReplica:
         state.acknowledged = self._acknowledged = state.end  # the follower gives them up, so no failover may undo them
         if end is None:
             self._merged[other] = self._diverged[other]
-        return [Send(follower[0], ("merge", request, epoch, same, end, lost)), *self._settle(now_s)]
+        return [Send(other[0], Merge(offer.request, offer.epoch, same, end, lost)), *self._settle(now_s)]
 
     def _settle(self, now_s: float) -> list[Effect]:
         """Answer what every active replica has, and send changes to the followers that wait for them."""
@@ -978,18 +1002,19 @@ class PartitionReplica:
                 waiting.append(each)
         self._waiting = waiting
         is_unused = not waiting and now_s - self.used_s >= REST_AFTER_S
-        for follower, (request, end, copying, repair) in tuple(self._parked.items()):
-            if follower not in self._others and not self._window.admits(follower, id(self), (end, copying), now_s):
+        for follower, pull in tuple(self._parked.items()):
+            position = pull.end, pull.copying
+            if follower not in self._others and not self._window.admits(follower, id(self), position, now_s):
                 continue
             # One that is not active may lack the present record, and confirms nothing until it has it.
             last_s = self._confirmed_s if follower in self._others else self._sent_s
             is_old = now_s - last_s.get(follower, -10.0) > LEASE_S / 3
-            if end < self.state.end or copying is not None or repair:
+            if pull.end < self.state.end or pull.copying is not None or pull.repair:
                 effects.append(self._answer(follower, now_s))
             elif is_unused and self._can_rest(follower, now_s):
                 if follower not in self._resting:
                     self._resting.add(follower)
-                    effects.append(Send(follower[0], ("rest", request, self.state.epoch)))
+                    effects.append(Send(follower[0], Rest(pull.request, self.state.epoch)))
             elif is_old:
                 effects.append(self._answer(follower, now_s))
         if now_s < self.rests_until_s and not self._is_quiet(now_s):
@@ -1001,9 +1026,8 @@ class PartitionReplica:
         return is_complete and follower in self._may_rest and self._is_announced(follower, now_s)
 
     def _answer(self, follower: ReplicaId, now_s: float) -> Send:
-        state = self.state
-        request, end, copying, repair = self._parked.pop(follower)
-        position = end, copying
+        state, pull = self.state, self._parked.pop(follower)
+        end, copying = pull.end, pull.copying
         if follower in self._resting:
             self._heard_s[follower] = self._heard(follower)
             self._resting.discard(follower)
@@ -1015,15 +1039,26 @@ class PartitionReplica:
         else:
             rows, is_whole = _take_page(self.rows.after(end, PAGE_ROWS + 1))
             last = state.end if is_whole else rows[-1].sequence
-        rows += [row for key in repair if (row := self.rows.get(key)) is not None]
+        rows += [row for key in pull.repair if (row := self.rows.get(key)) is not None]
         if follower not in self._others:
-            self._window.add(follower, id(self), position, sum(map(_size_of, rows)), now_s)
-        listed = [(row.key, row.sequence, row.value) for row in rows]
-        log = (state.end, state.epochs, state.forgotten)
-        page = ("page", request, state.epoch, listed, last, copying, is_whole, *log, now_s)
+            self._window.add(follower, id(self), (pull.end, pull.copying), sum(map(_size_of, rows)), now_s)
         self._sent_s[follower] = now_s
-        history = (self._acknowledged, state.restarts, self.me in self.met) if follower in self._can_save else ()
-        return Send(follower[0], (*page, *history))
+        page = Page(
+            request=pull.request,
+            epoch=state.epoch,
+            rows=rows,
+            end=last,
+            copying=copying,
+            is_whole=is_whole,
+            log_end=state.end,
+            epochs=state.epochs,
+            forgotten=state.forgotten,
+            sent_s=now_s,
+            acknowledged=self._acknowledged,
+            restarts=state.restarts,
+            has_own_epoch=self.me in self.met,
+        )
+        return Send(follower[0], page)
 
 
 def next_record(

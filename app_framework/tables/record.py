@@ -17,7 +17,8 @@ from zlib import crc32
 from app_framework.documents.errors import DatabaseChangeError
 from app_framework.tables.columns import TableColumns
 from app_framework.tables.errors import TableSettingsError
-from app_framework.tables.partition import PartitionRecord, ReplicaId
+from app_framework.tables.history import ReplicaId
+from app_framework.tables.partition import PartitionRecord
 
 FORMAT = 1
 PREFIX = "documents.tables"

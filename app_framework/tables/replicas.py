@@ -6,7 +6,7 @@ import asyncio
 import itertools
 import math
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from concurrent.futures import Executor
 from contextlib import contextmanager, suppress
 from typing import Any, NamedTuple
@@ -17,10 +17,10 @@ from app_framework.documents.errors import DatabaseWriteError, TooManyWritesErro
 from app_framework.storage.soundness import DamagedFileError
 from app_framework.tables.copy_window import CopyWindow
 from app_framework.tables.file import TableFile
+from app_framework.tables.history import ReplicaId
 from app_framework.tables.partition import (
     ANNOUNCED_S,
     LEASE_S,
-    NEWER_MESSAGES,
     ClientReply,
     Effect,
     FeedPosition,
@@ -30,11 +30,11 @@ from app_framework.tables.partition import (
     PartitionState,
     Propose,
     ReplaceFile,
-    ReplicaId,
     Row,
     Send,
     Work,
 )
+from app_framework.tables.partition_messages import Addressed
 
 TICK_S = 0.25
 WATCH_S = 0.9
@@ -180,7 +180,7 @@ class TableReplicas(StoredPartitions):
         file: the file with the replicas.
         partitions: the number of partitions.
         threads: the threads that write.
-        send: sends messages to another node: pairs of a partition's number and a message.
+        send: sends messages to another node.
         propose: writes a new record of a partition into the consensus store.
         fetch: reads the records again.
         replace: opens the file again as an older copy of itself.
@@ -200,7 +200,7 @@ class TableReplicas(StoredPartitions):
         partitions: int,
         *,
         threads: Executor | None,
-        send: Callable[[str, list[tuple[int, Sequence[Any]]]], object],
+        send: Callable[[str, list[Addressed]], object],
         propose: Callable[[int, PartitionRecord], object],
         fetch: Callable[[], object],
         replace: Callable[[], object],
@@ -307,10 +307,9 @@ class TableReplicas(StoredPartitions):
         """
         return self.read_at(number, key, self._loop.time())
 
-    def receive(self, messages: Sequence[Sequence[Any]]) -> None:
-        """Handle messages of another node: pairs of a partition's number and a message."""
-        for given, message in messages:
-            number = ~given if message[0] in NEWER_MESSAGES else given
+    def receive(self, messages: Iterable[Addressed]) -> None:
+        """Handle messages of another node."""
+        for number, message in messages:
             if 0 <= number < len(self.partitions):
                 self._add(number, "receive", message)
 
@@ -415,16 +414,13 @@ class TableReplicas(StoredPartitions):
 
     def _follow(self, effects: Sequence[tuple[int, Effect]]) -> None:
         """Send the answers and messages that follow from events, and begin with the next events."""
-        messages: defaultdict[str, list[tuple[int, Sequence[Any]]]] = defaultdict(list)
+        messages: defaultdict[str, list[Addressed]] = defaultdict(list)
         for number, effect in effects:
             if isinstance(effect, ClientReply):
                 if (waiter := self._waiting.pop(effect.request, None)) is not None and not waiter.done():
                     waiter.set_result((effect.outcome, effect.result))
             elif isinstance(effect, Send):
-                # Nodes of version 0.2 fail on kinds that they do not know, but ignore negative numbers.
-                messages[effect.node].append(
-                    (~number if effect.message[0] in NEWER_MESSAGES else number, effect.message)
-                )
+                messages[effect.node].append((number, effect.message))
             elif isinstance(effect, Propose):
                 self._propose(number, effect.record)
             elif isinstance(effect, FetchRecord):

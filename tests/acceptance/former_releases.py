@@ -11,14 +11,17 @@ import pytest
 from tests.new_environment import NewEnvironment
 
 ROOT = Path(__file__).parents[2]
-RELEASES = ("b68f82db", "c95dbd22", "7fca3526", "22e24a60", "2bc56839", "9775bd7")
+PREVIOUS = "b68f82db"
+OLDER = ("c95dbd22", "7fca3526", "22e24a60", "2bc56839", "9775bd7", "1611a89")
+"""The commits of the releases before the previous one, the newest first."""
 
 
-@pytest.fixture(scope="module", params=RELEASES)
+@pytest.fixture(scope="module")
 def former_af(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Install a release from the history of the repository, and return its command."""
+    """Install the previous release, or the one of an indirect parameter, and return its command."""
+    commit = getattr(request, "param", PREVIOUS)
     folder = tmp_path_factory.mktemp("release")
-    archive = subprocess.run(["git", "-C", str(ROOT), "archive", request.param], capture_output=True, check=False)
+    archive = subprocess.run(["git", "-C", str(ROOT), "archive", commit], capture_output=True, check=False)
     if archive.returncode:
         pytest.skip("needs the history of the repository: git fetch --unshallow")
     (folder / "source").mkdir()

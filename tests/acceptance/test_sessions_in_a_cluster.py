@@ -14,7 +14,6 @@ from websockets.sync.client import connect
 
 from tests.acceptance.cluster import AF, ClusterNode, until
 from tests.acceptance.former_releases import former_af as former_af
-from tests.acceptance.processes import af
 from tests.login.fake_provider import LOGOUT, FakeProvider, fake_provider
 from tests.login.openid_login import GROUPS, ME, is_logged_in, log_in, new_browser
 from tests.login.own_users import MODEL
@@ -75,10 +74,8 @@ def test_a_session_with_many_groups_holds_and_ends_on_every_node(tmp_path: Path,
         assert not is_logged_in(browser)
 
 
-@pytest.mark.parametrize("former_af", ["22e24a60", "2bc56839"], indirect=True)
 def test_nodes_of_two_releases_share_their_sessions(tmp_path: Path, provider: FakeProvider, former_af: Path) -> None:
     """And the first node that starts with a new password ends those of the old one on both."""
-    provider.secret, provider.unusable_keys = "plain", []  # 0.2 fails on the others
     with two_nodes(tmp_path, provider, former_af) as (new, old):
         for first, other in ((new, old), (old, new)):
             with new_browser(first.url) as browser:
@@ -95,10 +92,7 @@ def test_nodes_of_two_releases_share_their_sessions(tmp_path: Path, provider: Fa
         with new_browser(new.url) as browser:
             provider.says.claims["groups"] = GROUPS
             log_in(browser)
-            if " 0.2." in af(tmp_path, "--version", program=former_af, environ={"PYTHONPATH": ""}).out:
-                assert status_at(old, browser) == 401, "rather than a session without its groups"
-            else:
-                assert old.get(ME, cookies=browser.cookies, timeout=30).json()["groups"] == sorted(GROUPS)
+            assert old.get(ME, cookies=browser.cookies, timeout=30).json()["groups"] == sorted(GROUPS)
             browser.post("/login", data=ANA)
             assert status_at(old, browser) == 200
             new.stop()

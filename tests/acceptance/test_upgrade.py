@@ -1,4 +1,4 @@
-"""A rolling upgrade: the nodes of a release are replaced one after the other, while clients go on."""
+"""Upgrades: node by node from the previous release while clients go on, and in one step from any older one."""
 
 from __future__ import annotations
 
@@ -12,14 +12,15 @@ from typing import Any
 import httpx
 import pytest
 
+from app_framework import __version__
 from tests.acceptance.cluster import Cluster, ClusterNode, cluster, until
-from tests.acceptance.former_releases import former_af as former_af
+from tests.acceptance.former_releases import OLDER, former_af as former_af
 
 pytestmark = pytest.mark.acceptance
 
 ANSWERED_S = 60.0
 START_S = 180.0
-MODEL = """
+CUBES = """
 cluster: {id: shop}
 database: {tables: {orders: {source: {csv: orders.csv}}}}
 schemas:
@@ -28,10 +29,16 @@ distribution:
   data-cubes: {orders: {application: shop}}
   query-cubes:
     world: {applications: {shop: {distributing-levels: [region], required-nodes: [node1, node2, node3]}}}
+"""
+STORES = """
 documents: {databases: {Spade: {replication-factor: 3}}}
 tables: {stock: {copies: 2}}
 """
+OF_FIRST_RELEASE = CUBES.replace(", required-nodes: [node1, node2, node3]", "")
 TOTAL = 1 + 10 + 100
+FORMER = {"PYTHONPATH": ""}
+"""Otherwise, the nodes of a release would import the present code."""
+STEPS = "Upgrade the cluster node by node, one release at a time, or stop all nodes"
 
 
 class Clients:
@@ -102,8 +109,11 @@ def total_of(node: ClusterNode) -> Any:
 
 def has_all_copies(node: ClusterNode) -> bool:
     """Whether the next node may be stopped, as the page about upgrades says."""
-    copies = node.get("/databases/Spade/topology").json().get("nodes", [])
-    table = node.get("/tables/stock/partitions").json()
+    try:
+        copies = node.get("/databases/Spade/topology").json().get("nodes", [])
+        table = node.get("/tables/stock/partitions").json()
+    except httpx.TimeoutException:  # its first request loads these routes
+        return False
     return [each["state"] for each in copies] == ["member"] * 3 and table.get("state") == "stable"
 
 
@@ -117,24 +127,34 @@ def until_ready(node: ClusterNode) -> None:
     node.ready()
 
 
+def start_trio(nodes: Cluster, program: Path, model: str) -> None:
+    """Start three nodes of a release, and wait until they vote and answer."""
+    for number in range(3):
+        name = f"node{number + 1}"
+        (nodes.folder / name).mkdir()
+        (nodes.folder / name / "application.yml").write_text(model)
+        (nodes.folder / name / "orders.csv").write_text(f"region,amount\nr{number},{10**number}\n")
+        peers = ("--peer", nodes["node1"].url) if number else ()
+        until_ready(nodes.start(name, *peers, program=program, environ=FORMER))
+    nodes.until_tolerates(1)
+    until_totals_are_right(nodes)
+
+
+def until_totals_are_right(nodes: Cluster) -> None:
+    until(lambda: all(total_of(node) == TOTAL for node in nodes.alive), "all totals are right", nodes.describe)
+
+
+def until_refused(node: ClusterNode) -> str:
+    """Wait until the start of a node fails, and return its log without line breaks."""
+    until(lambda: node.ended, f"{node.name} is refused", node.log, START_S)
+    assert node.wait() != 0
+    return " ".join(node.log().split())
+
+
 def test_the_work_goes_on_while_the_nodes_are_upgraded(tmp_path: Path, former_af: Path) -> None:
     """With nothing lost, and no wrong total while both versions run."""
     with cluster(tmp_path) as nodes:
-        former = {"PYTHONPATH": ""}  # otherwise the nodes of the release would import the present code
-        for number in range(3):
-            name = f"node{number + 1}"
-            (tmp_path / name).mkdir()
-            (tmp_path / name / "application.yml").write_text(MODEL)
-            (tmp_path / name / "orders.csv").write_text(f"region,amount\nr{number},{10**number}\n")
-            peers = ("--peer", nodes["node1"].url) if number else ()
-            nodes.start(name, *peers, program=former_af, environ=former)
-            until_ready(nodes[name])
-        nodes.until_tolerates(1)
-        until(
-            lambda: all(total_of(node) == TOTAL for node in nodes.alive),
-            "all totals are right",
-            nodes.describe,
-        )
+        start_trio(nodes, former_af, CUBES + STORES)
         until(
             lambda: has_all_copies(nodes["node1"]),
             "all copies are complete",
@@ -171,4 +191,63 @@ def test_the_work_goes_on_while_the_nodes_are_upgraded(tmp_path: Path, former_af
                 nodes.describe,
             )  # type: ignore[misc]
         versions = {each["version"] for each in nodes.leader().view()["nodes"]}
-        assert len(versions) == 1, "every node has the new version"
+        assert versions == {__version__}
+
+
+@pytest.mark.parametrize("former_af", OLDER, indirect=True)
+def test_a_stopped_cluster_of_an_older_release_is_upgraded_in_one_step(tmp_path: Path, former_af: Path) -> None:
+    """Two nodes go on while the third one is not back yet. The first release has neither documents nor keyed tables."""
+    has_stores = any(former_af.parents[2].glob("source/app_framework/documents"))
+    addresses = ["/databases/Spade/docs/orders/1", "/tables/stock/entries/1"] if has_stores else []
+    with cluster(tmp_path) as nodes:
+        start_trio(nodes, former_af, CUBES + STORES if has_stores else OF_FIRST_RELEASE)
+        first, second, third = nodes.alive
+        if has_stores:
+            until(lambda: has_all_copies(first), "all copies are complete", nodes.describe, START_S)
+        for address in addresses:
+            first.put(address, {"value": 1}).raise_for_status()
+        for node in nodes.alive:
+            node.stop()
+            node.upgrade()
+        first.start()
+        second.start()
+        nodes.until_agreed(2, members=3)
+        third.start()
+        nodes.until_agreed(3)
+        until_totals_are_right(nodes)
+        assert {each["version"] for each in first.view()["nodes"]} == {__version__}
+        until(
+            lambda: all(node.get(address).is_success for node in nodes.alive for address in addresses),
+            "everything is on every node",
+            nodes.describe,
+        )
+
+
+@pytest.mark.parametrize("former_af", OLDER[:1], indirect=True)
+def test_a_member_that_skips_a_release_is_refused_by_its_running_cluster(tmp_path: Path, former_af: Path) -> None:
+    """The cluster goes on, and the node can return with its former release."""
+    with cluster(tmp_path) as nodes:
+        start_trio(nodes, former_af, CUBES)
+        port = nodes["node3"].port
+        nodes["node3"].stop()
+        assert STEPS in until_refused(nodes.start("node3", port=port))
+        nodes.until_agreed(2, members=3)
+        until_ready(nodes.start("node3", port=port, program=former_af, environ=FORMER))
+        nodes.until_tolerates(1)
+        until_totals_are_right(nodes)
+
+
+@pytest.mark.parametrize("former_af", OLDER[:1], indirect=True)
+def test_nodes_that_are_two_releases_apart_do_not_join_each_other(tmp_path: Path, former_af: Path) -> None:
+    with cluster(tmp_path) as nodes:
+        new, old = nodes.start("new"), nodes.start("old", program=former_af, environ=FORMER)
+        until_ready(new)
+        until_ready(old)
+        epoch = old.view()["epoch"]
+        newer = nodes.start("newer", "--peer", old.url)
+        older = nodes.start("older", "--peer", new.url, program=former_af, environ=FORMER)
+        assert STEPS in until_refused(newer)
+        until(lambda: older.ended, "the older node is stopped", nodes.describe, START_S)
+        assert STEPS in " ".join(new.log().split())
+        assert [[each["_id"] for each in node.view()["nodes"]] for node in (new, old)] == [["new"], ["old"]]
+        assert old.view()["epoch"] == epoch

@@ -44,6 +44,9 @@ class MemoryPeers(PeerClient):
         )
         return answer
 
+    async def read_version(self, url: str) -> str:
+        return self._world.shown_versions.get(url, "")
+
     async def close(self) -> None:
         """Nothing is kept open."""
 
@@ -58,7 +61,10 @@ class World:
         self.agents: dict[str, ClusterAgent] = {}
         self.urls: dict[str, str] = {}
         self.stopped: set[str] = set()
+        self.failed: set[str] = set()
         self.opening: set[str] = set()
+        self.shown_versions: dict[str, str] = {}
+        """The versions at `/api/cluster`, by URL."""
 
     def url(self, node: str) -> str:
         """Return where a node is reached."""
@@ -72,7 +78,7 @@ class World:
         """Start a node; peers are given by name."""
         secret = options.pop("secret", None)
         folder = options.pop("folder", node)
-        agent = ClusterAgent(
+        agent: ClusterAgent = options.pop("agent_class", ClusterAgent)(
             NodeFolder(self.folder / folder),
             MemoryBackend(self.hub, node),
             MemoryPeers(self, node),
@@ -82,6 +88,7 @@ class World:
             secret=ClusterSecret(secret) if secret else None,
             rules=options.pop("rules", ClusterRules()),
             stop_node=lambda: self.stopped.add(node),
+            fail_node=lambda: self.failed.add(node),
             **options,
         )
         self.agents[node] = agent

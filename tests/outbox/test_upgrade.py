@@ -16,7 +16,7 @@ from tests.sql.pgbouncer import run_pgbouncer
 
 pytestmark = [pytest.mark.acceptance, pytest.mark.durability]
 
-RELEASE = "7fca3526"
+RELEASE = "b68f82db"
 
 
 @pytest.fixture(scope="module")

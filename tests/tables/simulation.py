@@ -35,6 +35,7 @@ from app_framework.tables.partition import (
     next_record,
     without_older_copy,
 )
+from app_framework.tables.partition_messages import ReplicaMessage, read_message, write_message
 from app_framework.tables.replicas import StoredPartitions
 
 QUIET_S, END_S = 45.0, 80.0
@@ -178,7 +179,7 @@ class TableSimulation:
 
     def follow(self, node: str, effect: Effect) -> None:
         if isinstance(effect, Send):
-            message = json.loads(json.dumps(effect.message))
+            message = read_message(json.loads(json.dumps(write_message(effect.message))))
             is_lost = self.now < QUIET_S and self.random.random() < 0.04
             if self.linked(node, effect.node) and not is_lost:
                 for _ in range(2 if self.random.random() < 0.02 else 1):
@@ -200,7 +201,7 @@ class TableSimulation:
         elif isinstance(effect, FetchRecord) and self.reaches_store(node):
             self.at(self.now + 0.02, "record", node, self.record)
 
-    def on_message(self, node: str, message: Sequence[Any]) -> None:
+    def on_message(self, node: str, message: ReplicaMessage) -> None:
         self.deliver(node, "receive", message)
 
     def on_record(self, node: str, record: PartitionRecord) -> None:

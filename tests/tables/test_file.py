@@ -16,6 +16,7 @@ from app_framework.documents.errors import DatabaseWriteError
 from app_framework.tables.file import TableFile
 from app_framework.tables.operations import work_of
 from app_framework.tables.partition import PartitionRecord, PartitionState, Row
+from app_framework.tables.partition_messages import Pull
 from app_framework.tables.replicas import TableReplicas
 from app_framework.testing.virtual_time import run_virtually
 from tests.tables.hive import do, hive, value
@@ -141,7 +142,8 @@ def test_a_write_that_copies_lack_is_unclear_after_a_full_disk(tmp_path: Path, m
         TableReplicas.found(file, 1)
         replicas = TableReplicas("a", file, 1, threads=None, send=print, propose=print, fetch=print, replace=print)
         replicas.receive_records([PartitionRecord(1, 1, (replicas.id, ("b", "f2")), ("a", "b"))])
-        replicas.receive([(0, ("pull", ("b", "f2"), 1, 1, (), 0, 0, None, True, (0, 0, 1), (), 0.0))])
+        pull = Pull(("b", "f2"), 1, 1, (), 0, 0, None, True, 0, 0, 1, False, False, False, 0, 0, (), 0.0)
+        replicas.receive([(0, pull)])
         first = replicas.execute(0, work_of([{"do": "put", "key": "first", "value": "1"}], 0))
         await asyncio.sleep(0.1)
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 import random
 import shutil
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 from unittest import mock
@@ -17,6 +17,7 @@ import pytest
 
 from app_framework.tables import partition, replicas
 from app_framework.tables.file import TableFile
+from app_framework.tables.history import ReplicaId
 from app_framework.tables.partition import (
     LEASE_S,
     SILENCE_S,
@@ -26,13 +27,13 @@ from app_framework.tables.partition import (
     PartitionReplica,
     PartitionState,
     Propose,
-    ReplicaId,
     Row,
     RowStore,
     Send,
     Work,
     next_record,
 )
+from app_framework.tables.partition_messages import Page, Pull, ReplicaMessage, read_message, write_message
 from tests.tables import simulation
 from tests.tables.simulation import QUIET_S, TableSimulation
 
@@ -52,7 +53,7 @@ class Table:
             node: self.open(node, PartitionState(copying=None, is_whole=True) if node in active else PartitionState())
             for node in self.files
         }
-        self.messages: list[tuple[str, Sequence[Any]]] = []
+        self.messages: list[tuple[str, ReplicaMessage]] = []
         self.proposed: list[PartitionRecord] = []
         self.answers: dict[int, str] = {}
         self.record = PartitionRecord(1, 1, tuple(self.id(node) for node in active), tuple(active + others))
@@ -81,7 +82,8 @@ class Table:
             self.files[node].save(0, self.replicas[node].state)
         for effect in effects:
             if isinstance(effect, Send):
-                self.messages.append((effect.node, json.loads(json.dumps(effect.message))))
+                sent = json.dumps(write_message(effect.message))
+                self.messages.append((effect.node, read_message(json.loads(sent))))
             elif isinstance(effect, Propose):
                 self.proposed.append(effect.record)
             elif isinstance(effect, ClientReply):
@@ -189,7 +191,8 @@ def a_replica_is_admitted_when_it_has_everything(folder: Path, kind: type[Partit
     table.publish("AC", active=(table.id("A"),), nodes=("A", "B"))
     table.proposed.clear()
     state = table.replicas["A"].state
-    pull = ("pull", table.id("B"), state.epoch, 1, state.epochs, 2, 2, None, True, (1, 2), (), table.now)
+    position = state.epochs, 2, 2, None, True, 1, 2, table.record.revision
+    pull = Pull(table.id("B"), state.epoch, 1, *position, False, False, False, 0, 0, (), table.now)
     table.do("A", "receive", pull)
     table.do("A", "tick")
     assert not table.proposed, "B has two of five changes"
@@ -312,22 +315,17 @@ def only_the_owner_answers(folder: Path, kind: type[PartitionReplica]) -> None:
 
 # -- replicas that break a rule ----------------------------------------------------------------------------------------
 
-EPOCH, PULL_COPYING, PULL_KNOWS = 2, 7, 9
-PAGE_CHANGES, PAGE_END, PAGE_IS_WHOLE = 3, 4, 6
-"""The places of fields in the messages between replicas."""
-
 
 class FollowsFormerOwners(PartitionReplica):
-    def receive(self, message: Sequence[Any], now_s: float) -> list[Effect]:
-        parts = list(message)
-        parts[EPOCH] = self.state.epoch
-        if parts[0] == "page":
-            parts[1] = self._request  # the answer to an earlier request counts, too
-        return super().receive(parts, now_s)
+    def receive(self, message: ReplicaMessage, now_s: float) -> list[Effect]:
+        message = message._replace(epoch=self.state.epoch)
+        if isinstance(message, Page):
+            message = message._replace(request=self._request)  # the answer to an earlier request counts, too
+        return super().receive(message, now_s)
 
 
 class KeepsItsLastChanges(PartitionReplica):
-    def receive(self, message: Sequence[Any], now_s: float) -> list[Effect]:
+    def receive(self, message: ReplicaMessage, now_s: float) -> list[Effect]:
         with mock.patch.object(partition, "_common_end", lambda first, first_end, second, second_end: first_end):
             return super().receive(message, now_s)
 
@@ -359,11 +357,10 @@ class AdmitsAnyReplica(PartitionReplica):
 
 
 class TrustsFormerReports(PartitionReplica):
-    def receive(self, message: Sequence[Any], now_s: float) -> list[Effect]:
-        parts = list(message)
-        if parts[0] == "pull":
-            parts[PULL_KNOWS] = parts[PULL_KNOWS][:2]  # without the record that the sender knew
-        return super().receive(parts, now_s)
+    def receive(self, message: ReplicaMessage, now_s: float) -> list[Effect]:
+        if isinstance(message, Pull) and self.state.record is not None:
+            message = message._replace(revision=self.state.record.revision)  # whichever record the sender knew
+        return super().receive(message, now_s)
 
 
 class SameFileForEver(PartitionReplica):
@@ -371,12 +368,10 @@ class SameFileForEver(PartitionReplica):
 
 
 class SendsHalfATransaction(PartitionReplica):
-    def receive(self, message: Sequence[Any], now_s: float) -> list[Effect]:
-        parts = list(message)
-        if parts[0] == "page" and parts[PAGE_IS_WHOLE] and parts[PAGE_CHANGES]:
-            parts[PAGE_CHANGES] = parts[PAGE_CHANGES][:PAGE_ROWS]
-            parts[PAGE_END] = parts[PAGE_CHANGES][-1][1]
-        return super().receive(parts, now_s)
+    def receive(self, message: ReplicaMessage, now_s: float) -> list[Effect]:
+        if isinstance(message, Page) and message.is_whole and (rows := message.rows[:PAGE_ROWS]):
+            message = message._replace(rows=rows, end=Row(*rows[-1]).sequence)
+        return super().receive(message, now_s)
 
 
 class ForgetsRemovalsAtOnce(PartitionReplica):
@@ -387,19 +382,18 @@ class ForgetsRemovalsAtOnce(PartitionReplica):
 
 
 class IgnoresWhatIsForgotten(PartitionReplica):
-    def receive(self, message: Sequence[Any], now_s: float) -> list[Effect]:
+    def receive(self, message: ReplicaMessage, now_s: float) -> list[Effect]:
         effects = super().receive(message, now_s)
-        if message[0] == "page":
+        if isinstance(message, Page):
             self.state.forgotten = 0
         return effects
 
 
 class CountsTheProgressOfACopy(PartitionReplica):
-    def receive(self, message: Sequence[Any], now_s: float) -> list[Effect]:
-        parts = list(message)
-        if parts[0] == "pull" and parts[PULL_COPYING]:
-            parts[PULL_KNOWS] = (0, 0)
-        return super().receive(parts, now_s)
+    def receive(self, message: ReplicaMessage, now_s: float) -> list[Effect]:
+        if isinstance(message, Pull) and message.copying:
+            message = message._replace(complete_epoch=0, complete_to=0)
+        return super().receive(message, now_s)
 
 
 class AnswersAtOnce(PartitionReplica):
@@ -417,10 +411,10 @@ class HasNoLease(PartitionReplica):
 
 
 class TakesAnyTimeForItsOwn(PartitionReplica):
-    def receive(self, message: Sequence[Any], now_s: float) -> list[Effect]:
+    def receive(self, message: ReplicaMessage, now_s: float) -> list[Effect]:
         before = dict(self._confirmed_s)
-        if message[0] == "pull":
-            before[message[1][0], message[1][1]] = message[-1]
+        if isinstance(message, Pull):
+            before[message.follower] = message.echo_s
         effects = super().receive(message, now_s)
         self._confirmed_s = {other: max(time, self._confirmed_s.get(other, time)) for other, time in before.items()}
         return effects

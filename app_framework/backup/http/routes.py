@@ -19,7 +19,7 @@ from starlette.requests import Request
 from starlette.responses import Response, StreamingResponse
 
 from app_framework._internal.features import Feature
-from app_framework.backup.errors import ItemExistsError, NodeWithoutBackupsError, NothingToBackUpError
+from app_framework.backup.errors import ItemExistsError, NothingToBackUpError
 from app_framework.backup.local_key import require_proof
 from app_framework.backup.node import NodeBackups
 from app_framework.backup.repository import NODES, choose_file_name, hash_of
@@ -203,8 +203,6 @@ async def _forward_to_node(node: str, request: Request, backups: NodeBackups) ->
     if forwarder is None or found is None or found.url is None:
         await backups.contents()  # it fails until this node knows its cluster
         raise NothingToBackUpError(f"there is no node {node!r}")
-    if forwarder.lacks(node, Feature.DOCUMENTS) and forwarder.lacks(node, Feature.BACKUP_SOURCES):
-        raise NodeWithoutBackupsError(node)
     return await forwarder.send(await forwarder.read(request), found.url, is_last=True)
 
 

@@ -27,15 +27,17 @@ from app_framework.cluster.errors import (
     CopiedFolderError,
     NotLeaderError,
     NotMemberError,
+    OlderNodeError,
     SecretMissingError,
     UnreachableNodeError,
     WrongClusterError,
     brief,
 )
 from app_framework.cluster.identity import NodeFolder, NodeIdentity
-from app_framework.cluster.membership.discovery import Discovery, bootstrap, cluster_names
+from app_framework.cluster.membership.discovery import Discovery, Greeting, bootstrap, cluster_names
 from app_framework.cluster.membership.leader_duties import LeaderDuties
 from app_framework.cluster.membership.node_info import NodeInfo, founded, is_fresh
+from app_framework.cluster.membership.older_nodes import OlderNodeWatch, check_release, listen_for_older_nodes
 from app_framework.cluster.membership.operations import ClusterOperations
 from app_framework.cluster.membership.peer_service import PeerService
 from app_framework.cluster.membership.peers import PeerClient, check_signature, is_final, signed, url_of
@@ -86,6 +88,7 @@ class ClusterAgent:
         rules: the times and limits.
         features: the features that the node has because of its starters.
         stop_node: called when the cluster has stopped the node.
+        fail_node: called when the running node has to stop because of a failure.
         view_changed: called with every new view.
         entered: called when the servers or the credentials of the messenger may have changed.
         first_entries: the keys and values that a cluster has from its beginning, if this node founds one.
@@ -109,6 +112,7 @@ class ClusterAgent:
         rules: ClusterRules = ClusterRules(),  # noqa: B008 (frozen)
         features: Collection[Feature] = OF_STARTERS,
         stop_node: Callable[[], None] = lambda: None,
+        fail_node: Callable[[], None] = lambda: None,
         view_changed: Callable[[ClusterView], None] = lambda view: None,
         entered: Callable[[], Awaitable[None]] | None = None,
         first_entries: Sequence[tuple[str, bytes]] = (),
@@ -127,6 +131,7 @@ class ClusterAgent:
         self._rules = rules
         self._features = features
         self._stop_node = stop_node
+        self._fail_node = fail_node
         self._view_changed = view_changed
         self._entered = entered
         self._first_entries = first_entries
@@ -135,6 +140,7 @@ class ClusterAgent:
         self._changing = asyncio.Lock()
         self._waiting_reason = "the node has just started"
         self._failed: Exception | None = None
+        self._has_started = False
 
     # -- life ----------------------------------------------------------------------------------------------------------
 
@@ -153,7 +159,8 @@ class ClusterAgent:
 
         Raises:
             ClusterDataError: the folder belongs to another cluster.
-            NodeRefusedError: the peers belong to another cluster, or another process runs with a copy of the folder.
+            NodeRefusedError: the peers belong to another cluster or are too old, or another process runs with a copy
+                of the folder.
             NatsServerError: a server does not start.
         """
         identity = self._me.identity
@@ -186,12 +193,12 @@ class ClusterAgent:
             await self._discovery.check_folder(self._seeds)
             session.run(self._announce(session), "announce")
             await self._active_within(self._rules.join_timeout_s)
-            return
-        if not self._seeds:
+        elif self._seeds:
+            self._joining = asyncio.create_task(self._join_forever(), name="cluster-join")
+            await self._active_within(self._rules.join_timeout_s)
+        else:
             self._waiting_reason = "it is waiting to be registered with a cluster"
-            return
-        self._joining = asyncio.create_task(self._join_forever(), name="cluster-join")
-        await self._active_within(self._rules.join_timeout_s)
+        self._has_started = True
 
     async def hand_over(self) -> None:
         """Give up the leadership and announce the stop, before the node stops."""
@@ -229,11 +236,12 @@ class ClusterAgent:
             create = self._me.local.create
         for key, value in (*self._first_entries, (KEY, registry.as_bytes())):
             await create(key, value)
-        await self._enter(identity, ())
+        await self._connect(identity, ())
+        await self._begin_session(identity)
         _logger.info("node %r created cluster %r", identity.name, cluster_id)
 
-    async def _resume(self, running: Collection[str]) -> None:
-        """Return to the cluster in `node.json`, given the other members that run."""
+    async def _resume(self, running: Collection[Greeting]) -> None:
+        """Return to the cluster in `node.json`, given the greetings of the other members that run."""
         identity = self._me.identity
         if self._secret is not None:
             identity = replace(identity, key=self._key(identity.cluster_uid))
@@ -241,7 +249,10 @@ class ClusterAgent:
             identity = replace(identity, servers=())  # an unfinished migration begins again
         else:
             self._me.local.retire()
-        await self._enter(identity, [peer.route for peer in identity.peers if peer.id != identity.name], running)
+        await self._connect(identity, [peer.route for peer in identity.peers if peer.id != identity.name])
+        if not all(each.version for each in running):
+            await listen_for_older_nodes(self._backend.messenger, identity, self._rules, is_new=False)
+        await self._begin_session(identity, {each.node for each in running})
 
     async def _run_alone(self) -> None:
         """Run the node's own messaging while it has no cluster."""
@@ -252,12 +263,15 @@ class ClusterAgent:
         self._me.remember(replace(alone, ports=entered.ports))
         await self._report_entered()
 
-    async def _enter(self, identity: NodeIdentity, routes: Sequence[str], running: Collection[str] = ()) -> None:
-        """Begin a session in a cluster."""
+    async def _connect(self, identity: NodeIdentity, routes: Sequence[str]) -> None:
+        """Connect the messenger to a cluster. Its members do not notice this node yet."""
         if self._session is not None:
             await self._session.abandon()
             self._session = None
         self._me.remember(await self._backend.enter(identity, [route for route in routes if route]))
+
+    async def _begin_session(self, identity: NodeIdentity, running: Collection[str] = ()) -> None:
+        """Take part in the connected cluster, given the other members that run."""
         if not identity.servers:
             await self._backend.drop_servers(())
         diverged = await self._check_history(identity, running)
@@ -269,7 +283,8 @@ class ClusterAgent:
             self._backend,
             self._clock,
             self._rules,
-            releases=MemberReleases(self._features, self._discovery.greet, self._changed),
+            releases=MemberReleases(self._features, self._changed),
+            older_nodes=OlderNodeWatch(self._give_way),
             changed=self._changed,
             execute_operation=self._execute_operation,
             execute_command=self._execute_command,
@@ -408,6 +423,7 @@ class ClusterAgent:
         async with self._changing:
             if self._session is not None:
                 return
+            await self._check_release_at(url)
             call = {**self._joining_args(), "cluster": self._cluster_id, "encrypted": self.is_encrypted}
             body = signed(call, self._secret, "join")
             try:
@@ -423,6 +439,10 @@ class ClusterAgent:
                 raise UnreachableNodeError(url, "it is this node itself")
             await self._accept(answer)
 
+    async def _check_release_at(self, url: str) -> None:
+        for greeting in await self._discovery.greet([url]):
+            check_release(self.node_name, url, greeting.version or await self._peers.read_version(url))
+
     async def _accept(self, answer: Mapping[str, Any]) -> None:
         """Enter the cluster that has admitted the node. The node was fresh, so its own store is cleared."""
         uid = str(answer["cluster_uid"])
@@ -436,7 +456,14 @@ class ClusterAgent:
             founder_uid=str(answer["founder_uid"]),
         )
         await self._me.local.clear()
-        await self._enter(identity, [str(route) for route in answer["routes"]])
+        await self._connect(identity, [str(route) for route in answer["routes"]])
+        if "version" not in answer:
+            try:
+                await listen_for_older_nodes(self._backend.messenger, identity, self._rules, is_new=True)
+            except OlderNodeError:
+                await self._run_alone()
+                raise
+        await self._begin_session(identity)
         _logger.info("node %r is a member of cluster %r", identity.name, identity.cluster_id)
 
     async def _announce(self, session: ClusterSession) -> None:
@@ -598,6 +625,7 @@ class ClusterAgent:
                 *cluster_names(cluster_id, cluster_uid, identity),
                 "Deregister it there first, or start it with an empty folder (app.data-dir), without its data",
             )
+        await self._check_release_at(leader)  # while the node still has its own cluster
         await self._leave_for(leader)
 
     async def _leave_for(self, leader: str) -> None:
@@ -617,6 +645,13 @@ class ClusterAgent:
             raise
 
     # -- internals -----------------------------------------------------------------------------------------------------
+
+    def _give_way(self, error: OlderNodeError) -> None:
+        """Let the start fail, or stop the running node."""
+        if self._has_started and not isinstance(self._failed, OlderNodeError):
+            _logger.error("%s. This node is stopping", error)
+            self._fail_node()
+        self._failed = error
 
     def _changed(self) -> None:
         session = self._session

@@ -56,7 +56,8 @@ class NodeCalls:
 
     async def serve(self) -> list[Subscription]:
         """Answer calls until the returned subscriptions end."""
-        own = self._subject_of(self._registry.me.identity.uid)
+        identity = self._registry.me.identity
+        own = identity.subject_of(identity.uid)
         return [
             await self._messenger.serve(f"{own}.ask", self._answer(self._on_operation)),
             await self._messenger.serve(f"{own}.order", self._answer(self._on_command)),
@@ -114,20 +115,15 @@ class NodeCalls:
 
     async def call(self, uid: str, service: str, body: Mapping[str, Any], *, timeout_s: float) -> Mapping[str, Any]:
         """Call a service of a node. Its refusal is raised with the same code and text."""
+        subject = f"{self._registry.me.identity.subject_of(uid)}.{service}"
         try:
-            reply = await self._messenger.request(
-                f"{self._subject_of(uid)}.{service}", write(body).encode(), timeout_s=timeout_s
-            )
+            reply = await self._messenger.request(subject, write(body).encode(), timeout_s=timeout_s)
         except RemoteError as error:
             if error.code == "NOT_LEADER":
                 raise NotLeaderError(error.facts.get("leader")) from None
             raise RemoteOperationError(error.code, error.detail) from None
         answer: Mapping[str, Any] = json.loads(reply.data)
         return answer
-
-    def _subject_of(self, uid: str) -> str:
-        """Return the first tokens of a node's own subjects."""
-        return f"{self._registry.me.identity.subject}.node.{uid}"
 
     def _answer(self, act: Handler) -> Callable[[Call], Awaitable[bytes]]:
         async def answer(call: Call) -> bytes:

@@ -42,17 +42,18 @@ class Greeting:
     caller_url: str = ""  # the URL of the member with the caller's uid, as far as the node knows one
     expects: int = 0  # its ``cluster.bootstrap-expect``; 0 if it founds no cluster with others
     encrypted: bool = False  # whether it encrypts what it sends to other nodes
+    version: str = ""  # its version of app-framework; empty before 0.7
 
     @classmethod
     def read(cls, url: str, answer: Body) -> Greeting:
-        """Return the greeting from an answer. Fields that an older node does not send are empty."""
+        """Return the greeting from an answer. Missing fields are empty."""
         texts = {key: str(answer.get(key) or "") for key in _TEXTS}
         expects = answer.get("expects")
         encrypted = answer.get("encrypted") is True
         return cls(url, **texts, expects=expects if isinstance(expects, int) else 0, encrypted=encrypted)
 
 
-_TEXTS = ("node", "uid", "process", "cluster_id", "cluster_uid", "caller_url")
+_TEXTS = ("node", "uid", "process", "cluster_id", "cluster_uid", "caller_url", "version")
 
 
 class Discovery:
@@ -79,8 +80,8 @@ class Discovery:
         answers = await asyncio.gather(*(self._greeting(url) for url in dict.fromkeys(urls)))
         return tuple(each for each in answers if each is not None)
 
-    async def check_folder(self, seeds: Collection[str]) -> set[str]:
-        """Check that this node may continue in the cluster of its folder, and return the members that run.
+    async def check_folder(self, seeds: Collection[str]) -> list[Greeting]:
+        """Check that this node may continue in the cluster of its folder, and return the greetings of its members.
 
         Another process with the same identity is looked for at the last URL of this node, and at the URL that others
         know.
@@ -110,7 +111,7 @@ class Discovery:
         for each in (*greetings, *(await self.greet(sorted(elsewhere)))):
             if each.uid == identity.uid and each.process != self._me.nonce:
                 raise CopiedFolderError(identity.name, each.url)
-        return {each.node for each in greetings if each.cluster_uid == identity.cluster_uid}
+        return [each for each in greetings if each.cluster_uid == identity.cluster_uid]
 
     async def _greeting(self, url: str) -> Greeting | None:
         identity = self._me.identity

@@ -25,16 +25,12 @@ TROUBLE = "Trouble"
 HEARS = "Hears"
 """The header with the nodes whose heartbeats the sender receives."""
 CLOCKS = "Clocks"
-"""The header with the wall clock and the monotonic clock of the sender, in milliseconds. Nodes of 0.4 send none."""
+"""The header with the wall clock and the monotonic clock of the sender, in milliseconds."""
 
 
 @dataclass(frozen=True, slots=True)
 class Heartbeat:
-    """Message in which a node reports its state twice a second.
-
-    The first release refuses heartbeats with unknown fields, and would take their sender for dead. So what is new since
-    then is sent in headers.
-    """
+    """Message in which a node reports its state twice a second. Its last two fields are sent as headers."""
 
     id: str  # the name of the node
     uid: str  # the id of its folder
@@ -51,7 +47,7 @@ class Heartbeat:
     tolerates: int = 0  # the number of voters that may fail, from the leader; 0 from other nodes
     stopping: bool = False  # whether it is about to stop
     trouble: str = ""  # why it cannot store decisions, with its disk
-    hears: tuple[str, ...] | None = None  # the nodes whose heartbeats it receives; None if it does not tell
+    hears: tuple[str, ...] = ()  # the nodes whose heartbeats it receives
 
     def as_bytes(self) -> bytes:
         """Return the heartbeat as it is sent, without what `headers` has."""
@@ -60,14 +56,14 @@ class Heartbeat:
     def headers(self) -> dict[str, str]:
         """Return the headers of the message."""
         headers = {TROUBLE: json.dumps(self.trouble)} if self.trouble else {}
-        return headers if self.hears is None else headers | {HEARS: json.dumps(self.hears)}
+        return headers | {HEARS: json.dumps(self.hears)}
 
     @classmethod
     def from_bytes(cls, data: bytes, headers: Mapping[str, str] = NO_HEADERS) -> Heartbeat | None:
         """Return the heartbeat in a message; None if it is something else. Fields of newer versions are ignored."""
         if len(data) > HEARTBEAT_BYTES_MAX:
             return None
-        return _decode(data, headers.get(TROUBLE, '""'), headers.get(HEARS))
+        return _decode(data, headers.get(TROUBLE, '""'), headers.get(HEARS, "[]"))
 
 
 _FIELDS = tuple(field.name for field in fields(Heartbeat))
@@ -82,10 +78,10 @@ def _encode(heartbeat: Heartbeat) -> bytes:
 
 
 @lru_cache(_KEPT)
-def _decode(data: bytes, trouble: str, hears: str | None) -> Heartbeat | None:
+def _decode(data: bytes, trouble: str, hears: str) -> Heartbeat | None:
     try:
         known = {name: value for name, value in json.loads(data).items() if name in _FIELDS}
-        heard = None if hears is None else tuple(map(str, json.loads(hears)))
+        heard = tuple(map(str, json.loads(hears)))
         return Heartbeat(**{**known, "trouble": json.loads(trouble), "hears": heard})
     except (ValueError, TypeError, AttributeError):
         return None

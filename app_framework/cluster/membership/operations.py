@@ -74,7 +74,7 @@ class ClusterOperations:
         raise UserError(f"unknown cluster operation {what!r}")
 
     async def execute_for_leader(self, what: str, args: dict[str, Any]) -> Mapping[str, Any]:
-        """Stop this node, or run, restart or drop one of its voting servers, as the leader has decided."""
+        """Stop this node, or run or drop one of its voting servers, as the leader has decided."""
         if what != "stop" and self._session.status.divergence:
             raise UserError(self._session.status.divergence)
         match what:
@@ -83,10 +83,6 @@ class ClusterOperations:
                 return {}
             case "run":
                 return await self._run_server(str(args["server"]), str(args["kind"]), tuple(args["routes"]))
-            case "restart":
-                # Leaders of earlier versions request it. This node does it by itself, too.
-                await self._session.backend.mend_servers([str(args["server"])])
-                return {}
             case "drop":
                 return await self._drop_server(str(args["server"]))
         raise UserError(f"unknown command of the leader {what!r}")
@@ -104,6 +100,8 @@ class ClusterOperations:
         reason = "it requests to join" if known is None else "it reports its address"
         command = Command(secrets.token_hex(8), "cluster_register", {"node": node, **member}, reason)
         result = await session.log.execute(command)
+        if known is None:
+            session.older_nodes.note_admission(node)
         identity = session.me.identity
         return {
             "cluster_id": identity.cluster_id,

@@ -9,6 +9,7 @@ from urllib.parse import urlsplit
 
 from app_framework.cluster.errors import EncryptionDiffersError, NotLeaderError, UnknownOperationError
 from app_framework.cluster.membership.peers import check_signature, signed
+from app_framework.cluster.membership.releases import own_version
 from app_framework.cluster.state.view import NodeType
 from app_framework.errors import UserError
 from app_framework.messaging.subject import NODE_NAME
@@ -55,7 +56,8 @@ class PeerService:
             raise NotLeaderError(None)
         args = {key: body.get(key) for key in JOIN_ARGS}
         check_joining(args)
-        return signed(await session.calls.ask_leader("join", args), self._secret, f"join/{nonce}")
+        admission = await session.calls.ask_leader("join", args)
+        return signed({**admission, "version": own_version()}, self._secret, f"join/{nonce}")
 
     def _answer_greeting(self, body: Mapping[str, Any]) -> Mapping[str, Any]:
         """Answer a greeting with the identity of this node, its cluster, and the known URL of the caller."""
@@ -72,6 +74,7 @@ class PeerService:
             "caller_url": caller.url if caller is not None and caller.uid == body.get("uid") else "",
             "expects": self._agent.expects,
             "encrypted": self._agent.is_encrypted,
+            "version": own_version(),
         }
         return signed(greeting, self._secret, f"hello/{nonce}")
 

@@ -23,7 +23,7 @@ from app_framework.cluster.errors import (
     UntrustedNodeError,
     WrongSecretError,
 )
-from app_framework.errors import ServiceUnavailableError, UserError
+from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError
 from app_framework.security.node_certificate import NodeCertificate
 from app_framework.security.secret import ClusterSecret
 from app_framework.security.tls import TlsFiles
@@ -31,6 +31,7 @@ from app_framework.security.tls import TlsFiles
 Body = Mapping[str, Any]
 
 ANSWER_BYTES_MAX = 4 * 1024 * 1024
+VIEW_TIMEOUT_S = 2.0
 
 _NODE_HOST = "localhost"
 """The ``Host`` of calls between nodes, whatever name the URL has.
@@ -54,6 +55,9 @@ class PeerClient(Protocol):
             ServiceUnavailableError: the node cannot answer now.
         """
 
+    async def read_version(self, url: str) -> str:
+        """Return the version that a node shows to anybody at `GET /api/cluster`; empty if it shows none."""
+
     async def close(self) -> None:
         """Close connections."""
 
@@ -72,15 +76,27 @@ class HttpPeers:
 
     async def call(self, url: str, operation: str, body: Body, *, timeout_s: float) -> Body:
         """Send a call; see `PeerClient`."""
+        return await self._request(url, f"/api/cluster/peer/{operation}", body, timeout_s)
+
+    async def read_version(self, url: str) -> str:
+        """Return the version of a node; see `PeerClient`."""
+        try:
+            view = await self._request(url, "/api/cluster", None, VIEW_TIMEOUT_S)
+            return next((str(each["version"]) for each in view["nodes"] if each["_id"] == view["nodeId"]), "")
+        except (FrameworkError, UserError, KeyError, TypeError):  # it needs a login, or names no version
+            return ""
+
+    async def _request(self, url: str, path: str, body: Body | None, timeout_s: float) -> Body:
+        """Send a POST with a body, or a GET without one, and return the answer."""
         import httpx
 
         try:
             async with asyncio.timeout(timeout_s):
-                status, content = await self._posted(url, operation, body, timeout_s, {"host": _NODE_HOST})
+                status, content = await self._send(url, path, body, timeout_s, {"host": _NODE_HOST})
                 if content is None:  # perhaps a proxy, which finds the node by its name
-                    status, content = await self._posted(url, operation, body, timeout_s, {})
+                    status, content = await self._send(url, path, body, timeout_s, {})
         except (httpx.HTTPError, httpx.InvalidURL, ValueError, OSError) as error:
-            if refused := self._refusal_of_tls(url, str(error), str(body.get("node", url))):
+            if refused := self._refusal_of_tls(url, str(error), str((body or {}).get("node", url))):
                 raise refused from error
             raise UnreachableNodeError(url, *_failure_of(error)) from error
         if content is None:
@@ -89,21 +105,22 @@ class HttpPeers:
             return content
         raise refusal(url, status, content)
 
-    async def _posted(
-        self, url: str, operation: str, body: Body, timeout_s: float, headers: Mapping[str, str]
+    async def _send(
+        self, url: str, path: str, body: Body | None, timeout_s: float, headers: Mapping[str, str]
     ) -> tuple[int, Body | None]:
         """Send a call, and read the answer up to its largest size. Its content is None if no node sent it."""
         import httpx
 
-        target, tls = f"{url.rstrip('/')}/api/cluster/peer/{operation}", self._tls
+        target, tls = url.rstrip("/") + path, self._tls
         if self._certificate is not None and target.startswith("http:"):
             target, tls = self._certificate.client_of(target)
         # Loading the certificates takes 16 ms. Plain HTTP needs none, and redirects are not followed.
         verify = tls.client_context() if target.startswith("https:") else False
+        method, sent = ("GET", None) if body is None else ("POST", dict(body))
         received = bytearray()
         async with (
             httpx.AsyncClient(timeout=timeout_s, trust_env=False, verify=verify) as client,
-            client.stream("POST", target, json=dict(body), headers=headers) as answer,
+            client.stream(method, target, json=sent, headers=headers) as answer,
         ):
             async for part in answer.aiter_bytes():
                 received += part

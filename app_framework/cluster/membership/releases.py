@@ -1,36 +1,30 @@
-"""Releases of the members: their versions, and the features that they lack.
-
-Every node sends its own release as a header of its heartbeats, because the first release refuses heartbeats with
-unknown fields. Nodes of version 0.1 send no such header. Their answer to a greeting tells its two releases apart.
-"""
+"""Releases of the members: their versions, and the features that they lack. A header of each heartbeat has both."""
 
 from __future__ import annotations
 
 import json
-from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
+import re
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from functools import lru_cache
 
-from app_framework._internal.features import OF_STARTERS, Feature
-from app_framework.cluster.membership.discovery import Greeting
-from app_framework.cluster.membership.heartbeat import Heartbeat
+from app_framework._internal.features import OF_PREVIOUS_RELEASE, OF_STARTERS, Feature
 
+OLDEST_PEER = "0.6"
+"""The previous release. A node shares its cluster with no older one; see `older_nodes`."""
 HEADER = "Release"
-BEFORE = "before 0.2"
-"""The version of nodes that do not send one."""
+WITHOUT_HEADER = "0.1"
+"""The version of a node whose heartbeats do not name one."""
 OTHERS_MAX = 20
-"""The number of other nodes in a header, those with the fewest features first. One is enough to keep an old meaning."""
-BEFORE_FEATURES = frozenset({Feature.DOCUMENTS, Feature.LOOK_BACK})
-"""The features of the second release of version 0.1. The first one has none."""
+"""The number of other nodes in a header, those with the fewest features first."""
 
 
 @dataclass(frozen=True, slots=True)
 class Release:
     """The release of another node."""
 
-    version: str = BEFORE
-    features: frozenset[str] = BEFORE_FEATURES
-    process: str = ""  # the id of the process that has it; empty until that is known
+    version: str
+    features: frozenset[str]
 
 
 class MemberReleases:
@@ -38,26 +32,16 @@ class MemberReleases:
 
     Args:
         starters: the features that this node has because of its starters.
-        greet: sends greetings to the nodes at some URLs, and returns their answers.
         changed: called when a release has changed.
 
     Attributes:
         own: the version of this node.
     """
 
-    def __init__(
-        self,
-        starters: Collection[Feature],
-        greet: Callable[[Collection[str]], Awaitable[Iterable[Greeting]]],
-        changed: Callable[[], None],
-    ) -> None:
-        from app_framework import __version__
-
-        self.own = __version__
-        self._features = sorted((frozenset(Feature) - OF_STARTERS) | set(starters))
-        self._greet = greet
+    def __init__(self, starters: Collection[Feature], changed: Callable[[], None]) -> None:
+        self.own = own_version()
+        self._features = sorted({*(frozenset(Feature) - OF_STARTERS), *starters, *OF_PREVIOUS_RELEASE})
         self._changed = changed
-        self._greeting: set[str] = set()
         self._known: Mapping[str, Release] = {}
         self._headers: dict[str, str] = {}
         self._lacking: Mapping[Feature, tuple[str, ...]] = {}
@@ -70,38 +54,18 @@ class MemberReleases:
             self._headers = {HEADER: json.dumps({"version": self.own, "features": self._features, "others": known})}
         return {**self._headers}
 
-    def record(self, heartbeat: Heartbeat, headers: Mapping[str, str], is_other: Callable[[str], bool]) -> bool:
-        """Record the release of a member from its heartbeat, and return whether it has to be greeted for that.
+    def record(self, node: str, headers: Mapping[str, str], is_other: Callable[[str], bool]) -> None:
+        """Record the release of a member, and those that it knows of members that this node has not heard.
 
         Args:
-            heartbeat: the heartbeat.
-            headers: its headers.
+            node: the member.
+            headers: the headers of its heartbeat.
             is_other: returns whether a name is that of another member.
         """
-        node = heartbeat.id
-        if HEADER not in headers:
-            known = self._known.get(node, Release())
-            if known.process == heartbeat.nonce:
-                return False
-            # Until it answers the greeting, it has what it had before. It may have restarted with the same release.
-            self._learn({node: Release(features=known.features & BEFORE_FEATURES)})
-            return bool(heartbeat.url) and node not in self._greeting
-        own, others = _read_header(headers[HEADER], heartbeat.nonce)
+        own, others = _read_header(headers.get(HEADER))
         told = {other: release for other, release in others.items() if other not in self._known and is_other(other)}
         if told or self._known.get(node) != own:
             self._learn({**told, node: own})
-        return False
-
-    async def greet(self, heartbeat: Heartbeat) -> None:
-        """Find out which release of version 0.1 a member has."""
-        self._greeting.add(heartbeat.id)
-        try:
-            for greeting in await self._greet([heartbeat.url]):
-                if greeting.process in ("", heartbeat.nonce):  # otherwise, the node has just restarted
-                    features = BEFORE_FEATURES if greeting.process else frozenset[str]()
-                    self._learn({heartbeat.id: Release(BEFORE, features, heartbeat.nonce)})
-        finally:
-            self._greeting.discard(heartbeat.id)
 
     def forget(self, node: str) -> None:
         """Forget a node that is no longer a member."""
@@ -127,9 +91,34 @@ class MemberReleases:
             self._changed()
 
 
+def own_version() -> str:
+    """Return the version of this node."""
+    from app_framework import __version__
+
+    return __version__
+
+
+def read_version(headers: Mapping[str, str]) -> str:
+    """Return the version of the node that has sent a heartbeat."""
+    return _read_header(headers.get(HEADER))[0].version
+
+
 @lru_cache(64)
-def _read_header(header: str, process: str) -> tuple[Release, Mapping[str, Release]]:
+def is_too_old(version: str) -> bool:
+    """Return whether a version is older than the previous release.
+
+    >>> [is_too_old(version) for version in ("0.5.12", "0.6.0rc1", "0.10.0", "1.0")]
+    [True, False, False, False]
+    """
+    theirs, oldest = ([*map(int, re.findall(r"[0-9]{1,9}", each)[:2])] for each in (version, OLDEST_PEER))
+    return theirs < oldest
+
+
+@lru_cache(64)
+def _read_header(header: str | None) -> tuple[Release, Mapping[str, Release]]:
     """Return the release of a heartbeat's sender, and those of other nodes. The header hardly ever changes."""
+    if header is None:
+        return Release(WITHOUT_HEADER, frozenset()), {}
     sent = json.loads(header)
     others = {node: Release(version, frozenset(features)) for node, (version, *features) in sent["others"].items()}
-    return Release(sent["version"], frozenset(sent["features"]), process), others
+    return Release(sent["version"], frozenset(sent["features"])), others

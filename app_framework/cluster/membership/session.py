@@ -29,8 +29,9 @@ from app_framework.cluster.membership.heartbeat import Heartbeat, HeartbeatMonit
 from app_framework.cluster.membership.leader_election import LeaderElection
 from app_framework.cluster.membership.lost_decisions import StoreComparison, mark_folders_ahead, note_start
 from app_framework.cluster.membership.node_info import NodeInfo
+from app_framework.cluster.membership.older_nodes import OlderNodeWatch
 from app_framework.cluster.membership.registry_store import RegistryStore
-from app_framework.cluster.membership.releases import MemberReleases
+from app_framework.cluster.membership.releases import MemberReleases, is_too_old, read_version
 from app_framework.cluster.membership.status import ClusterStatus
 from app_framework.cluster.membership.voter_comparison import record_start, repeat, wait_for_fork
 from app_framework.cluster.state.election_state import LeaderReported, NodeStopped, RegistryRead, Tick
@@ -65,6 +66,7 @@ class ClusterSession:
         clock: the source of times.
         rules: the times and limits.
         releases: the releases of the other members.
+        older_nodes: refuses members whose release is too old.
         changed: called when the view may have changed.
         execute_operation: executes operations if this node leads: ``register``, ``deregister``, ``stop``, ``join``.
         execute_command: executes commands of the leader on this node.
@@ -78,6 +80,7 @@ class ClusterSession:
         rules: ClusterRules,
         *,
         releases: MemberReleases,
+        older_nodes: OlderNodeWatch,
         changed: Callable[[], None],
         execute_operation: Handler,
         execute_command: Handler,
@@ -88,6 +91,7 @@ class ClusterSession:
         self.rules = rules
         self.heartbeats = HeartbeatMonitor(backend.messenger, clock, rules)
         self.releases = releases
+        self.older_nodes = older_nodes
         self.changed = changed
         self.leader_event = asyncio.Event()
         """Set when the leader may have something to do."""
@@ -403,6 +407,11 @@ class ClusterSession:
         member = self.registry.member(heartbeat.id) if self.registry else None
         if member is not None and member.uid != heartbeat.uid:
             return  # a refused or removed node
+        if member is not None:
+            self.releases.record(member.id, message.headers, self._is_other)
+        if is_too_old(version := read_version(message.headers)):
+            self.run(self.older_nodes.refuse(self, heartbeat, version), "refusal")
+            return
         is_new = heartbeat.id not in self.heartbeats.last or heartbeat.stopping
         if member is not None and (trouble := heartbeat.trouble) != self._logged_troubles.get(member.id, ""):
             self._logged_troubles[member.id] = trouble
@@ -412,8 +421,6 @@ class ClusterSession:
         self.heartbeats.record(heartbeat)
         if heartbeat.uid == identity.founder_uid:
             self._comparison.note_process(heartbeat.nonce)
-        if member is not None and self.releases.record(heartbeat, message.headers, self._is_other):
-            self.run(self.releases.greet(heartbeat), "greeting")
         if heartbeat.stopping:
             self.election.dispatch(NodeStopped(heartbeat.id))
         elif heartbeat.state == "LEADER":

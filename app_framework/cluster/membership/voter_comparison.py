@@ -30,7 +30,7 @@ T = TypeVar("T")
 _logger = logging.getLogger("app_framework.cluster.voter_comparison")
 
 NEWEST_COMPARED = 4
-"""The number of newest entries that are compared, too. Nodes of earlier versions do not record their starts."""
+"""The number of newest entries that are compared, too. Stored copies may be older than any recorded start."""
 COMPARE_EVERY_S = 3.0
 RETRY_S = 0.1
 UNREACHABLE = (FrameworkError, UserError, OSError)

@@ -65,16 +65,16 @@ class LinkWatch:
         """The last time at which each link failed, and for how long it is unreliable after that."""
 
     def update(
-        self, members: Collection[str], reports: Mapping[str, Collection[str] | None], now_s: float
+        self, members: Collection[str], reports: Mapping[str, Collection[str]], now_s: float
     ) -> tuple[tuple[Link, ...], tuple[Link, ...]]:
         """Return the broken and the unreliable links.
 
         Args:
             members: the nodes of the cluster.
-            reports: for this node and those that it hears, the nodes that they hear; None for earlier releases.
+            reports: for this node and those that it hears, the nodes that they hear.
             now_s: the present time.
         """
-        told = {node: heard for node, heard in reports.items() if heard is not None and node in members}
+        told = {node: heard for node, heard in reports.items() if node in members}
         running = {*reports}.union(*told.values()).intersection(members)
         missing = [(sender, node) for node, heard in told.items() for sender in running.difference(heard, [node])]
         self._missing_since_s = {link: self._missing_since_s.get(link, now_s) for link in missing}

@@ -54,7 +54,7 @@ class NodeDocument:
     version: str | None = None
 
     def as_json(self) -> dict[str, object]:
-        """Return the document as it is sent. An unknown version is left out, because nodes of version 0.1 refuse it."""
+        """Return the document as it is sent. An unknown version is left out."""
         version = {"version": self.version} if self.version else {}
         return {
             "_id": self.id,

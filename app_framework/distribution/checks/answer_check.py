@@ -124,7 +124,7 @@ class AnswerCheck:
         routing = set()
         for cube in cubes:
             unread, read = set[str](), set[str]()
-            for path, table in (cube.joined or {}).items():
+            for path, table in cube.joined.items():
                 readers = [name for name in table.readers if name in names or name.rpartition(".")[0] in names]
                 (read if readers else unread).add(table.table)
                 if readers:
@@ -151,7 +151,7 @@ class AnswerCheck:
         """Return the copies of a table, also on nodes that filters leave out, because a correction may be there."""
         usable, versions, found = self.reader.registry.usable.union(self._refused), self.reader.versions, []
         for cube in cubes:
-            id_, state, table = str(cube.id), self.reader.find_state(cube), (cube.joined or {}).get(path)
+            id_, state, table = str(cube.id), self.reader.find_state(cube), cube.joined.get(path)
             if table and (id_ in self.asked or (id_ in usable and (not versions or cube.id.node in versions))):
                 is_newest, reader = state == (MASTER, cube.version), partial(self.reader.read, cube)
                 found.append(TableCopy(cube.id.node, cube.incarnation, table, state, is_newest, id_ in read, reader))

@@ -42,7 +42,7 @@ class DigestReader:
             age: changes with the rows of a digest that is the same for all users; None for a digest of facts.
 
         Raises:
-            DataCubeFailedError: the data cube does not answer, or runs a release without digests.
+            DataCubeFailedError: the data cube does not answer.
         """
         registry, state = self.registry, self.find_state(cube)
         # Requests may list many members, which the cache should not keep alive.
@@ -50,7 +50,7 @@ class DigestReader:
         key = cube.incarnation, blake2b(wanted, digest_size=16).digest()
         if (known := registry.digests.get(key)) is not None:
             return known
-        if cube.joined is None or registry.beacon.is_silent(str(cube.id)):
+        if registry.beacon.is_silent(str(cube.id)):
             raise DataCubeFailedError(cube.id.node, "it cannot tell which rows it has")
         answer = await registry.client.query(cube, PartialQuery((request,), *state), self.deadline_s)
         return registry.digests.keep(key, answer.tables[0])

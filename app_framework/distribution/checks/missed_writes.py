@@ -54,8 +54,6 @@ class MissedWriteCheck:
 
     async def _may_have_moved_keys(self, other: Contribution) -> bool:
         """Return whether another data cube has one of the keys with another member, or they are too many."""
-        if self.cube.followed is None or other.followed is None:  # release 0.4
-            return False
         counts = [each["n"][0].as_py() for each in await self._read_keys(other)]
         buckets = ceil(2 * max(counts) / self.registry.context.limits.rows_max) if all(counts) else 0
         if buckets > BUCKETS_MAX:

@@ -47,7 +47,7 @@ def list_shared(view: View) -> Iterator[tuple[tuple[str, str], str, Members]]:
     for application in view.topology.applications.values() if view.topology.gate.data_overlap else ():
         for level in application.levels:
             for a, b in combinations(application.cubes, 2):
-                is_compared = a.facts and b.facts and not all(each.facts in (each.followed or ()) for each in (a, b))
+                is_compared = not all(each.facts in each.followed for each in (a, b))
                 if is_compared and (members := a.answered(level, [level]) & b.answered(level, [level])):
                     yield (str(a.id), str(b.id)), level, members
 
@@ -82,9 +82,8 @@ class _ReplicaPair:
     async def _find_differing(self, view: View) -> dict[object, int]:
         """Return the members that differ now, unless one replica has reached a state that the other one had."""
         a, b = (view.published[id_].contribution for id_ in self.ids)
-        # During a change of the model, one has more columns. Release 0.4 cannot leave them out.
-        can_choose = a.followed is not None and b.followed is not None
-        columns = sorted({*(a.outline.columns or ())} & {*(b.outline.columns or ())}) if can_choose else []
+        # During a change of the model, one has more columns.
+        columns = sorted({*(a.outline.columns or ())} & {*(b.outline.columns or ())})
         kind = DataType.parse(view.topology.outlines[a.application].levels[self.level].type)
         self._seen.append(await all_of(self._read(each, kind, columns) for each in (a, b)))
         found = {}

@@ -80,8 +80,7 @@ class UncountedRows:
         """Return the masked members of a data cube whose rows are not known to be those of their new owner."""
         application, found = self.view.topology.applications[cube.application], set[object]()
         for heir in application.cubes:
-            moved = members & cube.held(level) & heir.answered(level, application.levels)
-            if moved and cube.joined is not None and heir.joined is not None:
+            if moved := members & cube.held(level) & heir.answered(level, application.levels):
                 try:
                     old, new = [await self._read_digests(each, level, moved) for each in (cube, heir)]
                     found |= {each for each in moved if old.get(each) != new.get(each)}

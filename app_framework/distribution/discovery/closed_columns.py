@@ -8,7 +8,6 @@ from copy import copy
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
-from app_framework.distribution.errors import DataNodeUnavailableError
 from app_framework.olap.access.restricted_model import ReadableRows
 from app_framework.olap.builder.query_measures import DefinedMeasures
 
@@ -60,10 +59,10 @@ class ClosedColumnsRegistry:
         return self._seen[1]
 
     def _list_closed(self, cube: Contribution) -> Collection[str]:
-        """Return the closed columns of a base table. What an earlier release does not tell counts as closed."""
+        """Return the closed columns of a base table."""
         if any(role == "facts" and table not in self._closed for table, role in cube.tables.items()):
             return ()
-        return (cube.outline.columns or ()) if cube.unused_columns is None else cube.unused_columns
+        return cube.unused_columns
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,8 +79,4 @@ class _Client:
 
     async def rows(self, contribution: Contribution, query: RowsQuery) -> ArrowRows:
         """Return rows of a data cube without the closed columns."""
-        tables = contribution.tables
-        if contribution.unused_columns is None and (not tables or any(each in self._closed for each in tables)):
-            reason = "it runs an earlier release, which cannot leave out the columns that you may not read"
-            raise DataNodeUnavailableError([{"node": contribution.id.node, "members": {}}], reason)
         return await self._client.rows(contribution, replace(query, closed=self._closed))

@@ -70,11 +70,10 @@ def list_unchecked_tables(view: View) -> list[str]:
     """Return the joined tables that may differ between nodes without a mark."""
     found = set()
     for application in view.topology.applications.values():
-        known = [each.joined for each in application.cubes if each.joined is not None]
+        known = [each.joined for each in application.cubes]
         for path in {path for each in known for path in each}:
             copies = [each[path] for each in known if path in each]
-            is_large = len(copies) > 1 and any(each.is_large for each in copies) and not started_equal(copies)
-            if is_large or len(known) < len(application.cubes):
+            if len(copies) > 1 and any(each.is_large for each in copies) and not started_equal(copies):
                 found.add(copies[0].table)
     return sorted(found)
 

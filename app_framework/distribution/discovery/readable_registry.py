@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 from app_framework.database.errors import ModelError
 from app_framework.distribution.discovery.view import check_discovered
-from app_framework.distribution.errors import DataNodeUnavailableError, RulesUnfitError
+from app_framework.distribution.errors import RulesUnfitError
 from app_framework.errors import ServiceUnavailableError
 from app_framework.olap.access.restricted_model import readable_model
 from app_framework.olap.builder.query_measures import DefinedMeasures
@@ -149,12 +149,8 @@ class _ReadableClient:
         """Return the filter of the readable rows as it is sent.
 
         Raises:
-            ServiceUnavailableError: the data cube lacks a level of the filter, so its readable rows are not known. Or
-                it is of an earlier release, which cannot hide names.
+            ServiceUnavailableError: the data cube lacks a level of the filter, so its readable rows are not known.
         """
-        if self._registry.hide and contribution.outline.columns is None:
-            reason = "it runs an earlier release, which cannot hide the levels and measures that the rules name"
-            raise DataNodeUnavailableError([{"node": contribution.id.node, "members": {}}], reason)
         condition = self._registry.rule
         if condition is None:
             return ()

@@ -224,7 +224,7 @@ def masked_by(entries: Iterable[Entry], application: str) -> list[str]:
 
 
 def _stored(record: CubeRecord | QueryCubeRecord) -> dict[str, object]:
-    """Return the fields of a record. Without cube rules and lookups, it is that of an earlier release."""
+    """Return the fields of a record, without the optional ones that are empty."""
     return {
         name: value
         for name, value in fields_of(record).items()

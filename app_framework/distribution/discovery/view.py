@@ -129,7 +129,7 @@ class View:
         parts += [sorted(self.unread.items()), [sorted(map(len, each.masks.values())) for each in watched]]
         parts += [self.differences, sorted((id_, each.reason) for id_, each in self.lacking.items())]
         for each in cubes:
-            tables = [(table.at_start, table.changed) for table in (each.joined or {}).values()]
+            tables = [(table.at_start, table.changed) for table in each.joined.values()]
             parts.append((each.incarnation, each.behind, each._left_out, tables, tables and each.branches))
         return blake2b(repr(parts).encode(), digest_size=8).hexdigest()
 

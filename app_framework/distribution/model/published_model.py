@@ -9,7 +9,7 @@ A query cube has no rows. It builds only measures that it can merge, or compute 
 from __future__ import annotations
 
 import json
-from collections.abc import Collection, Container, Iterable, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 from dataclasses import asdict, dataclass, field, replace
 from functools import cached_property
 from hashlib import blake2b
@@ -149,18 +149,6 @@ class PublishedMeasure:
         options = "".join(f", {name} {_option(value)}" for name, value in self.options.items())
         return f"{self.kind}({self.argument}{options})"
 
-    def needs(self, trees: Collection[str]) -> bool:
-        """Return whether the measure has signs, or filters one of some trees, given by full names."""
-        listed = self.options.get("any")
-        filters = [
-            self.options.get("where"),
-            self.options.get("members"),
-            *(listed if isinstance(listed, list) else ()),
-        ]
-        return SIGNS in self.options or any(
-            name in trees for each in filters if isinstance(each, dict) for name in each
-        )
-
     def over(self, levels: Container[str]) -> PublishedMeasure:
         """Return the measure for a model with some levels, given by full names. It ignores no filters on others."""
         options = dict(self.options)
@@ -195,18 +183,18 @@ class PublishedModel:
     )
     # the names of the concealed measures
     concealed_measures: Annotated[frozenset[str], Field(alias="concealed-measures")] = frozenset()
-    # the columns of the base table that queries may aggregate, with their types; None from a node of an earlier release
+    # the columns of the base table that queries may aggregate, with their types; None if they are not known
     columns: Mapping[Text, TypeName] | None = None
     # the levels and measures that show the members or values of others, each with the names of these: see `alike`
     alike: Mapping[str, tuple[str, ...]] = field(default_factory=dict, compare=False)
     # the levels of calendars that read joined tables, each with the full name of the level of its dates
     calendars: Mapping[str, str] = field(default_factory=dict, compare=False)
-    # Only while it is read: the measures that need trees, each with its position. Release 0.2 would refuse the whole
-    # data cube because of them, so they are sent apart and listed as concealed.
+    # Only while it is read: the measures that need trees, each with its position. The previous release sends them
+    # apart, and lists them as concealed.
     of_trees: Annotated[tuple[tuple[int, PublishedMeasure], ...], Field(alias="tree-measures")] = field(
         default=(), compare=False
     )
-    # the levels whose members are read from a calendar table; None without `calendars`, or from an earlier release
+    # the levels whose members are read from a calendar table; None without `calendars`
     listed: tuple[str, ...] | None = field(default=None, compare=False)
 
     # Lookups, Python measures and those built on them, each with a digest of its definition. They are listed as
@@ -214,7 +202,7 @@ class PublishedModel:
     merged_measures: Annotated[Mapping[str, str], Field(alias="merged-measures")] = field(default_factory=dict)
     # what the rows of calendar tables have shown about levels
     periods: Mapping[str, PeriodTraits] = field(default_factory=dict, compare=False)
-    # like `of_trees`, the measures with `keep`, which release 0.3 would refuse
+    # like `of_trees`, the measures with `keep`
     with_keep: Annotated[tuple[tuple[int, PublishedMeasure], ...], Field(alias="keep-measures")] = field(
         default=(), compare=False
     )
@@ -251,10 +239,7 @@ class PublishedModel:
 
     def is_listed(self, level: str) -> bool:
         """Return whether the members of a level, given by its full name, are read from a calendar table."""
-        if self.listed is not None:
-            return level in self.listed
-        # Earlier releases name only the listed levels and the dates in `calendars`.
-        return level in self.calendars and DataType.parse(self.levels[level].type).family != "date"
+        return level in (self.listed or ())
 
     def find_levels(self, name: str) -> tuple[str, ...]:
         """Return the full names of the levels that a name may refer to: one, none or several."""
@@ -300,23 +285,18 @@ class PublishedModel:
 
     def to_json(self) -> dict[str, object]:
         """Return the published model as a JSON document."""
-        trees = {each.name: (i, asdict(each)) for i, each in enumerate(self.measures) if each.needs(self.trees)}
-        keeping = {each.name: (i, asdict(each)) for i, each in enumerate(self.measures) if "keep" in each.options}
-        apart = trees | keeping
         hierarchies = map(asdict, self.hierarchies)
         return {
             "dimensions": [asdict(each) for each in self.dimensions],
             "hierarchies": [{key: one for key, one in each.items() if key != "tree" or one} for each in hierarchies],
-            "measures": [asdict(each) for each in self.measures if each.name not in apart],
+            "measures": [asdict(each) for each in self.measures],
             "concealed-hierarchies": {name: list(levels) for name, levels in self.concealed_hierarchies.items()},
-            "concealed-measures": sorted({*self.concealed_measures, *apart}),
+            "concealed-measures": sorted(self.concealed_measures),
             "columns": None if self.columns is None else dict(self.columns),
             **({"alike": {name: list(others) for name, others in self.alike.items()}} if self.alike else {}),
             **({"calendars": dict(self.calendars)} if self.calendars else {}),
             **({"listed": list(self.listed)} if self.calendars and self.listed is not None else {}),
             **({"merged-measures": dict(self.merged_measures)} if self.merged_measures else {}),
-            **({"tree-measures": [*trees.values()]} if trees else {}),
-            **({"keep-measures": [*keeping.values()]} if keeping else {}),
             **({"periods": {name: asdict(each) for name, each in self.periods.items()}} if self.periods else {}),
         }
 

@@ -63,7 +63,7 @@ class Edition:
     layout: Layout
     digest: str  # see `TableParts.digest`
     # If these are not empty, they show whether another digest only means added or removed columns: a digest of all
-    # that selects and divides the rows, and one of each column. Release 0.5 sends neither these nor `traits`.
+    # that selects and divides the rows, and one of each column.
     rows: str = ""
     columns: Mapping[str, str] = field(default_factory=dict, hash=False)
     traits: Mapping[str, str] = field(default_factory=dict, hash=False)  # digests of references and the like, by name
@@ -106,21 +106,21 @@ class Contribution:
     # the document databases and keyed tables that its rows come from, such as ``databases/Shop``. Their access rules
     # also apply to query cubes.
     sources: tuple[str, ...] = ()
-    joined: Mapping[str, JoinedTable] | None = None  # by path; None from release 0.3, which sends no digests
+    joined: Mapping[str, JoinedTable] = field(default_factory=dict)  # by path
     tables: Mapping[str, TableRole] = field(default_factory=dict)  # the tables that query cubes may write to
     behind: Mapping[str, str] = field(default_factory=dict)  # see `Database.behind`
-    # the columns of the base table that the published model does not use; None from releases before 0.5
-    unused_columns: tuple[str, ...] | None = None
-    # a version in which its tables had the same rows as in `version`; 0 from releases before 0.5
+    # the columns of the base table that the published model does not use
+    unused_columns: tuple[str, ...] = ()
+    # a version in which its tables had the same rows as in `version`; 0 if none is known
     unchanged_since: int = field(default=0, compare=False)
     edition: Edition | None = None  # of a placed table. Its rows are not divided by members, so none are published.
-    followed: tuple[str, ...] | None = None  # the tables that follow a source; None from releases before 0.5
+    followed: tuple[str, ...] = ()  # the tables that follow a source
     following: tuple[str, ...] = ()  # the branches that follow master
-    _left_out: Mapping[str, tuple[LeftOut, ...]] = field(default_factory=dict)  # by branch; empty from release 0.5
+    _left_out: Mapping[str, tuple[LeftOut, ...]] = field(default_factory=dict)  # by branch
 
     @property
     def facts(self) -> str:
-        """The name of its base table; empty from release 0.3."""
+        """The name of its base table."""
         return next((name for name, role in self.tables.items() if role == "facts"), "")
 
     def having(self, members: Mapping[str, Paths], version: int) -> Contribution:
@@ -167,15 +167,15 @@ class Contribution:
             "masks": masks_json(self.masks),
             "priority": self.priority,
             "sources": list(self.sources),
-            **({} if self.joined is None else {"joined": {path: asdict(each) for path, each in self.joined.items()}}),
+            "joined": {path: asdict(each) for path, each in self.joined.items()},
             **({"tables": dict(self.tables)} if self.tables else {}),
             **({"unchanged_since": self.unchanged_since} if self.unchanged_since else {}),
             **({"edition": asdict(self.edition)} if self.edition else {}),
-            **({} if self.followed is None else {"followed": list(self.followed)}),
+            "followed": list(self.followed),
             **({"following": list(self.following)} if self.following else {}),
             **({"left_out": left_out} if left_out else {}),
             **({"behind": dict(self.behind)} if self.behind else {}),
-            **({} if self.unused_columns is None else {"unused_columns": list(self.unused_columns)}),
+            "unused_columns": list(self.unused_columns),
         }
 
     @staticmethod
@@ -227,14 +227,14 @@ class ContributionDocument:
     branches: Mapping[str, Whole]
     masks: Mapping[str, tuple[object, ...]]
     priority: Whole | None
+    joined: Mapping[str, JoinedTable]
+    unused_columns: tuple[str, ...]
+    followed: tuple[str, ...]
     sources: tuple[str, ...] = ()
-    joined: Mapping[str, JoinedTable] | None = None
     tables: Mapping[str, TableRole] = field(default_factory=dict)
     behind: Mapping[str, str] = field(default_factory=dict)
-    unused_columns: tuple[str, ...] | None = None
     unchanged_since: Whole = 0
     edition: Edition | None = None
-    followed: tuple[str, ...] | None = None
     following: tuple[str, ...] = ()
     left_out: Mapping[str, tuple[LeftOut, ...]] = field(default_factory=dict)
 
@@ -539,7 +539,7 @@ class Announcement:
     state: str
     trouble: str = ""  # the reason why it could not read its members since its last commits. Empty if it could.
     unchanged_since: Whole = 0  # see `Contribution`
-    stored: StoredVersions | None = None  # None for rows in memory or of a placed table, and before release 0.5
+    stored: StoredVersions | None = None  # None for rows in memory or of a placed table
 
     @property
     def id(self) -> DataCubeId:

@@ -158,8 +158,6 @@ class DataCubeClient:
         Raises:
             DataCubeFailedError: it has not read them.
         """
-        if contribution.followed is None:
-            raise DataCubeFailedError(contribution.id.node, "it runs a release without `fresh`")
         try:
             return read_json(
                 int, b"".join(await self._fetch_answer(contribution, REFRESH, b"", timeout_s)), "a version"

@@ -19,7 +19,7 @@ HAS_RULES = "Af-Cube-Rules"
 ANSWERS = Packing(ticket=b"\1", inline=b"\0")
 ENDPOINTS = ("contribution", "partial", "rows", "told")
 REFRESH = "refresh"
-"""The endpoint that reads the sources of a data cube, and answers with its version. It is new in release 0.5."""
+"""The endpoint that reads the sources of a data cube, and answers with its version."""
 
 
 @dataclass(frozen=True, slots=True)

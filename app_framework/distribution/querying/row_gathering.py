@@ -126,8 +126,6 @@ class RowGatherer:
             order=query.orders,
         )
         rows = await self._client.rows(contribution, rows_query)
-        if query.order and not read_directions(rows.columns):
-            raise DataCubeFailedError(contribution.id.node, "it runs an earlier release, which cannot sort rows")
         return contribution.id.node, rows.versions.get("", 0), rows
 
     def _merged(self, name: str, came: list[NodeRows], drillthrough: Drillthrough) -> RowSet:

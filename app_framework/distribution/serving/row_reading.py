@@ -48,7 +48,7 @@ class RowsQuery:
     timeout_s: float = 30.0
     hide: tuple[str, ...] = ()  # the levels, hierarchies and measures whose columns the user must not see
     closed: ClosedTables = NO_TABLES  # the tables whose unused columns the user must not see
-    order: tuple[Order, ...] = ()  # release 0.5 ignores it, and sends no sort keys
+    order: tuple[Order, ...] = ()  # with an order, the rows are sent with their sort keys
 
     def to_bytes(self) -> bytes:
         """Return the query as it is sent."""

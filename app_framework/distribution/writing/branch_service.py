@@ -30,7 +30,7 @@ class BranchRequest:
     change: BranchChange
     caller: Caller | None  # None for a component, which may change everything
     is_trial: bool  # whether it only finds out if the change would be refused
-    # The tables of which all nodes need one state. A trial lets them read their sources. Release 0.5 ignores both.
+    # The tables of which all nodes need one state. A trial lets them read their sources.
     frozen: tuple[str, ...] = ()
     base: int | None = None  # a version with that state
 

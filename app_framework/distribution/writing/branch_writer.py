@@ -64,21 +64,17 @@ class BranchWriter:
 
     def _list_data_cubes(self) -> list[DataCubeId]:
         """Return the data cubes, if all of them can take part."""
-        view, found = self.registry.view.newest, []
+        view = self.registry.view.newest
         check_discovered(view.undiscovered)
         if placement := view.topology.gate.placement:
             for node in placement.edition.layout.nodes:
                 if placement.name_copy(node) not in view.published:
                     raise WriteUnavailableError(node, "it has not offered its parts yet")
-        for id_, cube in sorted({**{k: e.contribution for k, e in view.published.items()}, **view.refused}.items()):
+        cubes = sorted({**{id_: each.contribution for id_, each in view.published.items()}, **view.refused}.items())
+        for id_, cube in cubes:
             if not self.registry.is_heard(id_):
                 raise WriteUnavailableError(cube.id.node, "it sends no heartbeat")
-            if cube.followed is not None:  # releases before 0.5 neither send this nor answer the request
-                found.append(cube.id)
-            elif self.change.action == "create" or self.change.name in cube.branches:
-                cure = "upgrade it first" if self.change.follow else "use /database/branches on each node"
-                raise BranchConflictError(self.change.name, f"node {cube.id.node!r} runs a release before 0.5; {cure}")
-        return found
+        return [cube.id for _, cube in cubes]
 
 
 @dataclass(frozen=True, slots=True)

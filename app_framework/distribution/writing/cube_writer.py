@@ -136,7 +136,7 @@ class CubeWriter:
                 rows, search = None, replace(delete, levels=(*application.levels,))
                 with suppress(DataCubeFailedError, MessengerError, RemoteError):
                     rows = await find_rows(self.registry, target.cube, search)
-                if rows != 0 and target.cube.followed is not None:  # keys on release 0.4 are not compared
+                if rows != 0:
                     await self.registry.writes.note_missed(ids, MissedWrites(needs_decision=True))
 
     async def _commit(self, write: TableWrite, plan: _Plan) -> list[WriteReply | BaseException]:
@@ -182,8 +182,6 @@ class CubeWriter:
         by_table = list_targets(view, self.registry.list_peers())
         if table not in by_table:
             check_discovered(view.undiscovered)
-            for cube in (each for each in view.topology.contributions.values() if not each.tables):
-                self._check_reachable(Target(cube.id, "facts", cube.application, cube))
             raise UnknownTableError(table, near_matches(table, by_table))
         nodes = _pick_by_node(by_table[table])
         if node is not None and node not in nodes:
@@ -260,8 +258,6 @@ class CubeWriter:
 
     def _check_reachable(self, target: Target) -> None:
         id_ = str(target.id)
-        if target.cube is not None and not target.cube.tables:
-            raise WriteUnavailableError(target.id.node, "it runs a release that accepts no forwarded writes")
         if target.application and (target.cube is None or not self.registry.is_heard(id_)):
             raise WriteUnavailableError(target.id.node, "it sends no heartbeat", has_replicas=self._has_replicas)
 
@@ -330,11 +326,11 @@ def _check_placed(view: View, placement: Placement, write: TableWrite, node: str
 def _list_searches(
     write: TableWrite, targets: Sequence[Target], keys: Table, placed: Mapping[str, Sequence[int]]
 ) -> list[KeySearch]:
-    """Return a search on each data cube for the keys that it does not get. Release 0.4 cannot search."""
+    """Return a search on each data cube for the keys that it does not get."""
     return [
         KeySearch(each.cube, write, keys.take(others))
         for each in targets
-        if each.cube is not None and each.cube.followed is not None
+        if each.cube is not None
         if (others := sorted({*range(len(keys))}.difference(placed.get(each.id.node, ()))))
     ]
 

@@ -24,7 +24,7 @@ async def find_rows(registry: DataCubeRegistry, cube: Contribution, write: Table
     Raises:
         DataCubeFailedError, MessengerError, RemoteError: it has not answered.
     """
-    if cube.followed is None or not registry.is_heard(str(cube.id)):  # release 0.4 does not know the step
+    if not registry.is_heard(str(cube.id)):
         return None
     message = await ANSWERS.pack(registry.context.messenger, write_message(replace(write, step="find")))
     pieces = await registry.client.send(cube.id, WRITE, message, registry.context.limits.announcement_s)

@@ -141,7 +141,7 @@ async def _answer_elsewhere(
         elif url is None:
             reason = "it is no longer a node of the cluster"
         elif forwarder.lacks(member.node, Feature.DOCUMENTS):
-            reason = "it cannot have databases: upgrade it, or install the starter `documents` there"
+            reason = "it cannot have databases: install the starter `documents` there"
         else:
             try:
                 return await forwarder.send(outgoing, url, is_last=number == len(candidates))

@@ -24,9 +24,9 @@ from app_framework.documents.model.change_vector import ChangeVector
 RESTARTS_MAX = 16
 """The number of restarts that are remembered of each log."""
 IN_CURSORS = "restarts:"
-"""Begins the key under which a reader that is no replica keeps its restarts. Version 0.3 ignores such a cursor."""
+"""Begins the key under which a reader that is no replica keeps its restarts."""
 MARK = ".restart"
-"""Ends the entries of a reader's vector that hold the time of a log's last restart. To version 0.3 they are logs."""
+"""Ends the entries of a reader's vector that hold the time of a log's last restart."""
 AFTER = ".after"
 """Precedes, in such an entry, the number after which the log went on."""
 DOUBT = f".doubt{MARK}"

@@ -100,8 +100,8 @@ def _explain_lacking(nodes: Sequence[str]) -> str:
     """Return what to do about nodes that cannot have databases.
 
     >>> _explain_lacking(["node-a"])
-    "Node 'node-a' cannot have databases: upgrade it, or install the starter `documents` there"
+    "Node 'node-a' cannot have databases: install the starter `documents` there"
     """
     names = " and ".join(map(repr, nodes))
-    start, them = ("Node", "it") if len(nodes) == 1 else ("Nodes", "them")
-    return f"{start} {names} cannot have databases: upgrade {them}, or install the starter `documents` there"
+    start = "Node" if len(nodes) == 1 else "Nodes"
+    return f"{start} {names} cannot have databases: install the starter `documents` there"

@@ -228,8 +228,6 @@ class DatabaseRecord:
         """Return the value for the consensus store."""
         document = asdict(self) | {"format": FORMAT}
         del document["revision"]
-        if not self.unaware:
-            del document["unaware"]  # earlier versions of this program do not know it
         return json.dumps(document, separators=(",", ":")).encode()
 
     @classmethod

@@ -52,7 +52,6 @@ def write_records(folder: Path, known: KnownRecords) -> None:
         "cluster": known.cluster,
         "records": _stored(known.records.values()),
         "strangers": _stored(known.strangers.values()),
-        "obsolete": [],  # version 0.4 needs the field
     }
     replace_file(folder / NAME, json.dumps(stored).encode())
 

@@ -7,7 +7,7 @@ import logging
 import random
 import tempfile
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
-from contextlib import aclosing, asynccontextmanager, suppress
+from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import IO
@@ -21,7 +21,7 @@ from app_framework.documents.storage.database_file import Page, Pull
 from app_framework.documents.storage.number_gaps import NO_GAPS, NumberGaps
 from app_framework.documents.subjects import subject_of
 from app_framework.errors import ServiceUnavailableError
-from app_framework.messaging.errors import MessengerError, NoRespondersError, RemoteError
+from app_framework.messaging.errors import MessengerError, RemoteError
 from app_framework.messaging.messenger import Messenger
 
 _logger = logging.getLogger("app_framework.documents.link")
@@ -193,8 +193,7 @@ async def received_page(
     request = database_id.encode() + b"\n" + pull_bytes(pull)
     with tempfile.SpooledTemporaryFile(MEMORY_BYTES, dir=str(spool_folder)) as spool:
         # Most pages are short. A stream opens a connection of its own, which takes longer than such a page.
-        with suppress(NoRespondersError):  # a node with an earlier version of this program only has the stream
-            spool.write((await messenger.request(subject_of(source, "news"), request, timeout_s=IDLE_S)).data)
+        spool.write((await messenger.request(subject_of(source, "news"), request, timeout_s=IDLE_S)).data)
         if not spool.tell():
             stream = messenger.stream(subject_of(source, "pull"), request, timeout_s=PULL_TIMEOUT_S, idle_s=IDLE_S)
             async with aclosing(stream) as chunks:

@@ -18,7 +18,7 @@ from app_framework.errors import FrameworkError
 
 CHUNK_BYTES = 256 << 10
 RESTARTS = "@restarts"
-"""The key of the restarts among the cursors of a request, where nodes of version 0.3 ignore it."""
+"""The key of the restarts among the cursors of a request."""
 _encode = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode  # `json.dumps` makes a new one each time
 
 

@@ -221,7 +221,7 @@ class Pull:
     log: str  # the log id of its file
     cursors: Mapping[str, int]  # its position in each log that it has read
     seen: ChangeVector  # every change that it knows
-    restarts: Restarts | None = None  # those that it knows; None for mere readers, and for nodes of version 0.3
+    restarts: Restarts | None = None  # those that it knows; None for mere readers
 
     def corrected(self, restarts: Restarts) -> Pull:
         """Return the request as the replica will mean it when it knows further restarts."""
@@ -241,7 +241,7 @@ class Page:
     seen: ChangeVector  # every change that the file knew at this moment
     # The changed documents and the new revisions. The iterator reads from the file, so use it at once.
     items: Iterable[Item]
-    restarts: Restarts | None = None  # those that the file knew; None from and for nodes of version 0.3
+    restarts: Restarts | None = None  # those that the file knew; None in backups and in the pages of tasks
 
     def advance(self, cursors: Mapping[str, int]) -> dict[str, int]:
         """Return the cursors of a reader after this page."""

@@ -15,7 +15,7 @@ import logging
 import secrets
 import time
 from collections import Counter
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
@@ -99,17 +99,10 @@ class ClusterTransactions:
     Args:
         databases: the databases of this node.
         clock: the time of changes.
-        lacking: returns the nodes of earlier versions, which look for a value only in the bucket of its key.
     """
 
-    def __init__(
-        self,
-        databases: DocumentDatabases,
-        clock: Clock | None = None,
-        lacking: Callable[[], Collection[str]] = tuple,
-    ) -> None:
+    def __init__(self, databases: DocumentDatabases, clock: Clock | None = None) -> None:
         self._databases = databases
-        self._lacking = lacking
         self._clock = clock or SystemClock()
         self._locks: dict[str, asyncio.Lock] = {}
         self._pending: dict[str, TransactionLog] = {}
@@ -222,16 +215,14 @@ class ClusterTransactions:
         Raises:
             TransactionTooLargeError: there is none.
         """
-        lacking = self._lacking()
-        for number in range(SHELVES) if not lacking else ():
+        for number in range(SHELVES):
             if number not in buckets:
                 entry = await self._databases.store.get(_bucket_key(id_, number))
                 if entry is None or len(entry.value) + size + SPARE_BYTES <= VALUE_BYTES_MAX:
                     return number
-        advice = f", or upgrade {', '.join(lacking)}" if lacking else ""
         raise TransactionTooLargeError(
             f"there is no space for a compare-exchange value of {size:,} bytes, because those of a database share "
-            f"{SHELVES * VALUE_BYTES_MAX >> 20} MB; delete some{advice}"
+            f"{SHELVES * VALUE_BYTES_MAX >> 20} MB; delete some"
         )
 
     async def _read(self, id_: str, numbers: set[int]) -> tuple[TransactionLog, dict[int, ValueBucket]]:

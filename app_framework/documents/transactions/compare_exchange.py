@@ -102,9 +102,8 @@ class CountedTransaction:
         return {bucket_of(key) for key in (*self.values, *self.deleted)}.union(*self.places.values())
 
     def as_json(self) -> dict[str, Any]:
-        """Return the transaction for JSON. Nodes of earlier versions read it if all values are in their own buckets."""
-        stored = asdict(self)
-        return stored if self.places else {name: value for name, value in stored.items() if name != "places"}
+        """Return the transaction for JSON."""
+        return asdict(self)
 
 
 @dataclass(frozen=True, slots=True)
@@ -229,7 +228,6 @@ class ValueBucket:
         """Return the value for the consensus store."""
         if not self.also:
             return _json({"applied": self.applied, "values": self.values})
-        # Nodes of earlier versions fail with this name. They would not find the other values, and lose them.
         return _json({"applied": self.applied, "own": self.values, "also": self.also})
 
     @classmethod

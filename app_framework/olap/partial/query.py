@@ -358,9 +358,9 @@ class PartialAnswer:
                 start += length
             version, elapsed_ms = int(str(header["version"])), float(str(header["elapsed_ms"]))
             lacking = cast("Mapping[str, Mapping[str, int]]", header.get("left_out", {}))
-            conflicts = cast("Mapping[str, int]", header.get("conflicts", {}))  # release 0.5 counts nothing else
+            conflicts = cast("Mapping[str, int]", header.get("conflicts", {}))
             left_out = tuple(
-                LeftOut(table, source, int(count), int(conflicts.get(table, count)))
+                LeftOut(table, source, int(count), int(conflicts[table]))
                 for table, counts in lacking.items()
                 for source, count in counts.items()
             )

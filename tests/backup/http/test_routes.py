@@ -9,7 +9,6 @@ import httpx
 import pytest
 
 from app_framework.backup.http import routes as backups
-from app_framework.cluster.state.view import NodeDocument
 from app_framework.documents.model.restarts import IN_CURSORS
 from tests.documents.http.document_nodes import DocumentCluster, document_nodes
 
@@ -58,17 +57,3 @@ def test_a_malformed_position_is_a_bad_request(nodes: DocumentCluster, item: str
     if "seen" in position:
         malformed += [position | {"seen": "?"}, position | {"cursors": {f"{IN_CURSORS}x": 0}}]
     assert [each for each in malformed if send(each).status_code != 400] == []
-
-
-def test_a_node_that_cannot_make_backups_is_named(nodes: DocumentCluster) -> None:
-    """`af backup` leaves out nodes that have nothing to back up, and would leave out its rows without a word."""
-    cluster = nodes.members
-    old = NodeDocument("old", "http://127.0.0.1:9", "FOLLOWER", "ACTIVE", "B", "voter", 1)
-    cluster.members["old"], cluster.outdated = old, {"old"}
-    try:
-        refused = nodes["a"].http.post("/backups/nodes/old")
-    finally:
-        del cluster.members["old"]
-        cluster.outdated = set()
-    assert (refused.status_code, refused.json()["code"]) == (503, "UNAVAILABLE")
-    assert "node 'old' cannot make backups: upgrade it" in refused.json()["detail"]

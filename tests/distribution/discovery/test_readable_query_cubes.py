@@ -12,7 +12,6 @@ import pytest
 from app_framework.database import Database, Insert, Table
 from app_framework.database.engine.engine_pool import EnginePool
 from app_framework.distribution.errors import DataNodeUnavailableError
-from app_framework.distribution.model.published_model import PublishedModel
 from app_framework.distribution.query_cube import QueryCube
 from app_framework.errors import ServiceUnavailableError
 from app_framework.olap import Cube, CubeDefinition, CubeQuery, Drillthrough, QueryError
@@ -205,22 +204,3 @@ def test_rules_that_do_not_fit_show_nothing_and_are_reported(distribution: Distr
     assert readable.discovery()["measures"] == []
     with pytest.raises(ServiceUnavailableError, match="rules of cube 'world' do not fit its data cubes"):
         world._wait(readable.query(CubeQuery(["n.sum"])))
-
-
-def test_a_node_of_an_earlier_release_is_not_asked_if_names_are_hidden(
-    distribution: DistributionTestHelper, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """It would send all columns. Rules that only filter rows work with it."""
-    to_json = PublishedModel.to_json
-    former = {"columns", "alike"}
-    monkeypatch.setattr(
-        PublishedModel, "to_json", lambda model: {k: v for k, v in to_json(model).items() if k not in former}
-    )
-    distribution.data_node("a", {"sales": [{"region": "N", "kind": "x", "n": 1}]})
-    world = distribution.query_node("world", {"app": []})
-    rows = ({"region": "N"},)
-    assert world._wait(world.cube.readable(ReadablePart(rows)).query(CubeQuery(["n.sum"]))).rows == [(1,)]
-    readable = world.cube.readable(ReadablePart(rows, frozenset({"kind"})))
-    for asked in (readable.query(CubeQuery(["n.sum"])), readable.drillthrough(Drillthrough())):
-        with pytest.raises(ServiceUnavailableError, match=r"'a'.*earlier release, which cannot hide"):
-            world._wait(asked)  # type: ignore[arg-type]

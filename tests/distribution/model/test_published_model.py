@@ -138,7 +138,7 @@ def test_measures_that_would_reveal_what_is_concealed_are_concealed_too(
 
 
 def test_a_lookup_is_left_to_the_query_cube_unless_concealed() -> None:
-    """A query cube takes neither tables nor code from other nodes, and release 0.3 would refuse such a measure."""
+    """A query cube takes neither tables nor code from other nodes."""
     table = Table("rates", key="region", columns={"region": "varchar", "rate": "double"})
     measures: dict[str, object] = {
         "revenue": {"sum": "amount"},

@@ -1,6 +1,5 @@
 """A drillthrough with `order` has the first rows of the whole cell, on one node and over several."""
 
-from dataclasses import replace
 from datetime import UTC, date, datetime, time
 from decimal import Decimal
 from math import inf, nan
@@ -9,8 +8,6 @@ from random import Random
 import pyarrow as pa
 import pytest
 
-from app_framework.distribution.serving.row_reading import RowsQuery
-from app_framework.errors import ServiceUnavailableError
 from app_framework.olap import Drillthrough, QueryError
 from app_framework.security.cube_rules import ReadablePart
 from app_framework.testing import DistributionTestHelper
@@ -81,14 +78,6 @@ def test_a_wrong_column_is_refused_also_for_a_cell_without_rows(nodes, name, tex
 def test_a_cell_that_no_data_cube_holds_has_its_columns(nodes):
     found = nodes[1].drillthrough({"node": "nowhere"}, ["id", "day"], order="price")
     assert (found.columns, found.count, found.rows) == (("id", "day"), 0, [])
-
-
-def test_the_rows_of_a_node_that_ignores_the_order_are_refused(nodes, monkeypatch):
-    parse = RowsQuery.parse
-    monkeypatch.setattr(RowsQuery, "parse", lambda data: replace(parse(data), order=()))
-    with pytest.raises(ServiceUnavailableError, match="earlier release"):
-        nodes[1].drillthrough(order="-id", limit=1)
-    assert nodes[1].drillthrough(limit=1).count == len(ROWS)
 
 
 @pytest.mark.parametrize("name", ["size", "Size.Size.size"])

@@ -8,7 +8,6 @@ from typing import Any
 
 import pytest
 
-from app_framework.distribution.model.published_model import PublishedModel
 from app_framework.olap import CubeQuery, QueryError
 from app_framework.security.cube_rules import CubeRule, CubeRules, ReadablePart
 from app_framework.security.principal import Principal
@@ -125,12 +124,3 @@ def test_a_rule_follows_the_tree_and_names_no_node_of_others(nodes: Any) -> None
     b.add("accounts", accounts((41, 1, "Sales", "+")))
     with pytest.raises(QueryError, match=r"differs between data cubes 'a/books' and 'b/books'\. It"):
         ask()
-
-
-def test_measures_that_need_trees_are_concealed_from_the_last_release(nodes: Any) -> None:
-    (outline, _) = nodes[2].cube.published
-    sent: Any = outline.to_json()
-    assert [each["name"] for each in sent["measures"]] == ["booked", "vouchers", "twice"]
-    assert sent["concealed-measures"] == ["result", "spent"]
-    assert PublishedModel.parse(sent) == outline
-    assert [*outline.measure] == [*ALL, "spent", "twice"]

@@ -194,14 +194,14 @@ def test_a_certificate_that_is_refused_is_named(tmp_path: Path, listening: Conte
 
 @pytest.mark.slow
 def test_a_document_is_not_missing_because_its_node_lost_its_starter(tmp_path: Path) -> None:
-    """Or because it runs an earlier release again. Such a node knows no databases, and would answer 404."""
+    """Such a node knows no databases, and would answer 404."""
     with document_nodes(tmp_path, "a", "b") as nodes:
         nodes["a"].http.post("/databases", json={"name": "Spade", "members": ["a"]})
         until(lambda: "Spade" in nodes["b"].databases.records, "the record on b")
         nodes.members.outdated = {"a"}
         refused = nodes["b"].http.get("/databases/Spade/docs/users/1")
         assert (refused.status_code, refused.json()["code"]) == (503, "UNAVAILABLE")
-        assert "it cannot have databases: upgrade it" in refused.json()["members"]["a"]["reason"]
+        assert "it cannot have databases: install the starter" in refused.json()["members"]["a"]["reason"]
 
 
 def test_a_copy_that_catches_up_lets_members_answer(nodes: DocumentCluster) -> None:

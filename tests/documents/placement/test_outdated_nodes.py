@@ -20,9 +20,9 @@ def test_databases_are_placed_on_nodes_that_can_have_them(tmp_path: Path) -> Non
             assert placed == ["a", "a", "a"]
             with pytest.raises(DatabaseChangeError, match="Nodes 'b' and 'c' cannot have databases"):
                 await databases.create("Two", replication_factor=2)
-            with pytest.raises(DatabaseChangeError, match="Node 'b' cannot have databases: upgrade it"):
+            with pytest.raises(DatabaseChangeError, match="Node 'b' cannot have databases: install"):
                 await databases.create("There", nodes=["b"])
-            with pytest.raises(DatabaseChangeError, match="Node 'c' cannot have databases: upgrade it"):
+            with pytest.raises(DatabaseChangeError, match="Node 'c' cannot have databases: install"):
                 await databases.add_node("D0", "c")
             nodes.outdated = set()
             assert (await databases.add_node("D0", "c")).member("c") is not None
@@ -31,7 +31,7 @@ def test_databases_are_placed_on_nodes_that_can_have_them(tmp_path: Path) -> Non
 
 
 def test_partitions_of_keyed_tables_are_placed_on_nodes_that_can_have_them(tmp_path: Path) -> None:
-    """When the last node is upgraded, it gets its share."""
+    """When the last node has the starter, it gets its share."""
 
     async def main() -> None:
         async with hive(tmp_path) as nodes:

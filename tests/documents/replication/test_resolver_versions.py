@@ -55,7 +55,7 @@ async def test_a_conflict_stays_open_until_all_nodes_have_the_same_function(node
 
 @virtually
 async def test_a_function_without_a_known_version_resolves_as_before(nodes: Nodes) -> None:
-    """Nodes of earlier versions announce none."""
+    """One without source text has none."""
     unknown = ConflictResolver("pick", eval("lambda documents: documents[0]"))
     async with nodes.node("a", resolvers=[FIRST]) as a, nodes.node("b", resolvers=[unknown]) as b:
         await make_conflict(nodes, a, b)

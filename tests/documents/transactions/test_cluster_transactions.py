@@ -72,7 +72,7 @@ async def test_the_second_of_two_cluster_sessions_on_a_document_fails(nodes: Nod
 
 @virtually
 async def test_values_share_the_whole_space_whatever_their_keys_are(nodes: Nodes) -> None:
-    """All keys belong to one of 8 buckets with space for two values. Earlier versions of the program use only that."""
+    """All keys belong to one of 8 buckets with space for two values."""
     keys = [key for key in (f"k{n}" for n in range(400)) if compare_exchange.bucket_of(key) % 8 == 3][:17]
     with (
         mock.patch.object(compare_exchange, "SHELVES", 8),
@@ -82,16 +82,12 @@ async def test_values_share_the_whole_space_whatever_their_keys_are(nodes: Nodes
     ):
         async with nodes.node("a") as a:
             await a.create("Spade")
-            lacking = ["b"]
-            transactions = ClusterTransactions(a, lacking=lambda: lacking)
+            transactions = ClusterTransactions(a)
 
             async def write(key: str, value: object, index: int = 0) -> int:
                 return (await transactions.execute("Spade", [CompareExchange(key, index, value)])).index
 
             indexes = {key: await write(key, "x" * 3_000) for key in keys[:2]}
-            with pytest.raises(TransactionTooLargeError, match="delete some, or upgrade b"):
-                await write(keys[2], "x" * 3_000)
-            lacking.clear()
             async with nodes.node("b") as b:
                 await until(lambda: "Spade" in b.records)
                 for key in keys[2:16]:

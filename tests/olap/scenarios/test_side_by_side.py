@@ -10,9 +10,8 @@ from typing import Any
 import pytest
 
 from app_framework import Application
-from app_framework.client import AsyncCubes, ProblemError
+from app_framework.client import AsyncCubes
 from app_framework.database import Database, Insert
-from app_framework.distribution.protocol.contribution import Contribution
 from app_framework.olap import Cube, CubeQuery, Manager
 from app_framework.testing import ContextRunner, DistributionTestHelper
 
@@ -178,22 +177,6 @@ def test_concealed_branches_stay_and_a_missing_node_changes_nothing(bank: Bank) 
     answer = bank.ask(unavailable="partial")
     assert dict(answer["rows"]) == {"master": 70, "crash": 210, "frozen": 30}
     assert [each["node"] for each in answer["missing"]] == ["c"]
-
-
-def test_a_node_of_release_0_4_refuses_a_new_branch_for_all(
-    distribution: DistributionTestHelper, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    to_json = Contribution.to_json
-
-    def write_as_before(cube: Contribution) -> Any:
-        return {key: each for key, each in to_json(cube).items() if (cube.id.node, key) != ("b", "followed")}
-
-    monkeypatch.setattr(Contribution, "to_json", write_as_before)
-    a, _ = distribution.cluster(Application("bank"), nodes=2, properties=THREE)
-    distribution.advance("5s")
-    with pytest.raises(ProblemError, match="node 'b' runs a release before"):
-        a.run(a[AsyncCubes]["risk"].create_branch("crash", follow=True))
-    assert not a[Database].branches
 
 
 def test_commits_between_the_queries_of_branches_are_not_differences(monkeypatch: pytest.MonkeyPatch) -> None:

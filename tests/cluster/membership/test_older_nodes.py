@@ -1,0 +1,216 @@
+"""A node works with the previous release, and refuses older ones without harming their cluster."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, ClassVar
+
+import pytest
+
+from app_framework import __version__
+from app_framework.cluster.errors import OlderNodeError
+from app_framework.cluster.membership.agent import ClusterAgent
+from app_framework.cluster.membership.older_nodes import listen_for_older_nodes
+from app_framework.cluster.membership.releases import HEADER, OLDEST_PEER, MemberReleases
+from app_framework.cluster.membership.session import ClusterSession
+from app_framework.messaging.bus import Message
+from tests.cluster.membership.scenario import run
+from tests.cluster.nodes import World, refused
+
+STEPS = "Upgrade the cluster node by node, one release at a time, or stop all nodes"
+PREVIOUS = f"{OLDEST_PEER}.0"
+
+
+@pytest.fixture(autouse=True)
+def _earlier_releases(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let the nodes from `start_earlier` send what those up to 0.6 send, and refuse nobody."""
+
+    async def listen(*arguments: Any, **options: Any) -> None:
+        if not any(each.identity.uid == arguments[1].uid for each in EarlierAgent.running):
+            await listen_for_older_nodes(*arguments, **options)
+
+    monkeypatch.setattr(EarlierAgent, "running", [])
+    monkeypatch.setattr("app_framework.cluster.membership.agent.listen_for_older_nodes", listen)
+
+
+class EarlierAgent(ClusterAgent):
+    """A node that names its version only in its heartbeats."""
+
+    running: ClassVar[list[EarlierAgent]] = []
+    version = ""
+
+    async def open(self) -> None:
+        self.running.append(self)
+        await super().open()
+
+    async def close(self) -> None:
+        self.running.remove(self)
+        await super().close()
+
+    async def peer_call(self, door: str, body: Mapping[str, Any], *, near: bool = True) -> Mapping[str, Any]:
+        answer = await super().peer_call(door, body, near=near)
+        return {name: value for name, value in answer.items() if name != "version"}
+
+    async def _check_release_at(self, url: str) -> None:
+        pass
+
+    async def _begin_session(self, *arguments: Any) -> None:
+        version = self.version
+
+        class Releases(MemberReleases):
+            def headers(self) -> dict[str, str]:
+                sent = json.dumps({"version": version, "features": [], "others": {}})
+                return {} if version == "0.1" else {HEADER: sent}
+
+        class Session(ClusterSession):
+            def __init__(self, *given: Any, **options: Any) -> None:
+                super().__init__(*given, **options | {"releases": Releases((), lambda: None)})
+
+            async def _receive(self, message: Message) -> None:
+                await super()._receive(Message(message.subject, message.data, headers={**message.headers, **accepted}))
+
+        accepted = MemberReleases((), lambda: None).headers()
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr("app_framework.cluster.membership.agent.ClusterSession", Session)
+            await super()._begin_session(*arguments)
+
+
+async def start_earlier(nodes: World, version: str, node: str, *peers: str, shows_it: bool = False) -> ClusterAgent:
+    """Start a node of an earlier release. Unless it `shows_it`, a login hides the version at `/api/cluster`."""
+    nodes.shown_versions[nodes.url(node)] = version if shows_it else ""
+    return await nodes.start(node, *peers, agent_class=type("Agent", (EarlierAgent,), {"version": version}))
+
+
+async def start_earlier_trio(nodes: World, version: str, *, shows_it: bool = False) -> None:
+    for node, *peers in ("a", "ba", "ca"):
+        await start_earlier(nodes, version, node, *peers, shows_it=shows_it)
+    await nodes.until(lambda: nodes.agree(3) and nodes.voting() == 3)
+
+
+def statuses(agent: ClusterAgent) -> dict[str, str]:
+    return {node.id: node.status for node in agent.view().nodes}
+
+
+def test_the_oldest_peer_is_the_previous_release() -> None:
+    major, minor = map(int, __version__.split(".")[:2])
+    assert f"{major}.{minor - 1}" == OLDEST_PEER
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("version", "shows_it"), [("0.5.0", True), ("0.5.0", False), ("0.1", False)])
+def test_a_node_does_not_join_an_older_cluster(version: str, shows_it: bool, tmp_path: Path) -> None:
+    async def scenario(nodes: World) -> None:
+        a = await start_earlier(nodes, version, "a", shows_it=shows_it)
+        await start_earlier(nodes, version, "b", "a")
+        await nodes.until(lambda: nodes.agree(2))
+        epoch = a.epoch
+        error = await refused(nodes.start("new", "a"))
+        assert isinstance(error, OlderNodeError)
+        assert f"runs release {version}, and nodes of {__version__} work only with those of 0.6 or later" in str(error)
+        assert STEPS in str(error)
+        await nodes.until(lambda: nodes.agree(2))
+        assert (a.view().place, nodes.stopped) == ("sqlite", set()), "a third voter would have moved the decisions"
+        assert (a.epoch == epoch) == shows_it
+        assert (await nodes.start("new")).view().state == "LEADER", "its folder belongs to no cluster"
+
+    run(tmp_path, scenario)
+
+
+def test_an_invitation_of_an_older_cluster_is_refused(tmp_path: Path) -> None:
+    async def scenario(nodes: World) -> None:
+        a, new = await start_earlier(nodes, "0.5.0", "a", shows_it=True), await nodes.start("new")
+        assert STEPS in str(await refused(a.register(nodes.url("new"))))
+        assert (statuses(a), statuses(new)) == ({"a": "ACTIVE"}, {"new": "ACTIVE"})
+
+    run(tmp_path, scenario)
+
+
+@pytest.mark.slow
+def test_an_older_node_that_joins_is_stopped_and_deregistered(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    async def scenario(nodes: World) -> None:
+        a = await nodes.start("a")
+        await start_earlier(nodes, "0.5.0", "old", "a")
+        assert (nodes.stopped, nodes.failed, statuses(a)) == ({"old"}, set(), {"a": "ACTIVE"})
+        await nodes.stop("old")
+        await nodes.start("old", "a")
+        await nodes.until(lambda: nodes.agree(2), "it joins after its upgrade")
+
+    run(tmp_path, scenario)
+    assert "node 'old' cannot join: it runs release 0.5.0" in caplog.text
+    assert STEPS in caplog.text
+
+
+@pytest.mark.slow
+def test_an_older_member_that_returns_is_stopped(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    async def scenario(nodes: World) -> None:
+        await nodes.trio()
+        await nodes.stop("c")
+        a = nodes.agents["a"]
+        await nodes.until(lambda: statuses(a)["c"] == "INACTIVE")
+        await start_earlier(nodes, "0.5.0", "c", "a")
+        assert (nodes.stopped, nodes.failed) == ({"c"}, set())
+        assert {each.id: (each.status, each.version) for each in a.view().nodes}["c"] == ("INACTIVE", "0.5.0")
+        await nodes.stop("c")
+        await nodes.start("c", "a")
+        await nodes.until(lambda: nodes.agree(3), "it is back after its upgrade")
+
+    run(tmp_path, scenario)
+    assert caplog.text.count("node 'c' cannot join: it runs release 0.5.0") == 2, "each running node says it once"
+
+
+@pytest.mark.slow
+def test_a_member_that_skips_a_release_waits_until_all_others_have_stopped(tmp_path: Path) -> None:
+    """Then the cluster is upgraded in one step, also while a member is not back yet."""
+
+    async def scenario(nodes: World) -> None:
+        await start_earlier_trio(nodes, "0.5.0")
+        await nodes.stop("c")
+        await nodes.until(lambda: nodes.agree(3, active=2))
+        epoch = nodes.agents["a"].epoch
+        error = await refused(nodes.start("c"))
+        assert f"node 'c' cannot join: node 'a' runs release 0.5.0, and nodes of {__version__}" in str(error)
+        assert (nodes.agents["a"].epoch, nodes.stopped) == (epoch, set())
+        await nodes.stop("a")
+        await nodes.stop("b")
+        await asyncio.gather(nodes.start("c"), nodes.start("a"))
+        await nodes.until(lambda: nodes.agree(3, active=2))
+        assert nodes.stopped | nodes.failed == set()
+
+    run(tmp_path, scenario)
+
+
+@pytest.mark.slow
+def test_a_running_node_gives_way_to_an_older_cluster(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    async def scenario(nodes: World) -> None:
+        await start_earlier_trio(nodes, "0.5.0")
+        for node in "abc":
+            await nodes.stop(node)
+        await nodes.start("c")
+        starting = asyncio.ensure_future(start_earlier(nodes, "0.5.0", "a"))
+        await nodes.until(lambda: nodes.failed == {"c"})
+        await nodes.stop("c")
+        await start_earlier(nodes, "0.5.0", "b")
+        await starting
+        await nodes.until(lambda: nodes.agree(3, active=2))
+        assert nodes.stopped == set()
+
+    run(tmp_path, scenario)
+    assert caplog.text.count(STEPS) == 1
+
+
+@pytest.mark.slow
+def test_nodes_of_the_previous_release_are_peers(tmp_path: Path) -> None:
+    async def scenario(nodes: World) -> None:
+        await start_earlier_trio(nodes, PREVIOUS)
+        await nodes.stop("c")
+        c = await nodes.start("c")
+        await nodes.start("new", "a")
+        await start_earlier(nodes, PREVIOUS, "previous", "c")
+        await nodes.until(lambda: nodes.agree(5))
+        await nodes.until(lambda: [node.version for node in c.view().nodes].count(PREVIOUS) == 3)
+        assert nodes.stopped | nodes.failed == set()
+
+    run(tmp_path, scenario)
