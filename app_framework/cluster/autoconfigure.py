@@ -391,7 +391,7 @@ class ClusterAutoConfiguration:
         from app_framework.cluster.node_store import NodeConsensusStore
         from app_framework.cluster.task_claims import ClusterTaskClaims
 
-        return ClusterTaskClaims(NodeConsensusStore(node), lambda: node.name, clock, node._compare_clocks)
+        return ClusterTaskClaims(NodeConsensusStore(node), lambda: node.name, clock, node.compare_clocks)
 
     @failure_analyzer
     def explain_missing_streams(self, error: JetStreamMissingError, environment: Environment) -> FailureAnalysis:
@@ -460,7 +460,7 @@ class ClusterMeters:
             self._metrics.gauge("cluster.clock.offset", read, description, labels={"member": member.id}, unit="seconds")
 
     def _read_clock_offset(self, member: str) -> float | None:
-        return self._node._compare_clocks().offsets_s.get(member)
+        return self._node.compare_clocks().offsets_s.get(member)
 
 
 def _reader(node: ClusterNode, value: Callable[[ClusterView], float]) -> Callable[[], float]:

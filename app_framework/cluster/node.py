@@ -53,7 +53,7 @@ class ClusterNode(ClusterService, ClusterFeatures):
         self._listeners: list[tuple[asyncio.AbstractEventLoop, Listener]] = []
         self._entered: list[tuple[asyncio.AbstractEventLoop, Callable[[], object]]] = []
         self._decision_sources: list[Callable[[], Sequence[Decision]]] = []
-        self._list_lost_copies: Callable[[], Sequence[str]] = tuple  # for the summary, on the loop of the application
+        self.list_lost_copies: Callable[[], Sequence[str]] = tuple  # for the summary, on the loop of the application
         self._lock = threading.Lock()
 
     async def open(self) -> None:
@@ -238,12 +238,12 @@ class ClusterNode(ClusterService, ClusterFeatures):
         members = self.view().nodes if registry is None else registry.members_by_tag()
         return [member.id for member in members if member.type != "witness"] or [self.name]
 
-    def _links(self) -> Links:
+    def links(self) -> Links:
         """Return the faults of the network. Unlike `view`, this is quick enough for each request."""
         session = self._agent.session if self._agent is not None else None
         return session.status.links if session is not None else NO_FAULTS
 
-    def _compare_clocks(self) -> ClockComparison:
+    def compare_clocks(self) -> ClockComparison:
         """Return how the clocks of the members differ. Unlike `view`, this is quick enough for each request."""
         session = self._agent.session if self._agent is not None else None
         return session.status.compare_clocks() if session is not None else ClockComparison(is_unanimous=False)

@@ -97,14 +97,14 @@ class DistributedCubes(Lifecycle):
             await self.distribution.open(self.cluster)
         else:
             self.node.on_entered(lambda: self._tasks.start(self._enter(), "opening"))
-            self.node._list_lost_copies = self.distribution._list_lost_copies
+            self.node.list_lost_copies = self._list_lost_copies
             self._ends.append(self.node.listen(self._view_changed))
             self._tasks.start(self._follow_members(), "following the members")
             await self._enter()
         if not await self.distribution.settle(self.join_timeout_s):
             _logger.warning("required data cubes have not been discovered; the health of `distribution` lists them")
         for name, cube in self.distribution.query_cubes.items():
-            if not self.distribution._is_private(name) and name not in self.distribution._placed:
+            if not self.distribution._is_private(name) and name not in self.distribution._placement.placed:
                 self._log_required_nodes(cube)
 
     async def stop(self) -> None:
@@ -114,6 +114,9 @@ class DistributedCubes(Lifecycle):
         self.node = None
         await self._tasks.stop()
         await self.distribution.close()
+
+    def _list_lost_copies(self) -> list[str]:
+        return self.distribution._placement.list_lost_copies()  # read each time, because the model may change
 
     def _log_required_nodes(self, cube: QueryCube) -> None:
         """Log the nodes that a query cube requires if `required-nodes` is not set, because others may be missing."""

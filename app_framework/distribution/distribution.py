@@ -33,6 +33,7 @@ from app_framework.distribution.errors import NotDistributedError
 from app_framework.distribution.limits import DistributionLimits
 from app_framework.distribution.model.model_publisher import Concealment
 from app_framework.distribution.placement.cube import PlacedCube, check_model
+from app_framework.distribution.placement.state import PlacementState
 from app_framework.distribution.placement.tables import SECTION
 from app_framework.distribution.protocol.subjects import SubjectNames
 from app_framework.distribution.query_cube import QueryCube
@@ -273,12 +274,9 @@ class Distribution(CubeSource):
     def _copied(self) -> Mapping[str, CubeCopies]:
         return self._copies.cubes if self._copies else {}
 
-    def _list_lost_copies(self) -> list[str]:
-        """Return a sentence for each placed table that has lost a copy, and for written rows that nodes lack."""
-        copies = [cube.copies for cube in self._placed.values()]
-        whole = {table: text for each in self._copied.values() for table, text in each.list_warnings().items()}
-        written = self._shared.comparison.list_warnings() if self._shared else ()
-        return [*({each.table: each.warning for each in copies if each.faults} | whole).values(), *written]
+    @property
+    def _placement(self) -> PlacementState:
+        return PlacementState(self._placed, self._copied, self._shared)
 
     # -- life ----------------------------------------------------------------------------------------------------------
 
@@ -424,7 +422,7 @@ class Distribution(CubeSource):
     @property
     def _know_some(self) -> bool:
         """True if every query cube knows a data cube, and those over placed tables know all copies."""
-        return not self._list_lost_copies() and all(
+        return not self._placement.list_lost_copies() and all(
             any(node.cube for node in cube.nodes) or cube.state != "started" for cube in self._query_cubes.values()
         )
 

@@ -47,11 +47,8 @@ class DistributionHealth(HealthIndicator):
             "dataCubes": {name: _data_cube(cube) for name, cube in distribution.data_cubes.items()},
             "queryCubes": {name: _counts(cube, marks[name]) for name, cube in cubes.items()},
         }
-        placed = {name: cube.copies.describe() for name, cube in distribution._placed.items()}
-        if placed := placed | {name: copies.describe() for name, copies in distribution._copied.items()}:
-            details["placement"] = placed
-        if distribution._shared and (branches := distribution._shared.comparison.list_incomplete_branches()):
-            details["incompleteBranches"] = branches
+        placement = distribution._placement
+        details |= placement.describe()
         troubles = [f"{name}: {reason}" for name, reason in sorted(distribution.troubles.items())]
         if distribution.troubles.keys() - distribution.waiting:
             return Health.down("; ".join(troubles), **details)
@@ -63,8 +60,7 @@ class DistributionHealth(HealthIndicator):
         missing = sorted({node for cube in distribution.query_cubes.values() for node in _missing(cube)})
         if missing:
             return Health.unknown(reason=f"not discovered: {', '.join(missing)}", **details)
-        differences = [text for copies in distribution._copied.values() for text in copies.list_differences()]
-        if lost := [*distribution._list_lost_copies(), *differences]:
+        if lost := [*placement.list_lost_copies(), *placement.list_differences()]:
             return Health.unknown(reason=" ".join(lost), **details)
         if marked := [
             f"{n}: {describe_mark(e)}" for n, own in marks.items() for e in own if e.get("reason") != REFUSED

@@ -161,7 +161,7 @@ class LoginAutoConfiguration:
         application = hashlib.sha256(context.application_name.encode()).hexdigest()[:8]
         from app_framework.cluster.state.clocks import ClockComparison, ClusterClock
 
-        shared = ClusterClock(clock, node._compare_clocks if node else ClockComparison)
+        shared = ClusterClock(clock, node.compare_clocks if node else ClockComparison)
         return BrowserSessions(
             lambda: SessionRecords(decision_store(node, environment.bind(AppProperties).data_dir / STORE_FILE), shared),
             principal_of,

@@ -108,13 +108,13 @@ class TablesAutoConfiguration:
             lacking=(lambda: node.lacking(Feature.DOCUMENTS)) if node else tuple,
             leads=(lambda: node.led_term() > 0) if node else lambda: True,
             is_starting=lambda: context.is_starting,
-            clock=ClusterClock(clock, node._compare_clocks) if node else clock,
+            clock=ClusterClock(clock, node.compare_clocks) if node else clock,
             databases=databases,
             purgeable=[name for name, declared in properties.tables.items() if declared.purge],
             declared={name: str(environment.origin(("tables", name), of_key=True)) for name in properties.tables},
             cluster=(lambda: node.cluster_uid) if node else lambda: "",
             known=node.known_entries if node else None,
-            links=node._links if node else lambda: NO_FAULTS,
+            links=node.links if node else lambda: NO_FAULTS,
             on_refusing=set_readiness,
         )
 

@@ -66,7 +66,7 @@ def verdict(view: ClusterView, lost_copies: Sequence[str] = ()) -> Verdict:
 
 def list_lost_copies(service: ClusterService) -> Sequence[str]:
     """Return a sentence for each placed table with parts that have lost a copy."""
-    return getattr(service, "_list_lost_copies", tuple)()
+    return getattr(service, "list_lost_copies", tuple)()
 
 
 def describe_cluster(view: ClusterView, lost_copies: Sequence[str] = ()) -> dict[str, object]:

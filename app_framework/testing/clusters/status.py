@@ -42,7 +42,7 @@ def read_status(context: ApplicationContext) -> NodeStatus:
     ]
     has_diverged = node.agent.folder.diverged_path.exists()
     return NodeStatus(
-        node.led_term(), members, waiting, data_cubes, query_cubes, bool(node._links().unreliable), has_diverged
+        node.led_term(), members, waiting, data_cubes, query_cubes, bool(node.links().unreliable), has_diverged
     )
 
 
@@ -99,10 +99,11 @@ def _placement_work(context: ApplicationContext, members: Sequence[str]) -> Iter
         return
     from app_framework.distribution.placement.copies import ABSENT, LOADING, UNKNOWN
 
-    for copies in (cube.copies for cube in distribution._placed.values() if cube.state != "stopped"):
+    placement = distribution._placement
+    for copies in (cube.copies for cube in placement.placed.values() if cube.state != "stopped"):
         for node in (node for node in members if copies.faults.get(node) in (ABSENT, LOADING, UNKNOWN)):
             yield f"waits for the parts of table {copies.table!r} on {node}"
-    for name, whole in distribution._copied.items():
+    for name, whole in placement.copied.items():
         for node in (node for node in members if whole.find_faults().get(node) in (ABSENT, LOADING)):
             yield f"waits for the copy of cube {name!r} on {node}"
 
