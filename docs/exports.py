@@ -8,13 +8,16 @@ from pathlib import Path
 
 OVERVIEW = Path(__file__).parent / "reference/python.md"
 FEATURED = re.compile(r"^(?P<start>\| [^|`]+ \| `(?P<package>app_framework[\w.]*)` \|)(?P<names>.*)", re.MULTILINE)
-"""A row of the overview with names that it recommends."""
+"""A row of the overview with names of a package."""
+NOT_NEEDED = "Parts that you do not need"
+"""The section with the names and members that are exported only because a release has offered them."""
 
 
 def list_featured(heading: str) -> list[tuple[str, str]]:
-    """Return the names that a section of the overview recommends, each after its package."""
+    """Return the names that a section of the overview lists, each after its package. Members have a dot."""
     section = OVERVIEW.read_text(encoding="utf-8").partition(f"## {heading}\n")[2].partition("\n## ")[0]
-    return [(row["package"], name) for row in FEATURED.finditer(section) for name in re.findall(r"\w+", row["names"])]
+    rows = FEATURED.finditer(section)
+    return [(row["package"], name) for row in rows for name in re.findall(r"[\w.]+", row["names"])]
 
 
 def list_packages() -> list[str]:

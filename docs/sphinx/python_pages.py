@@ -7,10 +7,11 @@ import re
 import sys
 import textwrap
 from collections.abc import Iterator
+from operator import attrgetter
 
 from sphinx.pycode import ModuleAnalyzer
 
-from docs.exports import FEATURED, list_exports, list_featured
+from docs.exports import FEATURED, NOT_NEEDED, list_exports, list_featured
 
 EXAMPLE = re.compile(r"(^\S.*\n\n)(?=    )", re.MULTILINE)
 """The end of a paragraph that is followed by indented code."""
@@ -22,36 +23,53 @@ def write_package_pages(packages: list[str]) -> Iterator[str]:
     first_names: dict[int, str] = {}
     for package in packages:
         entries = [f"{package}\n{'=' * len(package)}", f".. automodule:: {package}"]
-        common = [name for place, name in list_featured("For applications") if place == package]
-        others = [name for name in list_exports(package) if name not in common]
-        headings = {common[0]: "For applications", others[0]: "For starters and special cases"} if common else {}
-        for name in (*common, *others):
-            if heading := headings.get(name):
+        sections = _divide_names(package)
+        members = [name for name in sections[NOT_NEEDED] if "." in name]
+        for heading, names in sections.items():
+            if heading and names:
                 entries.append(f"{heading}\n{'-' * len(heading)}")
-            value = getattr(sys.modules[package], name)
-            if callable(value) and (first := first_names.get(id(value))):
-                entries.append(f".. py:data:: {name}\n\n   The same as :py:obj:`{first}`.")
-            else:
-                first_names[id(value)] = f"{package}.{name}"
-                entries.append(_write_entry(name, value))
+            for name in names:
+                value = attrgetter(name)(sys.modules[package])
+                if callable(value) and (first := first_names.get(id(value))):
+                    entries.append(f".. py:data:: {name}\n\n   The same as :py:obj:`{first}`.")
+                else:
+                    first_names[id(value)] = f"{package}.{name}"
+                    entries.append(_write_entry(name, value, members))
         yield "\n\n".join(entries) + "\n"
 
 
 def link_featured(overview: str) -> str:
-    """Return the overview with a link from each recommended name to its description."""
+    """Return the overview with a link from each listed name to its description."""
     return FEATURED.sub(
-        lambda row: row["start"] + re.sub(r"`(\w+)`", rf"{{py:obj}}`~{row['package']}.\1`", row["names"]), overview
+        lambda row: row["start"] + re.sub(r"`([\w.]+)`", rf"{{py:obj}}`~{row['package']}.\1`", row["names"]), overview
     )
 
 
-def _write_entry(name: str, value: object) -> str:
+def _divide_names(package: str) -> dict[str, list[str]]:
+    """Return the names of a package by the heading of their section. The first one may have no heading."""
+    common, not_needed = (
+        [name for place, name in list_featured(heading) if place == package]
+        for heading in ("For applications", NOT_NEEDED)
+    )
+    others = [name for name in list_exports(package) if name not in (*common, *not_needed)]
+    if not common:
+        return {"": others, NOT_NEEDED: not_needed}
+    return {"For applications": common, "For starters and special cases": others, NOT_NEEDED: not_needed}
+
+
+def _write_entry(name: str, value: object, members_apart: list[str]) -> str:
+    if isinstance(value, property):
+        return f".. autoproperty:: {name}"
     if inspect.isroutine(value):
         return f".. autofunction:: {name}"
     if inspect.isclass(value):
         if not value.__module__.startswith("app_framework"):
             return f".. py:class:: {name}\n\n   The same as `{value.__module__}.{value.__name__}`."
         foreign = (each.__name__ for each in value.__mro__ if not each.__module__.startswith("app_framework"))
-        return f".. autoclass:: {name}\n   :members:\n   :inherited-members: {', '.join(foreign)}"
+        entry = f".. autoclass:: {name}\n   :members:\n   :inherited-members: {', '.join(foreign)}"
+        if apart := [each.removeprefix(f"{name}.") for each in members_apart if each.startswith(f"{name}.")]:
+            entry += f"\n   :exclude-members: +{', '.join(apart)}"
+        return entry
     lines = _describe_value(name, value).splitlines()
     convert_docstring(None, lines)
     return f".. py:data:: {name}\n\n" + textwrap.indent("\n".join(lines), "   ")

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser
 
-from docs.exports import list_exports, list_featured, list_packages
+from docs.exports import NOT_NEEDED, list_exports, list_featured, list_packages
 from tests.architecture.documented_packages import DOCUMENTED
 from tests.chromium import chromium, needs_chromium  # noqa: F401
 from tests.docs.page import ROOT
@@ -111,6 +111,14 @@ def test_the_python_reference_links_the_names_that_it_recommends(site: Path) -> 
     featured = [*list_featured("For applications"), *list_featured("For starters")]
     assert featured
     assert [name for package, name in featured if f'#{package}.{name}"' not in page] == []
+
+
+def test_parts_that_users_do_not_need_are_described_apart(site: Path) -> None:
+    names = list_featured(NOT_NEEDED)
+    assert ("app_framework.olap", "Cube.tiles") in names
+    for package, name in names:
+        page = (site / f"reference/python/{package}.html").read_text(encoding="utf-8")
+        assert f'id="{package}.{name}"' in page.partition('id="parts-that-you-do-not-need"')[2]
 
 
 def test_only_constructors_that_users_call_are_shown(site: Path) -> None:
