@@ -24,7 +24,8 @@ from app_framework.client.background_loop import BackgroundLoop
 from app_framework.cluster.backends.memory import MemoryHub
 from app_framework.cluster.membership.recovery import replace_store
 from app_framework.messaging.bus import Message
-from app_framework.messaging.memory import Faults, MemoryNetwork
+from app_framework.messaging.memory import MemoryNetwork, router_of
+from app_framework.messaging.memory_router import Faults
 from app_framework.testing.clusters.cluster import REQUEST_TIMEOUT_S, ApplicationCluster, DiskSnapshot
 from app_framework.testing.clusters.node import ApplicationNode
 from app_framework.testing.clusters.settings import ClusterSettings
@@ -93,7 +94,8 @@ class SimulatedCluster(ApplicationCluster):
             sources = (*settings.app.sources, *settings.scanned)
             self.modules = ModuleState(exits, self.code, sources, shared, machine.replaced)
             self._exits = exits.pop_all()
-        network._latency, network._on_message = Faults(LATENCY_S), self._record
+        router = router_of(network)
+        router.latency, router.on_message = Faults(LATENCY_S), self._record
 
     @override
     def start(self, names: Sequence[str]) -> None:

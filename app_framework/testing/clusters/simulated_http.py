@@ -12,7 +12,7 @@ from unittest import mock
 
 import httpx
 
-from app_framework.messaging.memory import MemoryNetwork
+from app_framework.messaging.memory import MemoryNetwork, router_of
 from app_framework.testing.clusters.timeline import ClusterTimeline, node_of_caller
 from app_framework.testing.simulation.machine import SimulatedMachine
 
@@ -44,7 +44,7 @@ class SimulatedHttp:
         hosts: Mapping[str, SimulatedProcess],
     ) -> None:
         self._machine = machine
-        self._network = network
+        self._router = router_of(network)
         self._timeline = timeline
         self._hosts = hosts
         really_send, really_await = httpx.HTTPTransport.handle_request, httpx.AsyncHTTPTransport.handle_async_request
@@ -105,9 +105,9 @@ class SimulatedHttp:
             return
         try:
             async with asyncio.timeout(timeout_s):
-                while (passage := self._network._passage(sender, receiver)) == "blocked":  # noqa: ASYNC110 (as TCP)
+                while (passage := self._router.find_passage(sender, receiver)) == "blocked":  # noqa: ASYNC110 (as TCP)
                     await asyncio.sleep(RESEND_S)
-                await asyncio.sleep(self._network._delay_s(sender, receiver))
+                await asyncio.sleep(self._router.draw_delay_s(sender, receiver))
         except TimeoutError:
             raise late("timed out") from None
         if passage == "refused":

@@ -18,7 +18,7 @@ from app_framework.boot import AddressBound, ApplicationContext, Events, bean
 from app_framework.cluster.backends.memory import MemoryBackend
 from app_framework.cluster.node import ClusterNode
 from app_framework.cluster.state.view import ClusterView
-from app_framework.messaging.memory import MemoryNetwork
+from app_framework.messaging.memory import MemoryNetwork, router_of
 from app_framework.testing.clusters.node import NodeStartError
 from app_framework.testing.clusters.simulated_http import SimulatedConnection
 from app_framework.testing.nodes.simulated_node import NodeIsDownError
@@ -116,7 +116,7 @@ class SimulatedProcess:
         """
         life, self.alive = self.life, False
         self._cluster.machine.kill(life.owner)
-        self._cluster.network._cut_off(self.name, loses_sent=loses_sent)
+        router_of(self._cluster.network).cut_off(self.name, loses_sent=loses_sent)
         life.backend.kill()
         if not life.started.done():
             life.started.set_result(None)

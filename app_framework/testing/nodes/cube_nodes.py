@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from app_framework.distribution.protocol.subjects import SubjectNames, token
+from app_framework.messaging.memory import router_of
 from app_framework.testing.nodes.errors import JoinRefusedError
 from app_framework.testing.nodes.simulated_node import NodeProcess, SimulatedNode
 
@@ -169,7 +170,7 @@ class CubeNodes:
 
     def note_query(self, node: QueryNode) -> None:
         """Record the start of a query."""
-        self._last_before_query[node.name] = next(reversed(self._helper.network._transcript), None)
+        self._last_before_query[node.name] = next(reversed(router_of(self._helper.network).transcript), None)
 
     def count_traffic(self, node: QueryNode) -> Asked:
         """Return the network traffic of the last query to a query node."""

@@ -22,7 +22,8 @@ from app_framework.distribution.model.model_publisher import Concealment
 from app_framework.distribution.query_cube import QueryCube
 from app_framework.distribution.serving.masks import MaskReport
 from app_framework.distribution.writing.cube_writer import CubeCommit
-from app_framework.messaging.memory import MemoryNetwork, TranscriptEntry
+from app_framework.messaging.memory import MemoryNetwork, router_of
+from app_framework.messaging.memory_router import TranscriptEntry
 from app_framework.olap.cube import Cube
 from app_framework.olap.model.definition import CubeDefinition
 from app_framework.olap.query import CubeQuery
@@ -477,7 +478,7 @@ class Plan:
 
 def since(network: MemoryNetwork, last: object) -> list[TranscriptEntry]:
     """Return the entries after a recorded one, oldest first. If that one is no longer recorded, all are returned."""
-    later = takewhile(lambda fields: fields is not last, reversed(network._transcript))
+    later = takewhile(lambda fields: fields is not last, reversed(router_of(network).transcript))
     return [TranscriptEntry(*fields) for fields in later][::-1]
 
 

@@ -7,7 +7,8 @@ from collections.abc import Collection
 from itertools import combinations
 from typing import Protocol, TypedDict
 
-from app_framework.messaging.memory import ANY_NODE, MemoryNetwork
+from app_framework.messaging.memory import MemoryNetwork, router_of
+from app_framework.messaging.memory_router import ANY_NODE
 
 
 class NamedNode(Protocol):
@@ -108,13 +109,13 @@ class NetworkFaults(ABC):
         if ends[0] == ends[1]:
             raise ValueError(f"`cut` needs two different nodes, not {ends[0]!r} twice")
         self._note_fault(f"cut {self._ends(node, other)}{', one way' if one_way else ''}")
-        self.network._cuts |= {ends} if one_way else {ends, ends[::-1]}
+        router_of(self.network).cuts |= {ends} if one_way else {ends, ends[::-1]}
 
     def heal(self) -> None:
         """End every fault, including `split`, and deliver held messages."""
         self._note_fault("heal")
         self.network.heal()
-        self.network._cuts.clear()
+        router_of(self.network).cuts.clear()
         for a, b in combinations(self._names(), 2):
             self.network.release(a, b)
         self._held.clear()

@@ -13,6 +13,7 @@ from app_framework.database.engine.engine_pool import EnginePool
 from app_framework.distribution.limits import DistributionLimits
 from app_framework.distribution.protocol.subjects import SubjectNames
 from app_framework.errors import ServiceUnavailableError
+from app_framework.messaging.memory import router_of
 from app_framework.testing import DataNode, DistributionTestHelper, QueryNode
 from tests.examples import sample
 
@@ -110,7 +111,7 @@ def test_many_leaves_and_returns_leave_nothing_behind(
             return len(asyncio.all_tasks())
 
         process = b._node.living
-        subscriptions = sum(len(each) for each in distribution.network._interest.values())
+        subscriptions = sum(len(each) for each in router_of(distribution.network).interest.values())
         gc.collect()
         waiting = len(world.cube._registry.client._lost) if world.cube._registry else 0
         return process.wait(tasks()), subscriptions, len(process.messenger._services), waiting
@@ -135,7 +136,7 @@ def test_a_query_cube_that_stops_and_starts_leaves_nothing_behind(
         async def tasks() -> int:
             return len(asyncio.all_tasks())
 
-        subscriptions = sum(len(each) for each in distribution.network._interest.values())
+        subscriptions = sum(len(each) for each in router_of(distribution.network).interest.values())
         return world._node.living.wait(tasks()), subscriptions, len(distribution.store._watches)
 
     before = left_over()
