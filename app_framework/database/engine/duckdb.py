@@ -82,6 +82,7 @@ class Engine:
         when_lost: called with the reason if the file cannot be opened again.
         checkpointing: a context entered around each statement that may be a checkpoint, which changes rowids.
         has_automatic_checkpoints: whether DuckDB also makes checkpoints by itself, within commits.
+        memory_limit: the memory in bytes that this engine and those `beside` it may use.
         own_memory_limit: the part of `memory_limit` that no engine `beside` this one has taken.
         damage: the damage that a statement has found in the file; None without any.
     """
@@ -97,7 +98,7 @@ class Engine:
     ) -> None:
         self.path = path
         self.damage: DamagedDatabaseError | None = None
-        self._copies = copies
+        self.copies = copies
         self.reopening: Callable[[], AbstractContextManager[None]] = nullcontext
         self.when_lost: Callable[[str], None] = lambda _: None
         self.checkpointing: Callable[[], AbstractContextManager[None]] = nullcontext
@@ -111,10 +112,10 @@ class Engine:
             # Makes `x // 0` and `x % 0` null, like `x / 0` (see expression.py).
             "error_on_division_by_zero": False,
         }
-        self._threads = config["threads"] = threads or processors()
-        self._memory_limit = memory_limit or data_memory_bytes()
-        self.own_memory_limit = self._memory_limit
-        config["memory_limit"] = f"{self._memory_limit}B"
+        self.threads = config["threads"] = threads or processors()
+        self.memory_limit = memory_limit or data_memory_bytes()
+        self.own_memory_limit = self.memory_limit
+        config["memory_limit"] = f"{self.memory_limit}B"
         if path == MEMORY:
             config["temp_directory"] = _spill_directory()
         else:
@@ -135,11 +136,6 @@ class Engine:
     def is_new(self) -> bool:
         """Return whether the database was empty when it was opened."""
         return self.path == MEMORY
-
-    @property
-    def memory_limit(self) -> int:
-        """The memory in bytes that this engine and those `beside` it may use."""
-        return self._memory_limit
 
     @property
     def is_sealed(self) -> bool:
@@ -168,8 +164,8 @@ class Engine:
     def seal(self) -> None:
         """Disable SQL access to files. Loaded tables stay usable."""
         with _translated(self.path):
-            if self._copies is not None:
-                self._root.execute(f"SET allowed_directories = [{literal(str(self._copies.absolute()))}]")
+            if self.copies is not None:
+                self._root.execute(f"SET allowed_directories = [{literal(str(self.copies.absolute()))}]")
             self._root.execute("SET enable_external_access = false")
         self._sealed = True
 
@@ -186,12 +182,12 @@ class Engine:
 
     def beside(self, share: int) -> Engine:
         """Return an engine in memory that takes a part of this one's memory, so that both stay within the limit."""
-        limit = self._memory_limit // share
-        self.own_memory_limit = self._memory_limit - limit
+        limit = self.memory_limit // share
+        self.own_memory_limit = self.memory_limit - limit
         self._config["memory_limit"] = f"{self.own_memory_limit}B"
         with _translated(self.path):
             self._root.execute(f"SET GLOBAL memory_limit = '{self._config['memory_limit']}'")
-        return Engine(MEMORY, threads=self._threads, memory_limit=limit)
+        return Engine(MEMORY, threads=self.threads, memory_limit=limit)
 
     @property
     def log_bytes(self) -> int:
@@ -261,7 +257,7 @@ class Engine:
         """Connect, and write a log that a crash has left into the tables. This frees the memory of its replay."""
         if self.log_bytes and self._has_space_for_log():
             for factor in _RECOVERY_FACTORS:
-                limit = self._memory_limit * factor
+                limit = self.memory_limit * factor
                 try:
                     with closing(self._connect(memory_limit=f"{limit}B")) as root, _translated(self.path):
                         root.execute("CHECKPOINT")

@@ -104,7 +104,7 @@ class EnginePool:
         """Return an engine with an empty database. The arguments are those of `Engine`."""
         limits = threads or processors(), memory_limit or data_memory_bytes()
         with _lock:
-            kept = next((each for each in reversed(self._idle) if (each._threads, each._memory_limit) == limits), None)
+            kept = next((each for each in reversed(self._idle) if (each.threads, each.memory_limit) == limits), None)
             if kept is not None:
                 self._idle.remove(kept)
         if kept is None:
@@ -154,9 +154,9 @@ class RecycledEngine(Engine):
 
     def __init__(self, spare: EnginePool, engine: Engine, copies: Path | None) -> None:
         root = engine._root.cursor()
-        super().__init__(MEMORY, threads=engine._threads, memory_limit=engine._memory_limit, root=root, copies=copies)
-        assert engine._copies is not None
-        self._folder = engine._copies
+        super().__init__(MEMORY, threads=engine.threads, memory_limit=engine.memory_limit, root=root, copies=copies)
+        assert engine.copies is not None
+        self._folder = engine.copies
         self._statements = engine._statements
         self._spare = spare
         self._engine: Engine | None = engine
@@ -186,7 +186,7 @@ class RecycledEngine(Engine):
     @override
     @contextmanager
     def writable_path(self, path: Path) -> Iterator[Path]:
-        is_allowed = self._copies is not None and path.resolve().is_relative_to(self._copies.resolve())
+        is_allowed = self.copies is not None and path.resolve().is_relative_to(self.copies.resolve())
         if not is_allowed or path.exists() or not path.parent.is_dir():
             yield path  # DuckDB refuses it
             return

@@ -15,7 +15,7 @@ from app_framework.database.versions.history import FROM, ID, TO, DataView, pres
 if TYPE_CHECKING:
     from app_framework.database import Database
     from app_framework.database.model.rows import Row
-    from app_framework.database.versions.branches import OwnRows
+    from app_framework.database.versions.branches import BranchView, OwnRows
 
 COMPARED_ROWS_MAX = 50_000
 
@@ -31,7 +31,7 @@ class ChangedRows:
     @property
     def is_readable(self) -> bool:
         """Whether the read sees the version of the result. A branch may be based on an older one."""
-        return self.since <= (self.view._branch.newest if self.view._branch else self.view.version)
+        return self.since <= (self._branch.newest if self._branch else self.view.version)
 
     def may_differ(self, table: str) -> bool:
         """Return whether a table may have changed. Otherwise, it has no added or removed rows to read."""
@@ -91,15 +91,19 @@ class ChangedRows:
         return self._unite(table, f"{rows} WHERE {quote(FROM)} > {added_after}")
 
     @property
+    def _branch(self) -> BranchView | None:
+        return self.view._branch
+
+    @property
     def _base(self) -> int:
-        return self.view._branch.state.base if self.view._branch else self.view.version
+        return self._branch.state.base if self._branch else self.view.version
 
     def _find_own(self, table: str) -> OwnRows | None:
-        return self.view._branch.own.get(table) if self.view._branch else None
+        return self._branch.own.get(table) if self._branch else None
 
     def _has_moved(self, table: str) -> bool:
         """Return whether master may have changed a table between the version of the result and that of the view."""
-        if branch := self.view._branch:
+        if branch := self._branch:
             return self.since != self._base and min(self.since, self._base) < branch.changed.get(table, 0)
         return self.since < min(self.view.version, self.database.changes(table).last) and self._has_history(table)
 
@@ -115,7 +119,7 @@ class ChangedRows:
         return present_rows(schema) if self._is_present(table, version) else rows_at(schema, version, ID, FROM)
 
     def _is_present(self, table: str, version: int) -> bool:
-        if branch := self.view._branch:
+        if branch := self._branch:
             return version >= branch.changed[table]
         return not self.view.sources and version == self.view.version
 
@@ -124,6 +128,6 @@ class ChangedRows:
         return f"({' UNION ALL '.join(f'SELECT {columns} FROM {each}' for each in sources)})"
 
     def _has_history(self, table: str) -> bool:
-        if branch := self.view._branch:
+        if branch := self._branch:
             return table in branch.changed
         return 0 < self.database.changes(table).first <= self.view.version

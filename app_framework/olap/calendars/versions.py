@@ -42,14 +42,15 @@ class ModelVersions:
 
     def __init__(self, model: CubeModel, database: Database, rebuild: Callable[[CalendarRoles], CubeModel]) -> None:
         self._built = model
+        self._roles = model._roles  # those that the survey of the start has found
         self._database = database
         self._rebuild = rebuild
-        self._tables = model._roles.tables if model._roles else frozenset()
+        self._tables = self._roles.tables if self._roles else frozenset()
         self._by_state = RecentValues[Hashable, "CalendarRoles"](STATES_MAX)
         self._by_request = RecentValues[tuple[str, int | None], "CalendarRoles"](STATES_MAX)
         self._models = RecentValues["CalendarRoles", CubeModel](MODELS_MAX)
-        if model._roles and (changed := self._find_last_change()) <= model._roles.version:
-            self._by_state.keep(changed, model._roles)
+        if self._roles and (changed := self._find_last_change()) <= self._roles.version:
+            self._by_state.keep(changed, self._roles)
 
     def affects(self, query: CubeQuery) -> bool:
         """Return whether the answer to a query may depend on a survey."""
@@ -86,7 +87,7 @@ class ModelVersions:
 
     def find_model(self, roles: CalendarRoles) -> CubeModel:
         """Return the model whose levels have some roles."""
-        if roles == self._built._roles:
+        if roles == self._roles:
             return self._built
         return self._models.get(roles) or self._models.keep(roles, self._rebuild(roles))
 
@@ -98,10 +99,10 @@ class ModelVersions:
             )
 
     def _survey(self, cursor: Cursor, branch: str, view: DataView) -> CalendarRoles:
-        assert self._built._roles is not None
+        assert self._roles is not None
         state = self._name_state(branch, view.version)
         if (roles := self._by_state.get(state)) is None:
-            roles = self._built._roles.repeat(cursor.rows, view.sources)
+            roles = self._roles.repeat(cursor.rows, view.sources)
             # A read of the newest version may run without a transaction, and then sees the commits that come.
             if view.sources or self._find_last_change() <= view.version:
                 self._by_state.keep(state, roles)
