@@ -54,6 +54,7 @@ class Checkpoints:
     def count_transaction(self, effects: Mapping[str, Effect]) -> None:
         """Take note of a committed transaction."""
         self._transactions += 1
+        self._compression.note_commit()
         for table, effect in effects.items():
             self._rows += effect.removed
             self._held_bytes += REMOVED_ROW_BYTES * effect.removed

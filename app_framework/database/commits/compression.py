@@ -23,6 +23,9 @@ FIRST_QUERY_S = 1.0
 """The time after the start that is left to the first query."""
 PAUSE_S = 0.25
 """The time without queries and commits that counts as a pause."""
+BRIEF_ROWS_MAX = 250_000
+LONG_PAUSE_S = 3.0
+"""A checkpoint of more rows outlasts the gaps of a feed, so it waits until commits have stopped for this long."""
 QUERIES_WAIT_S = 5.0
 COMMITS_WAIT_S = 60.0
 """The longest waits for a pause of each. Queries only share the processors with a checkpoint."""
@@ -42,6 +45,7 @@ class Compression:
         self._rows = Counter[str]()  # by table
         self._widened = 0  # the rows whose hidden columns are not compressed
         self._begins_s = math.inf
+        self._committed_s = -math.inf
         self._wanted_s = math.inf  # the time since which there are enough rows
 
     def is_compressed(self, table: str) -> bool:
@@ -57,6 +61,11 @@ class Compression:
         if self._engine.is_new:
             self._rows[table] += added
 
+    def note_commit(self) -> None:
+        """Take note that more commits are likely."""
+        if self._begins_s < math.inf:  # a copy during the start is no sign of a feed
+            self._committed_s = time.monotonic()
+
     def count_widened(self, rows: int) -> None:
         """Take note of rows that have got the hidden columns."""
         if self._engine.is_new:
@@ -70,7 +79,7 @@ class Compression:
     def is_wanted(self) -> bool:
         """Whether rows wait for a pause."""
         is_allowed = self._begins_s < math.inf and self._engine.memory_limit >= MEMORY_BYTES_MIN
-        return is_allowed and sum(self._rows.copy().values()) + self._widened >= UNCOMPRESSED_ROWS_MAX
+        return is_allowed and self._count_rows() + self._widened >= UNCOMPRESSED_ROWS_MAX
 
     def is_due(self, writer_idle_s: float) -> bool:
         """Return whether the checkpoint should begin, now that the writer has had no job for some time."""
@@ -78,6 +87,11 @@ class Compression:
             return False
         self._wanted_s = min(self._wanted_s, now_s)
         waited_s = now_s - self._wanted_s
-        if writer_idle_s < PAUSE_S and waited_s < COMMITS_WAIT_S:
+        is_brief = self._count_rows() <= BRIEF_ROWS_MAX
+        is_pause = writer_idle_s >= PAUSE_S and (is_brief or now_s - self._committed_s >= LONG_PAUSE_S)
+        if not is_pause and waited_s < COMMITS_WAIT_S:
             return False
         return self._queries.idle_s >= PAUSE_S or waited_s >= QUERIES_WAIT_S
+
+    def _count_rows(self) -> int:
+        return self._rows.copy().total()

@@ -13,6 +13,7 @@ from pathlib import Path
 import duckdb
 import pytest
 
+from app_framework import Application
 from app_framework.database import Database, DatabaseLimits, Insert, ResultTooLargeError, Source, Table
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.database.commits import compression
@@ -20,7 +21,7 @@ from app_framework.database.database import core_of
 from app_framework.database.engine.duckdb import Cursor
 from app_framework.database.model.rows import Row
 from app_framework.database.versions.history import DataView
-from app_framework.testing import ContextRunner
+from app_framework.testing import ContextRunner, DistributionTestHelper
 
 pytestmark = pytest.mark.slow
 
@@ -113,8 +114,11 @@ def test_an_application_compresses_its_tables_after_its_start(file: Path) -> Non
         await_compression(context[Database])
 
 
-def test_the_start_does_not_compress(file: Path) -> None:
+def test_the_start_does_not_compress(file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(compression, "PAUSE_S", 0)
     with open_sales(file) as database:
+        for number in range(3):
+            correct_row(database, number)
         assert not is_small(database)
         assert not core_of(database).compression.is_compressed("sales")
 
@@ -136,10 +140,13 @@ def test_committed_rows_are_compressed(file: Path, commits: int) -> None:
 
 
 def test_busy_commits_postpone_it_for_a_limited_time(file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(compression, "PAUSE_S", 600)
-    monkeypatch.setattr(compression, "QUERIES_WAIT_S", 0)
+    for name, value in {"PAUSE_S": 0, "BRIEF_ROWS_MAX": 0, "LONG_PAUSE_S": 600, "FIRST_QUERY_S": 600}.items():
+        monkeypatch.setattr(compression, name, value)
     with open_sales(file, provisional=False) as database:
-        for number in range(5):
+        correct_row(database, 0)
+        monkeypatch.setattr(compression, "FIRST_QUERY_S", 0)
+        database.confirm().result()
+        for number in range(5):  # each one waits for the upkeep after the one before
             correct_row(database, number)
         assert not is_small(database)
         monkeypatch.setattr(compression, "COMMITS_WAIT_S", 0.1)
@@ -235,6 +242,24 @@ def test_versions_branches_streams_and_keys_stay_exact(file: Path, monkeypatch: 
             assert row == (ROWS, totals[version])
         assert read_total(database, branch="fixed")[1] == (ROWS, ROWS + 1)
         assert read_total(database, branch="following")[1] == (ROWS, ROWS + 13)
+
+
+def test_a_simulated_node_compresses_at_the_same_virtual_time_in_each_run(file: Path, tmp_path: Path) -> None:
+    def count_steps() -> int:
+        with DistributionTestHelper(seed=1) as distribution:
+            properties = {"database.tables.sales.source.parquet": str(file)}
+            (node,) = distribution.cluster(Application("shop", directory=tmp_path), {"a": {}}, properties=properties)
+            database = node.context[Database]
+            node.run(partial(database.commit, [Insert("sales", rows)]))
+            for step in range(100):
+                if core_of(database).compression.is_compressed("sales"):
+                    return step
+                distribution.advance(0.05)
+        raise AssertionError("the rows were not compressed")
+
+    with duckdb.connect() as connection:
+        rows = connection.sql(f"FROM '{file}'").to_arrow_table()
+    assert count_steps() == count_steps() > 0
 
 
 def test_an_inline_database_does_nothing_in_the_background(file: Path) -> None:
