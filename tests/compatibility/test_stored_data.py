@@ -5,7 +5,9 @@ from __future__ import annotations
 import contextlib
 import fcntl
 import json
+import lzma
 import os
+import sqlite3
 import subprocess
 import tarfile
 import tempfile
@@ -27,6 +29,8 @@ STORED = sorted(
 )
 RELEASES = sample(1, [path.parent for path in STORED])
 """The newest release is the first: each one offers more than the one before."""
+WITH_INVENTORY = [path.parent for path in STORED if b"state/inventory.json" in lzma.decompress(path.read_bytes())]
+"""The releases since 0.6, which also remember the former types of columns."""
 
 START_DEADLINE_S = 120.0
 """Three nodes start at once, and other suites may run beside them."""
@@ -53,6 +57,30 @@ def test_the_folder_of_one_node_opens(release: Path, tmp_path: Path) -> None:
         assert members(urls["one"]) == {"one"}
         if (folder / "backups").exists():
             restore_backup(folder, urls["one"])
+        if (folder / "backups" / "sql-db-own").exists():
+            check_tasks(folder, urls["one"])
+            restore_files(folder)
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize("release", WITH_INVENTORY, indirect=True, ids=lambda path: path.name)
+@pytest.mark.parametrize("lost", ["one.duckdb", "own.db"])
+def test_the_inventory_keeps_a_node_from_beginning_empty(release: Path, tmp_path: Path, lost: str) -> None:
+    folder = unpacked(release / "one.tar.xz", tmp_path)
+    (folder / lost).unlink()
+    done = run_af(folder, "run")
+    assert (done.returncode, lost in done.stderr, (folder / lost).exists()) == (1, True, False), done.stderr
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize("release", WITH_INVENTORY, indirect=True, ids=lambda path: path.name)
+def test_a_column_returns_to_the_type_from_which_it_was_widened(release: Path, tmp_path: Path) -> None:
+    folder = unpacked(release / "one.tar.xz", tmp_path)
+    before, after = configuration(folder).split("amount: int}")
+    (folder / "application.yml").write_text(f"{before}amount: smallint}}{after}", encoding="utf-8")
+    with started({"one": folder}, "run") as urls:
+        query = {"method": "POST", "path": "/cubes/counts/query", "body": {"measures": ["n", "total"]}}
+        assert is_answered({**query, "status": 200, "answer": {"rows": [[2, 11]]}}, urls["one"]), log(folder)
 
 
 @pytest.mark.acceptance
@@ -104,7 +132,7 @@ def started(folders: Mapping[str, Path], *command: str) -> Iterator[dict[str, st
 def environ_with_sql(folder: Path) -> dict[str, str]:
     """Return an environment in which the starter `sql` is installed, too."""
     starter = folder / "starters" / "app_framework_starter_sql-0.2.0.dist-info"
-    starter.mkdir(parents=True)
+    starter.mkdir(parents=True, exist_ok=True)
     (starter / "METADATA").write_text("Metadata-Version: 2.1\nName: app-framework-starter-sql\nVersion: 0.2.0\n")
     (starter / "entry_points.txt").write_text(
         "[app_framework.auto_configuration]\nsql = app_framework.sql.autoconfigure:SqlAutoConfiguration\n"
@@ -152,6 +180,39 @@ def restore_backup(folder: Path, url: str) -> None:
         assert done.exit_code == 0, done.output
     account = {"method": "GET", "path": "/databases/Again/docs/accounts/3", "status": 200, "answer": {"Owner": "Ada"}}
     assert is_answered(account, url), log(folder)
+
+
+def check_tasks(folder: Path, url: str) -> None:
+    """Check that the task of a restored database is paused, and that the one of its original goes on."""
+    tasks = httpx.get(f"{url}/databases/Again/tasks", timeout=30).json()
+    assert ["paused" in each["reason"] for each in tasks if each["name"] == "offsite"] == [True]
+    httpx.put(f"{url}/databases/Spade/docs/accounts/new", json={"Owner": "Grace"}, timeout=30).raise_for_status()
+    copy = {
+        "method": "GET",
+        "path": "/databases/Offsite/docs/accounts/new",
+        "status": 200,
+        "answer": {"Owner": "Grace"},
+    }
+    until(lambda: is_answered(copy, url), "the task has copied the document", lambda: log(folder))
+
+
+def restore_files(folder: Path) -> None:
+    """Restore the analytic database and an SQLite one. No migration has run twice in either copy of the latter."""
+    for target in (["--into", "one-again.duckdb"], ["--database", "own", "--into", "own-again.db"]):
+        done = run_af(folder, "restore", "backups", "--node", "one", *target)
+        assert (done.returncode, (folder / target[-1]).exists()) == (0, True), done.stderr
+    for file in ("own.db", "own-again.db"):
+        with contextlib.closing(sqlite3.connect(folder / file)) as database:
+            rows = database.execute("SELECT name FROM t0001 UNION ALL SELECT name FROM t0002").fetchall()
+        assert rows == [("written by 0001",), ("written by 0002",)]
+
+
+def run_af(folder: Path, *words: str) -> subprocess.CompletedProcess[str]:
+    """Run a command in the folder of a node."""
+    environ = environ_with_sql(folder)
+    return subprocess.run(
+        [AF, *words], cwd=folder, env=environ, capture_output=True, text=True, check=False, timeout=START_DEADLINE_S
+    )
 
 
 def wrong_answers(folder: Path, urls: Mapping[str, str]) -> list[Any]:
