@@ -94,4 +94,4 @@ def _advise_on_arguments(function: Callable[..., Any], given: list[str]) -> str:
 
 
 def _instead(advice: str) -> str:
-    return f"Use {advice} instead"
+    return f"Instead, use {advice}"

@@ -76,6 +76,10 @@ def test_an_error_inside_of_a_function_is_left_alone() -> None:
             "Write app.profiles.active instead of spring.profiles.active. Remove the other keys of 'spring'.",
         ),
         (
+            ContextRunner().yaml("spring.config.activate.on-profile: dev"),
+            "Write app.config.activate.on-profile instead of spring.config.activate.on-profile.",
+        ),
+        (
             ContextRunner().arguments("--spring.profiles.active=dev"),
             "Write app.profiles.active instead of spring.profiles.active.",
         ),

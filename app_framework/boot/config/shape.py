@@ -358,7 +358,7 @@ class Canonical:
                 return self._place(found, head, inner, shape, path)
         if name is None:
             if not shape.takes_other_keys:
-                below = [dotted(each).partition("[")[0] for each, _ in child.leaves()]
+                below = [".".join(step for step in each if isinstance(step, str)) for each, _ in child.leaves()]
                 self.unknown.append(unknown_key(key, shape, path, child.key_origin, self.shape, below))
             name = key
         self._put(found, name, self.value(child, shape.child(name), (*path, name)), path)

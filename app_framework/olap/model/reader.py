@@ -67,7 +67,8 @@ class ShapeReader:
         """Report every unknown key."""
         for key in value:
             if key not in known:
-                near = near_matches(str(key), known)
+                is_section = key in ("data-cube", "query-cube")  # other products set these on the cube
+                near = (f"distribution.{key}s",) if is_section else near_matches(str(key), known)
                 self.add((*path, str(key)), "UNKNOWN_KEY", f"{what} has no key {str(key)!r}.", near, of_key=True)
 
     def text(self, entries: Mapping[str, object], key: str, path: ConfigurationPath) -> str | None:
