@@ -209,10 +209,10 @@ def test_a_stopped_cluster_of_an_older_release_is_upgraded_in_one_step(tmp_path:
         for node in nodes.alive:
             node.stop()
             node.upgrade()
-        first.start()
-        second.start()
+        for node in (first.start(), second.start()):
+            until_ready(node)
         nodes.until_agreed(2, members=3)
-        third.start()
+        until_ready(third.start())
         nodes.until_agreed(3)
         until_totals_are_right(nodes)
         assert {each["version"] for each in first.view()["nodes"]} == {__version__}
