@@ -7,6 +7,7 @@ import re
 import sys
 import textwrap
 from collections.abc import Iterator
+from functools import cached_property
 from operator import attrgetter
 
 from sphinx.pycode import ModuleAnalyzer
@@ -58,7 +59,7 @@ def _divide_names(package: str) -> dict[str, list[str]]:
 
 
 def _write_entry(name: str, value: object, members_apart: list[str]) -> str:
-    if isinstance(value, property):
+    if isinstance(value, property | cached_property):
         return f".. autoproperty:: {name}"
     if inspect.isroutine(value):
         return f".. autofunction:: {name}"
