@@ -2,7 +2,7 @@
 
 A user who turns a pivot table changes one thing at a time. So the next query has most levels of the last one, and
 perhaps the next finer level of one of their hierarchies, or the first level of another. Reading few groups takes as
-long as any statement, so an aggregate also gets those of these levels that add the fewest groups.
+long as any statement, so an aggregate also gets those of these levels that add the fewest groups, or are used most.
 """
 
 # ruff: noqa: S608 - names are quoted, values are bound
@@ -13,7 +13,7 @@ import threading
 from collections import OrderedDict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from math import inf
+from math import inf, log
 from typing import TYPE_CHECKING
 
 from app_framework.database.errors import EngineError
@@ -43,6 +43,10 @@ MEASURES_MAX = 32
 ARRAYS_SAMPLED = 1_000
 SAME_SIZE = 1.25
 """A level that multiplies the groups by at most this factor is added even to a large aggregate."""
+FLOORS_MAX = 2
+"""Further levels fill an aggregate up to this multiple of the size that is read as fast as any statement."""
+USE_WEIGHT = 3
+"""The level that queries use most is added as if it cost this many times less than a level that none has used."""
 MARGIN = 0.75
 """Further levels fill only this share of the limit, because the numbers of groups are estimates."""
 
@@ -218,8 +222,8 @@ class Adviser:
         if groups > limit:
             return None
         rows, floor = self.count_rows(run), self.limits.floor_rows / self.estimate_width(run)
-        most = min(max(floor, groups * SAME_SIZE), max(groups, limit * MARGIN))
-        for chosen in (self._widen(run, own, most * apart / groups, avoided), own):
+        most = min(max(FLOORS_MAX * floor, groups * SAME_SIZE), max(groups, limit * MARGIN))
+        for chosen in (self._widen(run, own, most * apart / groups, _weigh_levels(asked), avoided), own):
             names = frozenset(level.full_name for level in chosen)
             if names and names not in refused:
                 size = self._statistics.estimate_groups(run, chosen, is_thorough=True) * groups // apart
@@ -227,8 +231,10 @@ class Adviser:
                 return Choice(tuple(sorted(names)), size, questions, rows / max(size, min(floor, rows), 1))
         return None
 
-    def _widen(self, run: Run, chosen: frozenset[Level], most: float, avoided: frozenset[str]) -> frozenset[Level]:
-        """Add the cheapest level as long as there are at most so many groups."""
+    def _widen(
+        self, run: Run, chosen: frozenset[Level], most: float, weights: Mapping[str, float], avoided: frozenset[str]
+    ) -> frozenset[Level]:
+        """Add the level that is cheapest for its weight, as long as there are at most so many groups."""
         left = [level for level in self._levels.values() if self._may_add(level, avoided)]
 
         def count(level: Level, *, is_thorough: bool = False) -> float:
@@ -239,11 +245,15 @@ class Adviser:
                     raise
                 return inf
 
+        def rate(level: Level) -> float:
+            factor = count(level) / self._statistics.estimate_groups(run, chosen)
+            return log(factor) / weights.get(level.full_name, 1)
+
         while len(chosen) < LEVELS_MAX:
             # The coarsest level of each hierarchy that is still missing.
             near = {place_of(level): level for level in reversed(left) if level not in chosen}
             candidates = [level for level in left if near.get(place_of(level)) is level][:NEAR_MAX]
-            fitting = (level for level in sorted(candidates, key=count) if count(level) <= most)
+            fitting = (level for level in sorted(candidates, key=rate) if count(level) <= most)
             if (best := next((level for level in fitting if count(level, is_thorough=True) <= most), None)) is None:
                 break
             chosen |= {best}
@@ -292,6 +302,16 @@ class Adviser:
                 if error.kind == "interrupted":
                     raise
         return width
+
+
+def _weigh_levels(asked: Mapping[Levels, float]) -> dict[str, float]:
+    """Return a weight from 1 to `USE_WEIGHT` for each level that queries have used."""
+    uses: dict[str, float] = {}
+    for levels, count in asked.items():
+        for name in levels:
+            uses[name] = uses.get(name, 0) + count
+    most = 1 + max(uses.values(), default=0)
+    return {name: 1 + (USE_WEIGHT - 1) * count / most for name, count in uses.items()}
 
 
 def _list_paths(level: Level) -> frozenset[Path]:

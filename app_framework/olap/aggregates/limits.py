@@ -17,7 +17,7 @@ class AggregateLimits:
         questions: after its first aggregates, a cube may build one more for this many queries. After this many
             queries that had to read rows, a node without pauses builds one, too.
         floor_rows: the number of groups below which a smaller aggregate is not faster, because every statement takes
-            some time. Further levels are added to a chosen aggregate up to this size.
+            some time. Further levels are added to a chosen aggregate up to twice this size.
         tile_cells: has no effect.
         tile_bytes: has no effect.
         flat_rows: has no effect.

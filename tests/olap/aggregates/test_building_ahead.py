@@ -6,6 +6,7 @@ import asyncio
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from itertools import combinations
 from pathlib import Path
 from typing import Any
@@ -98,9 +99,16 @@ def test_with_default_settings_the_second_query_reads_an_aggregate(tmp_path: Pat
 
 def test_the_cheapest_levels_fill_an_aggregate(inline: Database) -> None:
     definition = define(two="id % 2", three="id % 3", five="id % 5", eleven="id % 11")
-    cube = Cube.of(definition, inline, limits=AggregateLimits(rows_min=0, share_max=1, floor_rows=40))
+    cube = Cube.of(definition, inline, limits=AggregateLimits(rows_min=0, share_max=1, floor_rows=20))
     assert ask(cube, "five") == ["two x three x five"]
     assert ask(cube) == ask(cube, "two", "three") == ["two x three x five"]
+
+
+def test_a_level_that_queries_use_is_preferred_to_a_cheaper_one(inline: Database) -> None:
+    cube = Cube.of(define(two="id % 2", three="id % 3", five="id % 5"), inline, limits=replace(WIDE, floor_rows=9))
+    for _ in range(5):
+        assert ask(cube, "three") == ["two x three"]
+    assert ask(cube, "five") == ["three x five", "two x three"]
 
 
 def test_a_distinct_count_gets_the_level_that_it_counts_and_a_median_nothing(inline: Database) -> None:
