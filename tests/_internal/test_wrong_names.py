@@ -87,3 +87,8 @@ def test_an_error_inside_of_a_function_is_left_alone() -> None:
 )
 def test_the_report_names_our_setting(runner: ContextRunner, action: str) -> None:
     assert runner.fails().action == action
+
+
+def test_the_start_names_our_variable(caplog: pytest.LogCaptureFixture) -> None:
+    with ContextRunner.of(app_framework.Application("shop")).only().environ({"SPRING_PROFILES_ACTIVE": "dev"}).run():
+        assert "Rename it to APP_PROFILES_ACTIVE." in caplog.text

@@ -71,6 +71,7 @@ def find_unprefixed_variables(
     environ, prefix = gathered.environ, gathered.prefix
     names = (name for name in environ if "_" in name and name.isupper() and not name.startswith(prefix))
     paths = {name: path for name in names if prefix + name not in environ and (path := _find_key(name, shape, values))}
+    paths |= {name: key for name in environ if name.startswith("SPRING_") and (key := _find_our_key(name))}
     if not paths:
         return
     leaves = (str(each.value) for source in sources for _, each in source.root.leaves())
@@ -78,11 +79,12 @@ def find_unprefixed_variables(
     used = {*re.findall(r"\$\{\s*(\w+)", written), *find_service_links(environ, "")}
     origins = {name: origin for file in gathered.env_files for name, origin in file.origins.items()}
     for name in sorted(paths.keys() - used):
+        ours = paths[name].removeprefix("app.").upper().replace(".", "_").replace("-", "_")
         yield ConfigProblem(
             "unprefixed-variable",
             f"{name} does not set {paths[name]}, because only variables that begin with {prefix} are settings",
             origins.get(name, Origin(f"environment variable {name}")),
-            action=f"Rename it to {prefix}{name}. {offer_to_ignore(name)}.",
+            action=f"Rename it to {prefix}{ours if name.startswith('SPRING_') else name}. {offer_to_ignore(name)}.",
         )
 
 
@@ -92,6 +94,13 @@ def _find_key(name: str, shape: Shape, values: ConfigValue) -> str:
     if place is None or len(path := place[0]) < 2 or path[0] == "app" or place[1].has_fields:
         return ""
     return dotted(path) if path[1] in shape.fields[str(path[0])].fields else ""
+
+
+def _find_our_key(name: str) -> str:
+    """Return our key for a variable of Spring Boot."""
+    from app_framework._internal.foreign_names import find_setting
+
+    return find_setting(name.lower().replace("_", "."))
 
 
 def _list_variants(gathered: Gathered) -> Iterator[tuple[str, Path]]:
