@@ -56,12 +56,16 @@ class SimpleParameters:
             errors += parameter.read(request.path_params, values)
         for parameter in self._in_query:
             errors += parameter.read(request.query_params, values)
-        # FastAPI copies the status and the headers of this response into the answer.
-        response = Response()
-        response.raw_headers, response.status_code = [], None  # type: ignore[assignment]
         return SolvedDependency(
-            values=values, errors=errors, background_tasks=None, response=response, dependency_cache={}
+            values=values, errors=errors, background_tasks=None, response=_Additions(), dependency_cache={}
         )
+
+
+class _Additions(Response):
+    """The status and the headers that FastAPI adds to the answer: none. Unlike a `Response`, it renders no body."""
+
+    def __init__(self) -> None:
+        self.raw_headers, self.status_code = [], None  # type: ignore[assignment]
 
 
 @dataclass(frozen=True, slots=True)
