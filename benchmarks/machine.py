@@ -32,6 +32,8 @@ PROCESS_CLOCK = 2
 """The kind of clock of `clock_getcpuclockid`: of a whole process, by its scheduler."""
 IDLE_SHARE = 0.05
 """A process that uses less of a core than this has no work left."""
+CALM_AFTER_START_S = 2.5
+"""A node begins to compress its tables about a second after its start."""
 
 
 def machine_facts() -> list[str]:

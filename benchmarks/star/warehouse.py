@@ -14,7 +14,7 @@ import duckdb
 import yaml
 
 from benchmarks.cube import is_same_answer
-from benchmarks.machine import read_processor_time_s, wait_until_idle
+from benchmarks.machine import CALM_AFTER_START_S, read_processor_time_s, wait_until_idle
 from benchmarks.processes import af, served
 from benchmarks.star.data import FOREIGN_KEYS, KEYS, define_tables
 from benchmarks.start import READY
@@ -96,5 +96,5 @@ def open_warehouse(rows: int, cubes: Mapping[str, object], *, is_sorted: bool) -
         Path(folder, "application.yml").write_text(yaml.safe_dump(json.loads(json.dumps(model)), sort_keys=False))
         command = af("run", f"--config={folder}", "--server.port={port}", f"--app.data-dir={folder}/.app")
         with served(command, READY) as node, KeepAlive(node.port) as connection:
-            wait_until_idle(node.pid, calm_s=1.5)
+            wait_until_idle(node.pid, calm_s=CALM_AFTER_START_S)
             yield Warehouse(node.pid, connection, raw)

@@ -11,7 +11,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from benchmarks.machine import read_processor_time_s, wait_until_idle
+from benchmarks.machine import CALM_AFTER_START_S, read_processor_time_s, wait_until_idle
 from benchmarks.processes import ROOT, af, served
 from benchmarks.start import READY
 from benchmarks.visits.by_hand import Rows
@@ -97,7 +97,7 @@ def start_node(
         Path(folder, "application.yml").write_text(model, encoding="utf-8")
         with served(af("run", "--server.port={port}", *settings), READY, Path(folder), checkout=checkout) as server:
             ready_s = read_processor_time_s(server.pid)
-            wait_until_idle(server.pid, calm_s=1.5)
+            wait_until_idle(server.pid, calm_s=CALM_AFTER_START_S)
             yield Node(server.port, server.pid, (read_processor_time_s(server.pid) - ready_s) * 1000)
 
 
