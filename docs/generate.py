@@ -200,11 +200,7 @@ def _plain(value: object) -> str:
 
 def _description(info: FieldInfo) -> str:
     marks = [mark for mark in info.metadata if isinstance(mark, Deprecated)]
-    told = [
-        f"Deprecated{f' since {mark.since}' if mark.since else ''}"
-        + (f": use `{mark.replacement}`." if mark.replacement else ".")
-        for mark in marks
-    ]
+    told = [f"Deprecated: use `{mark.replacement}`." if mark.replacement else "Deprecated." for mark in marks]
     return " ".join([info.description or "", *told]).strip()
 
 

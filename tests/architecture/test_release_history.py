@@ -1,0 +1,14 @@
+"""The history of the releases stays short enough to be read before an upgrade."""
+
+from __future__ import annotations
+
+from tests.architecture.source_tree import ROOT
+
+PAGES = ("CHANGELOG.md", "docs/how-to/upgrade.md")
+WORDS_MAX = 9_000
+
+
+def test_the_changelog_and_the_upgrade_guide_stay_short() -> None:
+    words = {page: len((ROOT / page).read_text(encoding="utf-8").split()) for page in PAGES}
+
+    assert sum(words.values()) <= WORDS_MAX, f"shorten the oldest releases first: {words}"
