@@ -29,7 +29,7 @@ from app_framework._internal.system.event_loops import create_runner
 from app_framework._internal.wrong_names import explain_arguments, refuse_attribute
 from app_framework.boot.actuator import EndpointRegistry
 from app_framework.boot.config.app_properties import AppProperties
-from app_framework.boot.context import ApplicationContext
+from app_framework.boot.context import ApplicationContext, core_of
 from app_framework.boot.graph.scanning import read_scans
 from app_framework.boot.inspection.own_code import Home
 from app_framework.boot.management.startup import StarterLine, startup_summary
@@ -43,6 +43,7 @@ if TYPE_CHECKING:
     import click
 
     from app_framework.boot.units.blocking import OpenApplication
+    from app_framework.boot.units.caller import UnitCaller
 
 T = TypeVar("T")
 _logger = getLogger("app_framework.application")
@@ -140,7 +141,7 @@ class Application:
         if (given := self._command_line) is not None:
             arguments = (*given.arguments, *arguments)
             options = {"config": given.config, "profiles": given.profiles, "manage_logging": True, **options}
-        return OpenApplication(self.context(arguments, **options)._options)
+        return OpenApplication(core_of(self.context(arguments, **options)).options)
 
     @overload
     def unit(self, function: Callable[..., Awaitable[T]], /) -> Callable[..., T]: ...
@@ -152,7 +153,13 @@ class Application:
         The result is a blocking function without the `Autowired` parameters. It uses the application that runs in
         this process, or opens one.
         """
-        return self._units.wrap(function, self.open)
+        return self._caller.wrap(function)
+
+    @cached_property
+    def _caller(self) -> UnitCaller:
+        from app_framework.boot.units.caller import UnitCaller  # a node without such functions does not load it
+
+        return UnitCaller(self._units, self.open)
 
     @cached_property
     def cli(self) -> click.Group:

@@ -12,16 +12,15 @@ import asyncio
 import contextlib
 import contextvars
 import importlib.util
-import inspect
 import math
 import time
 import weakref
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Mapping
 from dataclasses import replace
-from functools import partial
 from itertools import groupby
 from logging import getLogger
 from pathlib import Path
+from pkgutil import resolve_name
 from typing import TYPE_CHECKING, Any, TypeVar, overload
 
 from app_framework._internal.clock import Clock, SystemClock
@@ -30,40 +29,35 @@ from app_framework._internal.current_user import CURRENT_USER, NoUser
 from app_framework._internal.files.disk import DiskReserve
 from app_framework._internal.system.event_loops import has_imported_psycopg
 from app_framework._internal.wrong_names import refuse_attribute
-from app_framework.boot.autowiring.annotations import UnresolvableHintError, read_signature
-from app_framework.boot.autowiring.diagnosis import find_flaw, near_misses
-from app_framework.boot.autowiring.factories import by_keywords
-from app_framework.boot.autowiring.methods import InvalidListenerError, method_parameters, read_event_type
+from app_framework.boot.autowiring.annotations import read_signature
 from app_framework.boot.autowiring.parameters import Parameter, read_parameter
-from app_framework.boot.autowiring.selection import select
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.boot.config.environment import Environment
 from app_framework.boot.config.missing_starters import OIDC
 from app_framework.boot.config.properties import ConfigProperties
-from app_framework.boot.decorators import ListenerMark, MethodMark, RunnerMark, ScheduledMark, marked_attributes
+from app_framework.boot.context_core import ContextCore
+from app_framework.boot.decorators import ScheduledMark, marked_attributes
 from app_framework.boot.deferred_calls import CURRENT_WORK, begin_lazy_work
 from app_framework.boot.events import AddressBound, Events, Ready, Started, Stopping
 from app_framework.boot.failure import FailureReport, analyze_failure
-from app_framework.boot.graph.assembly import Assembly, Requirement, assemble, method_requirements, property_models
+from app_framework.boot.graph.assembly import assemble, property_models
 from app_framework.boot.graph.container import AbsentComponentError, ComponentStore
-from app_framework.boot.graph.definition import Definition, FactoryKind, is_ours, type_name
+from app_framework.boot.graph.definition import Definition, FactoryKind, is_ours
 from app_framework.boot.graph.report import ConditionReport
 from app_framework.boot.graph.scanning import import_scanned
-from app_framework.boot.graph.wiring import Binding, NoSuchComponentError, Wiring, binding_of, wire
-from app_framework.boot.inspection.start_warnings import drop_ignored, inspect_application, inspect_created
-from app_framework.boot.lifecycle import LateStartError, LifecycleRunner, StopFailure
+from app_framework.boot.graph.wiring import Binding, Wiring
+from app_framework.boot.inspection.start_warnings import inspect_application, inspect_created
+from app_framework.boot.lifecycle import LifecycleRunner, StopFailure
 from app_framework.boot.management.availability import APPLICATION, Availability
 from app_framework.boot.management.logs import LoggingSystem
 from app_framework.boot.management.properties import LoggingProperties
 from app_framework.boot.management.redaction import Redactor, known_secrets, redacted_failure
 from app_framework.boot.management.startup import StarterLine, StartupSteps
-from app_framework.boot.request_scope import RequestScope, listening_scope
+from app_framework.boot.request_scope import RequestScope
 from app_framework.boot.run_options import RunOptions
 from app_framework.boot.starters import Installed, auto_configuration_of, discover_starters, with_included
-from app_framework.boot.tasks.schedule import configured
-from app_framework.boot.tasks.scheduler import ScheduledTask
+from app_framework.boot.tasks.scheduler import ScheduledTask, configured
 from app_framework.boot.units.functions import UnitFunction
-from app_framework.errors import FrameworkError, near_matches
 
 if TYPE_CHECKING:
     from dependency_injector.containers import DynamicContainer
@@ -71,6 +65,8 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 GIVEN_IN_CODE = "Application(name=…)"
 """The source name of settings made in code, which every configured value overrides."""
+_BUILTIN = "app_framework.boot.builtin:BUILTIN_AUTO_CONFIGURATIONS"
+"""They are built on the context, and found by name like those of starters."""
 _logger = getLogger(__name__)
 
 
@@ -89,31 +85,19 @@ class ApplicationContext:
         exit_code: the exit code that was requested together with a stop.
     """
 
-    _is_node = True  # False after `Application.open`
-
     def __init__(self, launch: RunOptions) -> None:
-        self._options = launch
-        self.startup = StartupSteps()
+        self._core = ContextCore(launch)
+        self.startup = self._core.startup
         self.availability = Availability()
-        self.events = Events()
+        self.events = self._core.events
         self.addresses: dict[str, str] = {}
         self.installed = Installed()
         self.stop_failures: list[StopFailure] = []
-        self._environment: Environment | None = None
-        self._assembly = Assembly()
-        self._wiring: Wiring | None = None
-        self._store: ComponentStore | None = None
-        self._runner: LifecycleRunner | None = None
         self._logging: LoggingSystem | None = None
         self._stop_requested = asyncio.Event()
         self.is_starting = False
         self.exit_code = 0
-        self._loop: asyncio.AbstractEventLoop | None = None
         self._tasks = BackgroundTasks("the application")
-        self._beginning: asyncio.Task[None] | None = None
-        self._variables: Callable[[], contextvars.Context] = (
-            contextvars.Context
-        )  # returns the context variables for late components: not a request's
 
     # -- start and stop -----------------------------------------------------------------------------------------
 
@@ -127,11 +111,11 @@ class ApplicationContext:
             StarterError: with every starter that cannot be used.
             WiringError: with every mistake in the component graph.
         """
-        if self._wiring is not None:
+        if self._core.is_prepared:
             return
-        options = self._options
+        options = self._core.options
         with self.startup.step("environment"):
-            environment = self._environment = Environment.load(
+            environment = self._core.environment = Environment.load(
                 directory=options.directory,
                 packaged=options.packaged,
                 config=options.config,
@@ -155,7 +139,7 @@ class ApplicationContext:
             environment.check()
         settings = environment.bind(AppProperties)
         with self.startup.step("assemble"):
-            self._assembly = assemble(
+            self._core.assembly = assemble(
                 options.sources,
                 auto if settings.autoconfigure.enabled else [each for each in auto if not each.distributions],
                 environment,
@@ -167,9 +151,8 @@ class ApplicationContext:
         if options.auto is None:  # a test that chooses its auto-configurations lacks the others on purpose
             environment._check_starters(self._is_installed)
         with self.startup.step("wire"):
-            inspect_application(options._home, options.sources, auto, self._assembly, environment)
-            wiring = wire(self._assembly)
-            self._wiring = replace(wiring, warnings=drop_ignored(wiring.warnings, environment))
+            inspect_application(options._home, options.sources, auto, self._core.assembly, environment)
+            self._core.wiring = self._core.wire(self._core.assembly)
         for each in self.definitions.values():
             for name, mark in marked_attributes(each.provided_class, ScheduledMark):
                 configured(mark, f"{each.name}.{name}", getattr(each.provided_class, name), environment)
@@ -190,9 +173,9 @@ class ApplicationContext:
         """
         self.prepare()
         mistakes: list[Exception] = []
-        for check in self._assembly.checks:
+        for check in self._core.assembly.checks:
             try:
-                check(*(self.environment, self._assembly.definitions)[: len(read_signature(check).parameters)])
+                check(*(self.environment, self._core.assembly.definitions)[: len(read_signature(check).parameters)])
             except Exception as error:  # the next check may find more
                 mistakes.append(error)
         if len(mistakes) > 1:
@@ -208,9 +191,9 @@ class ApplicationContext:
             StartTimeoutError: when the start takes longer than ``app.lifecycle.start-timeout``.
         """
         self.prepare()
-        self._loop = asyncio.get_running_loop()
+        self._core.loop = asyncio.get_running_loop()
         CURRENT_USER.set(NoUser.APPLICATION)
-        self._variables = contextvars.copy_context().copy
+        self._core.variables = contextvars.copy_context().copy
         settings = self.environment.bind(AppProperties)
         reserve = DiskReserve(settings.data_dir.absolute())
         trouble = reserve.release()
@@ -218,12 +201,12 @@ class ApplicationContext:
         if trouble:
             _logger.error("%s. Free up disk space. Until then, the node serves reads and may reject writes", trouble)
         self.events.listen(AddressBound, self._remember_address)
-        self._store = ComponentStore(self.wiring)
-        self._runner = self._new_runner(self.wiring, self._store)
+        self._core.store = ComponentStore(self.wiring)
+        self._core.runner = self._core.create_runner(self.wiring)
         self.is_starting = True
-        self._options._units.add(self)
+        self._core.options._units.add(self)
         try:
-            await self._start(self._runner)
+            await self._start(self._core.runner)
         except BaseException:
             await self._close()
             with contextlib.suppress(OSError):
@@ -235,12 +218,14 @@ class ApplicationContext:
 
     async def stop(self) -> None:
         """Refuse traffic, let current requests finish, then stop and close all components in reverse order."""
-        if self._runner is None:
+        if self._core.runner is None:
             return
         settings = self.environment.bind(AppProperties).lifecycle
         until_s = time.monotonic() + settings.stop_s
-        if self._options.process_end is not None:
-            self._options.process_end.limit(settings.stop_s + settings.exit_timeout.total_seconds(), self.exit_code)
+        if self._core.options.process_end is not None:
+            self._core.options.process_end.limit(
+                settings.stop_s + settings.exit_timeout.total_seconds(), self.exit_code
+            )
         self.availability.readiness.refuse("stopping", owner=APPLICATION)
         try:
             async with asyncio.timeout(settings.timeout_per_phase.total_seconds()):
@@ -251,7 +236,7 @@ class ApplicationContext:
         await self._close(f"{self.application_name} has stopped", until_s)
 
     def _start_logging(self) -> None:
-        if self._options.manage_logging:
+        if self._core.options.manage_logging:
             self._logging = LoggingSystem.of(self.environment, application=self.application_name, node=self.node_name)
             self._logging.start()
         for warning in self.environment.warnings:
@@ -262,49 +247,59 @@ class ApplicationContext:
     async def _start(self, runner: LifecycleRunner) -> None:
         with self.startup.step("create"):
             for name in self.wiring.request_listeners:
-                self._add_request_listeners(self.definitions[name])
-            await runner.create(self._add_listeners)
+                self._core.methods.add_request_listeners(self.definitions[name])
+            await runner.create(self._core.methods.add_listeners)
             self._check_absent()
-            for sentence in inspect_created(self._assembly, self.store, self.environment):
+            for sentence in inspect_created(self._core.assembly, self.store, self.environment):
                 _logger.warning("%s", sentence)
         with self.startup.step("start"):
             await runner.start()
         await self.events.publish(Started(self.application_name))
         with self.startup.step("runners"):
-            await self._run_runners()
+            await self._core.methods.run_runners()
         self.availability.readiness.accept(owner=APPLICATION)
         await self.events.publish(Ready(self.application_name))
 
     async def _connect_early(self) -> None:
         """Start the web server and join the cluster now, for a component whose start needs the other nodes."""
-        assert self._runner is not None, "only a start calls this"
-        await self._runner.start(lambda component: component._connects_node)
+        assert self._core.runner is not None, "only a start calls this"
+        await self._core.runner.start(lambda component: component._connects_node)
 
     def _check_absent(self) -> None:
         """Refuse the start if a handler, a method or a `Lazy` requires a bean that has returned None."""
         if self.store.absent:
             bindings = [binding for each in self.wiring.bindings.values() for binding in each]
-            bindings += [self.bind(each.parameter) for each in self._assembly.requirements]
+            bindings += [self.bind(each.parameter) for each in self._core.assembly.requirements]
             required = (name for each in bindings if each.parameter.is_required for name in each.names)
             for name in self.store.absent.intersection(required):
                 raise AbsentComponentError(self.definitions[name])
 
-    def _new_runner(self, wiring: Wiring, store: ComponentStore) -> LifecycleRunner:
-        settings = self.environment.bind(AppProperties).lifecycle
-        return LifecycleRunner(
-            wiring,
-            store,
-            settings.start_timeout.total_seconds(),
-            settings.timeout_per_phase.total_seconds(),
-            settings.stop_timeout.total_seconds(),
-            lambda name, component: self.startup.step(name, component=component),
-        )
+    async def _close(self, last_word: str = "", until_s: float = math.inf) -> None:
+        self._tasks.cancel()
+        await self._core.late.cancel()
+        if self._core.runner is not None:
+            self._core.runner.adopt_resources()
+            self.stop_failures += await self._core.runner.stop(until_s)
+            self._core.runner = None
+        self._core.options._units.remove(self)
+        if self._core.has_store:
+            self._core.store.forget()
+        if self._core.options.process_end is not None:
+            lifecycle = self.environment.bind(AppProperties).lifecycle
+            await self._core.options.process_end.wait(lifecycle.exit_timeout.total_seconds())
+        if self._logging is not None:
+            self._logging.flush()
+        if last_word:
+            _logger.info(last_word)
+        if self._logging is not None:
+            self._logging.stop()
+            self._logging = None
 
-    # -- late components ----------------------------------------------------------------------------------------
+    # -- late components and marked methods ---------------------------------------------------------------------
 
     def is_late(self, wanted: Any) -> bool:
         """Return whether a type, or ``module:Class``, is that of late components that nobody has used yet."""
-        return bool(self._assembly.late_ones(wanted))
+        return self._core.late.is_waiting(wanted)
 
     async def begin(self, wanted: Any) -> None:
         """Create and start the late components if a type is that of one of them, and they do not exist yet.
@@ -313,74 +308,11 @@ class ApplicationContext:
             LateStartError: when one of them cannot be created or started. The next call tries again.
         """
         await self._begin(wanted)
-        await self._begin_providers(wanted)
+        await self._core.late.begin_providers(wanted)
 
     async def _begin(self, wanted: Any) -> None:
-        if self.is_late(wanted):
-            if self._beginning is None:  # it goes on when the request that needs it first is cancelled
-                beginning = asyncio.create_task(self._begin_late(), name="late components", context=self._variables())
-                beginning.add_done_callback(self._began)
-                self._beginning = beginning
-            await asyncio.shield(self._beginning)
-
-    async def _begin_providers(self, wanted: Any) -> None:
-        """Wait for the asynchronous singletons and resources of a type, so that look-ups find them."""
-        if self._store is not None and self._store.providers:
-            for each in select(self._assembly.definitions, _parameter_of(wanted, None)).found:
-                if (provider := self._store.providers.get(each.name)) and provider.is_shared:
-                    await self._store.provide(each.name)
-
-    def _began(self, beginning: asyncio.Task[None]) -> None:
-        self._beginning = None
-        if not beginning.cancelled():
-            beginning.exception()  # those who wait for the task receive it
-
-    def _begin_now(self, wanted: Any) -> None:
-        """Do the same for a caller that cannot wait. Components that wait in their start cannot begin this way."""
-        if not self.is_late(wanted):
-            return
-        if self._runner is None or self._loop is None:  # they are created with all others
-            self._assembly = self._assembly.with_late(self.environment)
-            self._wiring = wire(self._assembly)
-        elif asyncio._get_running_loop() is not self._loop:
-            self.call(self.begin(wanted))
-        else:
-            work = self._begin_late()
-            try:
-                if self._beginning is None:
-                    self._variables().run(work.send, None)
-            except StopIteration:
-                return
-            finally:
-                work.close()
-            raise FrameworkError(f"{type_name(wanted)} has to begin first: await context.begin({type_name(wanted)})")
-
-    async def _begin_late(self) -> None:
-        """Create and start all late components."""
-        former = self._assembly, self._wiring
-        runner: LifecycleRunner | None = None
-        new: tuple[str, ...] = ()
-        try:
-            assembly = self._assembly.with_late(self.environment)
-            self.store.wiring = wiring = wire(assembly)
-            new = tuple(name for name in wiring.order if not self.store.has(name))
-            runner = self._new_runner(replace(wiring, order=new), self.store)
-            await runner.create(lambda _name, _component: None)
-            self._assembly, self._wiring = assembly, wiring
-            await runner.start()
-        except BaseException as error:
-            self._assembly, self._wiring = former
-            self.store.forget(new)
-            if runner is not None and not isinstance(error, GeneratorExit):  # else they stop with the application
-                await runner.stop()
-            if isinstance(error, Exception | asyncio.CancelledError):
-                raise LateStartError(error) from error
-            raise
-        finally:
-            if runner is not None and self._runner is not None:
-                self._runner.adopt(runner)
-        for name in new:
-            self._add_listeners(name, self.store.get(name))
+        """Create the components of a type that only exist from their first use on."""
+        await self._core.late.begin(wanted)
 
     def scheduled_tasks(self) -> list[ScheduledTask]:
         """Return a task for each schedule of the `@scheduled` methods. The second one of a method is ``name-2``."""
@@ -400,92 +332,7 @@ class ApplicationContext:
 
         Parameters of the methods that receive components are already set.
         """
-        return [
-            (f"{name}.{attribute}", mark, self._with_components(name, attribute, mark))
-            for name in self.wiring.order
-            for attribute, mark in marked_attributes(type(self.store.get(name)), kind)
-        ]
-
-    def _with_components(self, name: str, attribute: str, mark: object) -> Callable[..., Any]:
-        """Return a method of a component that receives the components that its parameters require."""
-        component = self.store.get(name)
-        method: Callable[..., Any] = getattr(component, attribute)
-        if not isinstance(mark, MethodMark):
-            return method
-        required = method_requirements(self.definitions[name], type(component), attribute, mark)
-        if not required:
-            return method
-        bindings = [self._bind(each.parameter, in_request=False) for each in required]
-        method = by_keywords(method, method_parameters(type(component), attribute, mark.given))
-        return partial(method, **self.store.arguments_of(bindings, self.store.get))
-
-    def _add_request_listeners(self, definition: Definition) -> None:
-        """Add the listeners of a request-scoped component. It is created when its request publishes an event for it."""
-        cls = definition.provided_class
-        own = Binding(Parameter("self", cls, is_optional=True), (definition.name,))
-
-        async def deliver(attribute: str, required: list[Requirement], event: object) -> None:
-            scope = listening_scope(definition.name)
-            if scope is None or (component := await scope.value_of(own)) is None:
-                return
-            bindings = (self.bind(each.parameter) for each in required)
-            arguments = {each.parameter.name: await scope.value_of(each) for each in bindings if each.is_given}
-            method = by_keywords(getattr(component, attribute), method_parameters(cls, attribute, 1))
-            if inspect.isawaitable(answer := method(event, **arguments)):
-                await answer
-
-        for attribute, mark in marked_attributes(cls, ListenerMark):
-            with contextlib.suppress(UnresolvableHintError, InvalidListenerError):  # the wiring has the warning
-                required = method_requirements(definition, cls, attribute, mark)
-                self.events.listen(read_event_type(cls, attribute), partial(deliver, attribute, required))
-
-    def _add_listeners(self, name: str, component: object) -> None:
-        """Add the listeners of a new component. What they require may be created later."""
-
-        def find(attribute: str, mark: ListenerMark) -> Callable[[Any], Any]:
-            def listener(event: Any) -> Any:
-                return self._with_components(name, attribute, mark)(event)
-
-            requires = method_requirements(self.definitions[name], type(component), attribute, mark)
-            return listener if requires else getattr(component, attribute)
-
-        self.events.listen_with(component, find)
-
-    async def _run_runners(self) -> None:
-        found = self.marked_methods(RunnerMark)
-        for full_name, _, run in sorted(found, key=lambda each: (each[1].order, each[0])):
-            name, _, method = full_name.rpartition(".")
-            try:
-                answer = run()
-                if asyncio.iscoroutine(answer):
-                    await answer
-            except Exception as error:
-                place = self.definitions[name].origin
-                error.add_note(f"The runner {method!r} of component {name!r} ({place}) failed.")
-                raise
-
-    async def _close(self, last_word: str = "", until_s: float = math.inf) -> None:
-        self._tasks.cancel()
-        if self._beginning is not None:
-            self._beginning.cancel()
-            await asyncio.gather(self._beginning, return_exceptions=True)
-        if self._runner is not None:
-            self._runner.adopt_resources()
-            self.stop_failures += await self._runner.stop(until_s)
-            self._runner = None
-        self._options._units.remove(self)
-        if self._store is not None:
-            self._store.forget()
-        if self._options.process_end is not None:
-            lifecycle = self.environment.bind(AppProperties).lifecycle
-            await self._options.process_end.wait(lifecycle.exit_timeout.total_seconds())
-        if self._logging is not None:
-            self._logging.flush()
-        if last_word:
-            _logger.info(last_word)
-        if self._logging is not None:
-            self._logging.stop()
-            self._logging = None
+        return self._core.methods.find(kind)
 
     # -- looking up components ----------------------------------------------------------------------------------
 
@@ -507,13 +354,13 @@ class ApplicationContext:
         Raises:
             NoSuchComponentError: when no component, or more than one, matches.
         """
-        value: T = self.store.argument(self._bind(_parameter_of(wanted, name), in_request=False), self.store.get)
+        value: T = self.store.argument(self._core.bind(_parameter_of(wanted, name), in_request=False), self.store.get)
         return value
 
     def all(self, wanted: type[T]) -> list[T]:
         """Return every component of a type, in order."""
-        self._begin_now(wanted)
-        found = [each for each in self._assembly.definitions.providing(wanted) if each.scope == "application"]
+        self._core.late.begin_now(wanted)
+        found = [each for each in self._core.assembly.definitions.providing(wanted) if each.scope == "application"]
         found = (
             [each for each in found if each.name not in self.store.absent and not each._only_if_required]
             if found
@@ -545,25 +392,7 @@ class ApplicationContext:
         Raises:
             NoSuchComponentError: when such a constructor would be refused.
         """
-        return self._bind(parameter, in_request=True)
-
-    def _bind(self, parameter: Parameter, *, in_request: bool) -> Binding:
-        for each in parameter.types:
-            self._begin_now(each)
-        definitions = self._assembly.definitions
-        selection = select(definitions, parameter, in_request=in_request)
-        parameter, flaw = selection.parameter, find_flaw(selection, definitions)
-        if parameter.has_default and self._store is not None:
-            selection.found = [each for each in selection.found if not flaw and each.name not in self._store.absent]
-        is_missing = parameter.is_required and not selection.found
-        if not (selection.is_ambiguous or is_missing or (flaw and not parameter.has_default)):
-            return binding_of(selection)
-        wanted, name = parameter.type, parameter.qualifier
-        candidates = [] if flaw else [each.selector for each in definitions.providing(wanted)]
-        known = [type_name(each.provides) for each in definitions.values()]
-        near = near_matches(name, candidates) if name else near_matches(type_name(wanted), known)
-        notes = [flaw] if flaw else list(near_misses(parameter, definitions))
-        raise NoSuchComponentError(wanted, name, candidates, near, notes)
+        return self._core.bind(parameter, in_request=True)
 
     @contextlib.asynccontextmanager
     async def request_scope(self) -> AsyncIterator[RequestScope]:
@@ -623,39 +452,34 @@ class ApplicationContext:
     @property
     def application_name(self) -> str:
         """The name of the application, ``app.name``."""
-        return str(self._environment.get("app.name")) if self._wiring and self._environment else self._options.name
+        return str(self.environment.get("app.name")) if self._core.is_prepared else self._core.options.name
 
     @property
     def node_name(self) -> str:
         """The name of this node. It is the application's name unless the cluster assigns another."""
-        named = self._environment.get("cluster.node.name") if self._environment else None
+        environment = self._core.loaded_environment
+        named = environment.get("cluster.node.name") if environment else None
         return str(named or self.application_name)
 
     @property
     def environment(self) -> Environment:
         """The configuration."""
-        if self._environment is None:
-            raise FrameworkError("the application is not prepared: call prepare(), or enter it with `async with`")
-        return self._environment
+        return self._core.environment
 
     @property
     def code_folder(self) -> Path:
         """The folder of the application's module; without one, the working folder."""
-        return self._options.packaged or self.environment.directory
+        return self._core.options.packaged or self.environment.directory
 
     @property
     def wiring(self) -> Wiring:
         """The graph of components."""
-        if self._wiring is None:
-            raise FrameworkError("the application is not prepared: call prepare(), or enter it with `async with`")
-        return self._wiring
+        return self._core.wiring
 
     @property
     def store(self) -> ComponentStore:
         """The store that holds the components."""
-        if self._store is None:
-            raise FrameworkError("the application is not started: enter it with `async with` first")
-        return self._store
+        return self._core.store
 
     @property
     def container(self) -> DynamicContainer:
@@ -665,17 +489,17 @@ class ApplicationContext:
     @property
     def definitions(self) -> Mapping[str, Definition]:
         """The definition of every component, by name."""
-        return self._assembly.definitions
+        return self._core.assembly.definitions
 
     @property
     def conditions(self) -> ConditionReport:
         """The decisions about components and auto-configurations, with their reasons."""
-        return self._assembly.report
+        return self._core.assembly.report
 
     @property
     def overridden(self) -> frozenset[str]:
         """Names of the components that were replaced by overrides."""
-        return frozenset(self._assembly.overridden)
+        return frozenset(self._core.assembly.overridden)
 
     def source_names(self) -> list[str]:
         """Return the configuration sources that set something, the strongest first."""
@@ -693,12 +517,14 @@ class ApplicationContext:
         """Return an error of this application with its explanation."""
         from app_framework.boot.analyzers import CORE_ANALYZERS  # only needed after a failure, so not at the start
 
-        report = analyze_failure(error, (*self._assembly.analyzers, *CORE_ANALYZERS), self._environment)
-        return redacted_failure(report, self._environment)
+        environment = self._core.loaded_environment
+        report = analyze_failure(error, (*self._core.assembly.analyzers, *CORE_ANALYZERS), environment)
+        return redacted_failure(report, environment)
 
     def redactor(self) -> Redactor:
         """Return the redactor that masks every configured secret in a text."""
-        return Redactor(known_secrets(self._environment) if self._environment else ())
+        environment = self._core.loaded_environment
+        return Redactor(known_secrets(environment) if environment else ())
 
     def request_stop(self, exit_code: int = 0) -> None:
         """Request a stop, which the code that runs the application then carries out. Callable from any thread.
@@ -707,10 +533,10 @@ class ApplicationContext:
             exit_code: the exit code of the process after the stop. The highest one counts.
         """
         self.exit_code = max(self.exit_code, exit_code)
-        if self._loop is None:
+        if self._core.loop is None:
             self._stop_requested.set()
-        elif not self._loop.is_closed():
-            self._loop.call_soon_threadsafe(self._stop_requested.set)
+        elif not self._core.loop.is_closed():
+            self._core.loop.call_soon_threadsafe(self._stop_requested.set)
 
     def call(self, coroutine: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine on the application's event loop, and return its result. Callable from any other thread.
@@ -720,14 +546,7 @@ class ApplicationContext:
         Raises:
             FrameworkError: when the application is not running, or this is the thread of its event loop.
         """
-        if self._loop is None or self._runner is None or self._loop.is_closed():
-            problem = "the application is not running: call this between its start and its stop"
-        elif asyncio._get_running_loop() is self._loop:
-            problem = "this code runs on the application's event loop: write `await` instead"
-        else:
-            return asyncio.run_coroutine_threadsafe(coroutine, self._loop).result()
-        coroutine.close()
-        raise FrameworkError(problem)
+        return self._core.call(coroutine)
 
     async def stop_requested(self) -> None:
         """Wait until a stop is requested."""
@@ -744,16 +563,14 @@ class ApplicationContext:
         __getattr__ = refuse_attribute
 
     def __repr__(self) -> str:
-        state = "running" if self._runner else "prepared" if self._wiring else "new"
+        state = "running" if self._core.runner else "prepared" if self._core.is_prepared else "new"
         return f"<ApplicationContext {self.application_name!r} {state}, {len(self.definitions)} components>"
 
     # -- internals ----------------------------------------------------------------------------------------------
 
     def _discover(self) -> Installed:
-        from app_framework.boot.builtin import BUILTIN_AUTO_CONFIGURATIONS  # its beans receive the context
-
-        installed = discover_starters() if self._options.auto is None else Installed()
-        given = map(auto_configuration_of, (*BUILTIN_AUTO_CONFIGURATIONS, *(self._options.auto or ())))
+        installed = discover_starters() if self._core.options.auto is None else Installed()
+        given = map(auto_configuration_of, (*resolve_name(_BUILTIN), *(self._core.options.auto or ())))
         return Installed(installed.starters, with_included([*given, *installed.auto_configurations]))
 
     def _is_installed(self, name: str) -> bool:
@@ -761,8 +578,8 @@ class ApplicationContext:
         if name == OIDC:
             return all(map(importlib.util.find_spec, ("httpx", "joserfc")))
         if ":" in name:
-            found = [each for each in self._assembly.definitions.values() if each.satisfies(name)]
-            return not all(map(is_ours, (*found, *self._assembly.late_ones(name))))
+            found = [each for each in self._core.assembly.definitions.values() if each.satisfies(name)]
+            return not all(map(is_ours, (*found, *self._core.assembly.late_ones(name))))
         return name in self.conditions or any(each.id == name for each in self.installed.auto_configurations)
 
     def _builtin(self) -> Iterable[Definition]:
@@ -783,6 +600,11 @@ class ApplicationContext:
 
     def _remember_address(self, bound: AddressBound) -> None:
         self.addresses[bound.protocol] = bound.url
+
+
+def core_of(context: ApplicationContext) -> ContextCore:
+    """Return the parts of a context that other packages work with, and that no release promises to users."""
+    return context._core
 
 
 def _parameter_of(wanted: Any, name: str | None) -> Parameter:

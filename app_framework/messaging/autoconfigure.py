@@ -30,6 +30,7 @@ from app_framework.boot import (
     on_module,
 )
 from app_framework.boot.config.app_properties import AppProperties
+from app_framework.boot.context import core_of
 from app_framework.boot.graph.definition import Definitions
 from app_framework.errors import FrameworkError, did_you_mean, near_matches
 from app_framework.messaging.bus import Bus, BusEvent
@@ -162,7 +163,9 @@ class MessagingAutoConfiguration:
         reaching.sort(key=lambda bus: protocol_of(bus) != canonical_name(wanted))
         tls = certificate.files if certificate is not None else None
         direct = (
-            _direct_streams(properties.direct, environment, address, tls) if reaching and context._is_node else None
+            _direct_streams(properties.direct, environment, address, tls)
+            if reaching and core_of(context).is_node
+            else None
         )
         headers = _HeaderExchanges(exchanges)
         opened = [

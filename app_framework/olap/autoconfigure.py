@@ -28,6 +28,7 @@ from app_framework.boot import (
     on_missing_component,
     on_module,
 )
+from app_framework.boot.context import core_of
 from app_framework.boot.graph.definition import is_ours, type_name
 from app_framework.database.autoconfigure import explain_model, list_tables, located
 from app_framework.database.database import Database
@@ -166,9 +167,10 @@ def _apply_component_queries(manager: Manager, context: ApplicationContext) -> N
     if security.component_queries == "as-user" and has_rules:
         from app_framework.olap.access.caller import UserExecutor
 
-        manager._follow_caller(context._loop)
-        if context._loop is not None:
-            context._loop.set_default_executor(UserExecutor(thread_name_prefix="asyncio"))
+        loop = core_of(context).loop
+        manager._follow_caller(loop)
+        if loop is not None:
+            loop.set_default_executor(UserExecutor(thread_name_prefix="asyncio"))
 
 
 def _warn_of_unrestricted_components(context: ApplicationContext) -> None:

@@ -19,6 +19,7 @@ from app_framework.boot import (
     on_condition,
 )
 from app_framework.boot.config.errors import ConfigProblem, ConfigurationError
+from app_framework.boot.context import core_of
 from app_framework.errors import FrameworkError
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.properties import MessagingProperties
@@ -78,9 +79,9 @@ class OutboxAutoConfiguration:
         sessions = Sessions(database)
         try:
             await sessions.prepare()
-            if context._is_node:
+            if core_of(context).is_node:
                 await sessions.run(check_writable)
-            await sessions.run(subscriptions.record if context._is_node else subscriptions.read)
+            await sessions.run(subscriptions.record if core_of(context).is_node else subscriptions.read)
         except Exception as error:
             if not is_forbidden(error):
                 raise

@@ -18,6 +18,7 @@ import sqlalchemy as sa
 
 from app_framework._internal.clock import RetentionClock
 from app_framework.boot import ApplicationContext, ConditionContext
+from app_framework.boot.context import core_of
 from app_framework.messaging.typed.declarations import (
     Declaration,
     ListenerError,
@@ -93,8 +94,9 @@ class Subscriptions:
     @classmethod
     def of(cls, context: ApplicationContext) -> Subscriptions:
         """Return those of a prepared application. They have yet to be read or recorded."""
-        conditions = ConditionContext(context.environment, context._assembly.definitions)
-        conditions._conditional = context._assembly.conditional
+        assembly = core_of(context).assembly
+        conditions = ConditionContext(context.environment, assembly.definitions)
+        conditions._conditional = assembly.conditional
         active = [each for each in read_declarations(context.definitions.values()) if each.options.durable]
         return cls(context.application_name, active, read_switched_off(conditions, by_profile=True))
 

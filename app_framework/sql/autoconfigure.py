@@ -27,6 +27,7 @@ from app_framework.boot import (
     on_condition,
 )
 from app_framework.boot.config.app_properties import AppProperties
+from app_framework.boot.context import core_of
 from app_framework.boot.failure import raised_at
 from app_framework.boot.graph.container import CURRENT_REQUEST
 from app_framework.boot.lifecycle import uncounted_time
@@ -160,12 +161,13 @@ class SqlAutoConfiguration:
         if file is not None:
             file.check(context.node_name)
         database = open_database(name, context.environment, creates_file=is_own or not is_source)
-        if migrate == "on-start" and not context._is_node:  # a script must not change the tables below a running node
+        is_node = core_of(context).is_node
+        if migrate == "on-start" and not is_node:  # a script must not change the tables below a running node
             migrate = "check"
         try:
             if migrate != "never" or (models and database.settings.url.get_backend_name() == "sqlite"):
                 await migrations_of(name, database, context, models)._prepare(migrate)
-            if file is not None and context._is_node and not file.record():
+            if file is not None and is_node and not file.record():
                 database._after_use = file.record  # SQLite creates the file when it is first used
             yield database
         finally:

@@ -129,7 +129,7 @@ SUB_PACKAGES: dict[str, tuple[str, ...]] = {
 DECLARE_FILES = {"database.model.schema", "database.model.source"}
 """Modules that may import `database.files`, because a declared source names its files, format and settings."""
 
-WITH_LATE_CIRCLES = ("boot", "olap", "web")
+WITH_LATE_CIRCLES = ("olap", "web")
 """Packages in which modules still import each other in a circle, with one of the imports in a function."""
 
 LIBRARY_HOMES: dict[str, tuple[str, ...]] = {

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import random
 import re
 import shutil
@@ -137,7 +136,7 @@ def test_waiting_events_are_delivered_after_a_restore(tmp_path: Path) -> None:
     node = LoneNode(tmp_path, {"security.users.ada": {"password": "her-password", "roles": ["admin"]}})
     node.runner = node.runner.sources(Invoices)
     with node.run() as http:
-        asyncio.run_coroutine_threadsafe(publish(), node.context._loop).result()
+        node.context.call(publish())
         assert http.post("/backups/sql-main/shop", json={}).status_code == 401
         assert http.post("/backups/sql-main/shop", json={}, auth=("ada", "her-password")).is_success
         node.back_up()

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import random
 import re
 import sqlite3
@@ -136,7 +135,7 @@ class LoneNode:
                 now = schedule._clock.now()
                 await schedule._attempt(item, now, now, incremental=incremental)
 
-        asyncio.run_coroutine_threadsafe(work(), self.context._loop).result()
+        self.context.call(work())
 
     def write_notes(self) -> None:
         self.sqlite.parent.mkdir(exist_ok=True)

@@ -18,7 +18,7 @@ import yaml
 
 from app_framework.boot.config.errors import MASK, ConfigProblem, is_secret_name, scrub_line
 from app_framework.boot.config.property_source import ConfigValue, dotted, empty
-from app_framework.boot.config.text_values import plain_scalar
+from app_framework.boot.config.scalars import plain_scalar
 from app_framework.boot.origin import Origin
 
 _Loader = getattr(yaml, "CSafeLoader", yaml.SafeLoader)

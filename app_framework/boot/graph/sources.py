@@ -229,6 +229,8 @@ def _read_source(source: object) -> Candidate | ConfigurationSource:
         if bean is None:
             raise InvalidSourceError(source, "a function must be marked with @bean")
         return _bean_candidate(source, bean, None)
+    if isinstance(source, str) and source.replace(".", "").isidentifier():
+        raise InvalidSourceError(source, f'give classes, @bean functions or modules, or write scan="{source}"')
     if source is None or isinstance(source, str | int | float | dict | list | tuple):
         raise InvalidSourceError(source, "give classes, @bean functions, modules, or instances of your own classes")
     return Candidate(value_definition(snake_case(type(source).__name__), source))

@@ -4,19 +4,13 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from typing_extensions import override
 
 from app_framework._internal.clock import Clock
-from app_framework.boot.config.errors import ConfigProblem, ConfigurationError
 from app_framework.boot.config.properties import parse_duration
-from app_framework.boot.decorators import ScheduledMark
-from app_framework.boot.graph.definition import locate
-
-if TYPE_CHECKING:
-    from app_framework.boot.config.environment import Environment
 
 _LATE = timedelta(seconds=5)
 """The delay from which a due time was not waited for, but passed by a jump of the clock."""
@@ -164,32 +158,6 @@ def read_duration(name: str, value: str | float | timedelta) -> timedelta:
         return parse_duration(value)
     except ValueError as error:
         raise ValueError(f"`{name}` is {value!r}, which {error}") from None
-
-
-def configured(mark: ScheduledMark, name: str, method: object, environment: Environment) -> ScheduledMark:
-    """Return the mark of a method with the placeholders in its schedule replaced.
-
-    Args:
-        mark: the mark.
-        name: the names of the component and the method.
-        method: the method, for messages.
-        environment: has the settings.
-
-    Raises:
-        ConfigurationError: when a setting is missing, or is not a schedule.
-    """
-    if not mark.written:
-        return mark
-    place = locate(method)
-    texts = {key: value for key, value in mark.written.items() if isinstance(value, str) and "${" in value}
-    found = {key: environment.resolve(value, (*f"{name}()".split("."), key), place) for key, value in texts.items()}
-    try:
-        return ScheduledMark.of({**mark.written, **found}, once_per_cluster=mark.once_per_cluster, retry=mark.retry)
-    except ValueError as error:
-        origin = next((environment.origin(key) for key in mark.keys if environment.contains(key)), None)
-        message = f"the schedule of {name} ({place}) cannot be used: {error}"
-        problem = ConfigProblem("bad-value", message, origin, action=f"Correct {' or '.join(mark.keys)}.")
-        raise ConfigurationError([problem]) from None
 
 
 def _first_instant(local: datetime, zone: ZoneInfo) -> datetime:

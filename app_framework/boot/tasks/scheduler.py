@@ -17,8 +17,11 @@ from app_framework._internal.clock import Clock
 from app_framework._internal.concurrency.background import is_cancelling
 from app_framework._internal.concurrency.job_exits import contain_exit
 from app_framework._internal.error_monitors import report_error
+from app_framework.boot.config.environment import Environment
+from app_framework.boot.config.errors import ConfigProblem, ConfigurationError
 from app_framework.boot.decorators import ScheduledMark
 from app_framework.boot.events import Events, Ready
+from app_framework.boot.graph.definition import locate
 from app_framework.boot.lifecycle import Lifecycle
 from app_framework.boot.management.health import error_text
 from app_framework.boot.management.metrics import Metrics
@@ -315,3 +318,29 @@ async def _call(run: Callable[[], object]) -> None:
         if is_cancelling():
             raise
         raise RuntimeError("the task awaited something that was cancelled") from error
+
+
+def configured(mark: ScheduledMark, name: str, method: object, environment: Environment) -> ScheduledMark:
+    """Return the mark of a method with the placeholders in its schedule replaced.
+
+    Args:
+        mark: the mark.
+        name: the names of the component and the method.
+        method: the method, for messages.
+        environment: has the settings.
+
+    Raises:
+        ConfigurationError: when a setting is missing, or is not a schedule.
+    """
+    if not mark.written:
+        return mark
+    place = locate(method)
+    texts = {key: value for key, value in mark.written.items() if isinstance(value, str) and "${" in value}
+    found = {key: environment.resolve(value, (*f"{name}()".split("."), key), place) for key, value in texts.items()}
+    try:
+        return ScheduledMark.of({**mark.written, **found}, once_per_cluster=mark.once_per_cluster, retry=mark.retry)
+    except ValueError as error:
+        origin = next((environment.origin(key) for key in mark.keys if environment.contains(key)), None)
+        message = f"the schedule of {name} ({place}) cannot be used: {error}"
+        problem = ConfigProblem("bad-value", message, origin, action=f"Correct {' or '.join(mark.keys)}.")
+        raise ConfigurationError([problem]) from None

@@ -21,7 +21,7 @@ from app_framework.boot.graph.assembly import method_requirements
 from app_framework.boot.graph.conditions import Condition, ConditionContext
 from app_framework.boot.graph.container import ComponentStore, NodeOnlyError
 from app_framework.boot.graph.definition import Definition, FactoryKind, is_ours, type_name
-from app_framework.boot.graph.wiring import Binding, Wiring, wire
+from app_framework.boot.graph.wiring import Binding, Wiring
 from app_framework.boot.run_options import RunOptions
 from app_framework.errors import FrameworkError
 
@@ -38,10 +38,9 @@ class OpenContext(ApplicationContext):
         units: the tasks of the units that are running.
     """
 
-    _is_node = False
-
     def __init__(self, launch: RunOptions) -> None:
         super().__init__(launch)
+        self._core.is_node = False
         self.units: set[asyncio.Task[Any]] = set()
         self._orders: asyncio.Queue[tuple[list[str], asyncio.Future[Exception | None]] | None] = asyncio.Queue()
         self._creating: set[str] = set()
@@ -51,18 +50,19 @@ class OpenContext(ApplicationContext):
     async def serve(self, opened: Callable[[], object]) -> None:
         """Create the components that are asked for until a stop is requested, and then close them."""
         self.prepare()
-        self._loop = asyncio.get_running_loop()
+        self._core.loop = asyncio.get_running_loop()
         try:
             self._start_logging()
-            self._assembly = self._assembly.with_late(self.environment)
-            self._wiring = wire(self._assembly)
-            self._wiring = replace(self.wiring, bindings={name: self._bind_outside(name) for name in self.definitions})
-            self._store = _OnDemandStore(self.wiring, self._create_now)
-            self._runner = self._new_runner(self.wiring, self._store)
+            self._core.late.define_all()
+            self._core.wiring = replace(
+                self.wiring, bindings={name: self._bind_outside(name) for name in self.definitions}
+            )
+            self._core.store = _OnDemandStore(self.wiring, self._create_now)
+            self._core.runner = self._core.create_runner(self.wiring)
             for name in (*self.wiring.request_listeners, *self.wiring.order):
                 self._listen_on_demand(self.definitions[name])
             self._tasks.start(self._end_after_units(), "end of the application")
-            self._options._units.add(self)
+            self._core.options._units.add(self)
             opened()
             while (order := await self._orders.get()) is not None:
                 names, done = order
@@ -77,11 +77,11 @@ class OpenContext(ApplicationContext):
 
     async def _begin(self, wanted: Any) -> None:
         """Create the components of a type."""
-        await self._require(each.name for each in self._assembly.definitions.providing(wanted))
+        await self._require(each.name for each in self._core.assembly.definitions.providing(wanted))
 
     async def _end_after_units(self) -> None:
         await self.stop_requested()
-        self._options._units.remove(self)
+        self._core.options._units.remove(self)
         timeout_s = self.environment.bind(AppProperties).lifecycle.timeout_per_phase.total_seconds()
         for _ in ("finish", "roll back"):
             if self.units:
@@ -106,14 +106,14 @@ class OpenContext(ApplicationContext):
                 raise error
 
     async def _create(self, names: list[str]) -> None:
-        assert self._runner is not None
+        assert self._core.runner is not None
         for name in (each for each in names if not self.store.has(each)):
-            runner = self._new_runner(replace(self.wiring, order=(name,)), self.store)
+            runner = self._core.create_runner(replace(self.wiring, order=(name,)))
             try:
                 with self._in_factory(name):
                     await runner.create(self._add_undeclared_listeners)
             finally:
-                self._runner.adopt(runner)
+                self._core.runner.adopt(runner)
 
     def _create_now(self, name: str) -> None:
         """Create a component for a look-up, which cannot wait on the event loop."""
@@ -121,7 +121,7 @@ class OpenContext(ApplicationContext):
         if definition is None or definition.scope != "application" or self._is_closing:
             return
         self._refuse_node_only(name)
-        if asyncio._get_running_loop() is not self._loop:
+        if asyncio._get_running_loop() is not self._core.loop:
             self.call(self._require([name]))
         elif definition.kind not in _WITHOUT_WAITING:
             wanted = type_name(definition.provides)
@@ -167,7 +167,9 @@ class OpenContext(ApplicationContext):
         """Return the dependencies that lead from a component to one that only a node has, or nothing."""
         if name not in self._node_paths:
             mark = _read_node_only(self.definitions[name])
-            facts = ConditionContext(self.environment, self._assembly.definitions, self._options.hidden_modules)
+            facts = ConditionContext(
+                self.environment, self._core.assembly.definitions, self._core.options.hidden_modules
+            )
             if mark(facts).matched if isinstance(mark, Condition) else mark:
                 self._node_paths[name] = (name,)
             else:
@@ -201,7 +203,7 @@ class OpenContext(ApplicationContext):
             for each in method_requirements(definition, cls, attribute, mark):
                 await self._provide(each.parameter)
             if definition.scope == "application" and name not in self.store.absent:
-                answer = self._with_components(name, attribute, mark)(event)
+                answer = self._core.methods.inject(name, attribute, mark)(event)
                 if inspect.isawaitable(answer):
                     await answer
 
@@ -209,12 +211,12 @@ class OpenContext(ApplicationContext):
             with contextlib.suppress(UnresolvableHintError, InvalidListenerError):  # the wiring has the warning
                 self.events.listen(read_event_type(cls, attribute), partial(deliver, attribute, mark))
         if definition.scope != "application":
-            self._add_request_listeners(definition)
+            self._core.methods.add_request_listeners(definition)
 
     def _add_undeclared_listeners(self, name: str, component: object) -> None:
         """Add the listeners of a bean whose return annotation names only a base class without any."""
         if not marked_attributes(self.definitions[name].provided_class, ListenerMark):
-            self._add_listeners(name, component)
+            self._core.methods.add_listeners(name, component)
 
 
 class _OnDemandStore(ComponentStore):

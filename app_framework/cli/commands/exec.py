@@ -48,6 +48,7 @@ def command(selection: Selection) -> None:
     Commands are functions with @app.cli.command(). Without COMMAND, they are listed. The application is main:app of
     the current folder, unless you name another one. Options and settings of af go before COMMAND.
     """
+    from app_framework.boot.context import core_of
     from app_framework.boot.graph.scanning import import_scanned
 
     selection = replace(selection, target=selection.target or MAIN_MODULE)
@@ -58,7 +59,7 @@ def command(selection: Selection) -> None:
     context = application.context(
         selection.settings, config=selection.config, profiles=selection.profiles, manage_logging=True
     )
-    application._command_line = context._options
+    application._command_line = core_of(context).options
     try:
         _invoke(application, click.get_current_context().meta[_WORDS] or ["--help"])
     except (click.ClickException, click.Abort, click.exceptions.Exit, CommandError, BrokenPipeError):
@@ -70,7 +71,7 @@ def command(selection: Selection) -> None:
         raise NotPreparedError(context.failure(error), context.redactor()) from error
     finally:
         application._command_line = None
-        application._units.close_if_idle()
+        application._caller.close_if_idle()
 
 
 @contextlib.contextmanager

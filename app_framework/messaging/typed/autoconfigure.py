@@ -20,6 +20,7 @@ from app_framework.boot import (
     on_condition,
 )
 from app_framework.boot.config.errors import ConfigProblem, ConfigurationError
+from app_framework.boot.context import core_of
 from app_framework.boot.decorators import marked_attributes
 from app_framework.boot.events import Started
 from app_framework.boot.graph.definition import Definition, Definitions
@@ -68,10 +69,10 @@ class MessagesAutoConfiguration:
         self, context: ApplicationContext, messenger: Messenger | None, store: EventStore | None
     ) -> Messages:
         """The publisher of typed messages."""
-        declarations = _check(context.environment, context._assembly.definitions)
+        declarations = _check(context.environment, core_of(context).assembly.definitions)
         heard = {each.kind.subject for each in declarations if not each.options.durable}
         messages = Messages(messenger, context.events, store, heard)
-        if heard and context._is_node:
+        if heard and core_of(context).is_node:
             messages._held = []
         context.events.listen(Started, lambda _: _refuse_hidden_listeners(context))
         return messages

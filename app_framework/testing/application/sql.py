@@ -23,6 +23,7 @@ from urllib.parse import quote
 
 from app_framework._internal.system.files import find_user_id
 from app_framework.boot import ApplicationContext
+from app_framework.boot.context import core_of
 from app_framework.boot.management.properties import SchedulingProperties
 from app_framework.errors import FrameworkError
 
@@ -149,7 +150,7 @@ class _RolledBack(ContextDecorator):
         self._blocking = blocking
 
     def __enter__(self) -> ApplicationContext:
-        if self._context._loop is not None and asyncio._get_running_loop() is self._context._loop:
+        if (loop := core_of(self._context).loop) is not None and asyncio._get_running_loop() is loop:
             raise FrameworkError("this test runs on the application's event loop: write `async with rolled_back(…)`")
         self._context.call(self._begin())
         return self._context
@@ -165,7 +166,7 @@ class _RolledBack(ContextDecorator):
         await self._run_on_its_loop(self._end())
 
     async def _run_on_its_loop(self, work: Coroutine[Any, Any, None]) -> None:
-        is_here = asyncio.get_running_loop() is self._context._loop
+        is_here = asyncio.get_running_loop() is core_of(self._context).loop
         await (asyncio.create_task(work) if is_here else asyncio.to_thread(self._context.call, work))
 
     async def _begin(self) -> None:
@@ -201,7 +202,9 @@ class _RolledBack(ContextDecorator):
         """Return the existing components of a class whose starter may not be installed."""
         store = self._context.store
         return [
-            store.get(each.name) for each in self._context._assembly.definitions.providing(kind) if store.has(each.name)
+            store.get(each.name)
+            for each in core_of(self._context).assembly.definitions.providing(kind)
+            if store.has(each.name)
         ]
 
     async def _end(self) -> None:

@@ -10,6 +10,8 @@ from starlette.applications import Starlette
 from starlette.middleware import Middleware
 from starlette.routing import BaseRoute, Host, Mount, Router
 
+from app_framework.boot.context import core_of
+
 if TYPE_CHECKING:
     from app_framework.boot import ApplicationContext
 
@@ -43,7 +45,7 @@ class WebSources:
         self.with_lifespans: list[Starlette] = _unique(context.all(Starlette))
         routers, routes = _unique(context.all(Router)), _unique(context.all(BaseRoute))
         self._nested = {id(each) for each in _parts_of([*self.with_lifespans, *routers, *routes])}
-        self._listed = {id(each) for each in context._options.sources}
+        self._listed = {id(each) for each in core_of(context).options.sources}
         self.applications = self._served(self.with_lifespans)
         routes = self._served(routes)
         single = [each for each in routes if not is_at_root(each)]

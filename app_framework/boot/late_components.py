@@ -1,0 +1,115 @@
+"""Creates and starts the components with `@bean(late=…)` when the first of them is looked up."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any
+
+from app_framework.boot.autowiring.parameters import read_parameter
+from app_framework.boot.autowiring.selection import select
+from app_framework.boot.graph.definition import type_name
+from app_framework.boot.lifecycle import LateStartError, LifecycleRunner
+from app_framework.errors import FrameworkError
+
+if TYPE_CHECKING:
+    from app_framework.boot.context_core import ContextCore
+
+
+class LateComponents:
+    """The components of one application that do not exist from its start. They all begin together."""
+
+    def __init__(self, core: ContextCore) -> None:
+        self._core = core
+        self._beginning: asyncio.Task[None] | None = None
+
+    def is_waiting(self, wanted: Any) -> bool:
+        """Return whether a type, or ``module:Class``, is that of late components that nobody has used yet."""
+        return bool(self._core.assembly.late_ones(wanted))
+
+    async def begin(self, wanted: Any) -> None:
+        """Create and start them if a type is that of one of them.
+
+        Raises:
+            LateStartError: when one of them cannot be created or started. The next call tries again.
+        """
+        if self.is_waiting(wanted):
+            if self._beginning is None:  # it goes on when the request that needs it first is cancelled
+                self._beginning = asyncio.create_task(
+                    self._start(), name="late components", context=self._core.variables()
+                )
+                self._beginning.add_done_callback(self._forget)
+            await asyncio.shield(self._beginning)
+
+    async def begin_providers(self, wanted: Any) -> None:
+        """Wait for the asynchronous singletons and resources of a type, so that look-ups find them."""
+        core = self._core
+        if core.has_store and core.store.providers:
+            for each in select(core.assembly.definitions, read_parameter("", wanted)).found:
+                if (provider := core.store.providers.get(each.name)) and provider.is_shared:
+                    await core.store.provide(each.name)
+
+    def begin_now(self, wanted: Any) -> None:
+        """Begin for a caller that cannot wait. Components that wait in their start cannot begin this way."""
+        if not self.is_waiting(wanted):
+            return
+        core = self._core
+        if core.runner is None or core.loop is None:  # they are created with all others
+            self.define_all()
+        elif asyncio._get_running_loop() is not core.loop:
+            core.call(self.begin(wanted))
+            core.call(self.begin_providers(wanted))
+        else:
+            work = self._start()
+            try:
+                if self._beginning is None:
+                    core.variables().run(work.send, None)
+            except StopIteration:
+                return
+            finally:
+                work.close()
+            raise FrameworkError(f"{type_name(wanted)} has to begin first: await context.begin({type_name(wanted)})")
+
+    def define_all(self) -> None:
+        """Make them components like all others, before any is created."""
+        core = self._core
+        core.assembly = core.assembly.with_late(core.environment)
+        core.wiring = core.wire(core.assembly)
+
+    async def cancel(self) -> None:
+        """End a beginning that is still running."""
+        if self._beginning is not None:
+            self._beginning.cancel()
+            await asyncio.gather(self._beginning, return_exceptions=True)
+
+    async def _start(self) -> None:
+        core = self._core
+        former = core.assembly, core.wiring
+        runner: LifecycleRunner | None = None
+        new: tuple[str, ...] = ()
+        try:
+            assembly = core.assembly.with_late(core.environment)
+            core.store.wiring = wiring = core.wire(assembly)
+            new = tuple(name for name in wiring.order if not core.store.has(name))
+            runner = core.create_runner(replace(wiring, order=new))
+            await runner.create(lambda _name, _component: None)
+            core.assembly, core.wiring = assembly, wiring
+            await runner.start()
+        except BaseException as error:
+            core.assembly, core.wiring = former
+            core.store.forget(new)
+            if runner is not None and not isinstance(error, GeneratorExit):  # else they stop with the application
+                await runner.stop()
+            if isinstance(error, Exception | asyncio.CancelledError):
+                raise LateStartError(error) from error
+            raise
+        finally:
+            if runner is not None and core.runner is not None:
+                core.runner.adopt(runner)
+        for name in new:
+            core.methods.add_listeners(name, core.store.get(name))
+
+    def _forget(self, beginning: asyncio.Task[None]) -> None:
+        self._beginning = None
+        if not beginning.cancelled():
+            beginning.exception()  # those who wait for the task receive it

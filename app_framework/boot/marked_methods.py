@@ -1,0 +1,102 @@
+"""Calls the marked methods of components: registers their listeners, and gives each the components that it takes."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import inspect
+from collections.abc import Callable
+from functools import partial
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from app_framework.boot.autowiring.annotations import UnresolvableHintError
+from app_framework.boot.autowiring.factories import by_keywords
+from app_framework.boot.autowiring.methods import InvalidListenerError, method_parameters, read_event_type
+from app_framework.boot.autowiring.parameters import Parameter
+from app_framework.boot.decorators import ListenerMark, MethodMark, RunnerMark, marked_attributes
+from app_framework.boot.graph.assembly import Requirement, method_requirements
+from app_framework.boot.graph.definition import Definition
+from app_framework.boot.graph.wiring import Binding
+from app_framework.boot.request_scope import listening_scope
+
+if TYPE_CHECKING:
+    from app_framework.boot.context_core import ContextCore
+
+T = TypeVar("T")
+
+
+class MarkedMethods:
+    """The listeners, runners and other marked methods of the components of one application."""
+
+    def __init__(self, core: ContextCore) -> None:
+        self._core = core
+
+    def find(self, kind: type[T]) -> list[tuple[str, T, Callable[[], Any]]]:
+        """Return the methods of all components that have a mark of this kind: ``component.method``, mark and method.
+
+        Parameters of the methods that receive components are already set.
+        """
+        return [
+            (f"{name}.{attribute}", mark, self.inject(name, attribute, mark))
+            for name in self._core.wiring.order
+            for attribute, mark in marked_attributes(type(self._core.store.get(name)), kind)
+        ]
+
+    def add_listeners(self, name: str, component: object) -> None:
+        """Add the listeners of a new component. What they require may be created later."""
+
+        def find(attribute: str, mark: ListenerMark) -> Callable[[Any], Any]:
+            def listener(event: Any) -> Any:
+                return self.inject(name, attribute, mark)(event)
+
+            requires = method_requirements(self._core.assembly.definitions[name], type(component), attribute, mark)
+            return listener if requires else getattr(component, attribute)
+
+        self._core.events.listen_with(component, find)
+
+    def add_request_listeners(self, definition: Definition) -> None:
+        """Add the listeners of a request-scoped component. It is created when its request publishes an event for it."""
+        cls = definition.provided_class
+        own = Binding(Parameter("self", cls, is_optional=True), (definition.name,))
+
+        async def deliver(attribute: str, required: list[Requirement], event: object) -> None:
+            scope = listening_scope(definition.name)
+            if scope is None or (component := await scope.value_of(own)) is None:
+                return
+            bindings = (self._core.bind(each.parameter, in_request=True) for each in required)
+            arguments = {each.parameter.name: await scope.value_of(each) for each in bindings if each.is_given}
+            method = by_keywords(getattr(component, attribute), method_parameters(cls, attribute, 1))
+            if inspect.isawaitable(answer := method(event, **arguments)):
+                await answer
+
+        for attribute, mark in marked_attributes(cls, ListenerMark):
+            with contextlib.suppress(UnresolvableHintError, InvalidListenerError):  # the wiring has the warning
+                required = method_requirements(definition, cls, attribute, mark)
+                self._core.events.listen(read_event_type(cls, attribute), partial(deliver, attribute, required))
+
+    async def run_runners(self) -> None:
+        """Call the methods with `@runner`, in their order."""
+        found = self.find(RunnerMark)
+        for full_name, _, run in sorted(found, key=lambda each: (each[1].order, each[0])):
+            name, _, method = full_name.rpartition(".")
+            try:
+                answer = run()
+                if asyncio.iscoroutine(answer):
+                    await answer
+            except Exception as error:
+                place = self._core.assembly.definitions[name].origin
+                error.add_note(f"The runner {method!r} of component {name!r} ({place}) failed.")
+                raise
+
+    def inject(self, name: str, attribute: str, mark: object) -> Callable[..., Any]:
+        """Return a method of a component that receives the components that its parameters require."""
+        component = self._core.store.get(name)
+        method: Callable[..., Any] = getattr(component, attribute)
+        if not isinstance(mark, MethodMark):
+            return method
+        required = method_requirements(self._core.assembly.definitions[name], type(component), attribute, mark)
+        if not required:
+            return method
+        bindings = [self._core.bind(each.parameter, in_request=False) for each in required]
+        method = by_keywords(method, method_parameters(type(component), attribute, mark.given))
+        return partial(method, **self._core.store.arguments_of(bindings, self._core.store.get))
