@@ -82,7 +82,7 @@ def list_own_files(home: Home, read: Sequence[ModuleType], listed: Sequence[Modu
     files: list[OwnFile] = []
     if home.file is not None and home.is_project:
         if home.package:
-            packages |= _find_outermost_package(home.package)
+            files += _list_around(home.package, packages, read)
         elif _LIBRARIES.isdisjoint(home.file.parts):
             files += _list_top_level(home.file.parent, packages, read)
         else:
@@ -91,11 +91,24 @@ def list_own_files(home: Home, read: Sequence[ModuleType], listed: Sequence[Modu
     return list({each.name: each for each in (*files, *islice(below, FILES_MAX))}.values())[:FILES_MAX]
 
 
-def _find_outermost_package(name: str) -> dict[str, list[str]]:
-    """Return the package around a module with its folders. Other projects may share one without `__init__.py`."""
-    while getattr(sys.modules.get(parent := name.rpartition(".")[0]), "__file__", None):
-        name = parent
-    return {name: list(getattr(sys.modules.get(name), "__path__", ()))}
+def _list_around(package: str, packages: dict[str, list[str]], read: Sequence[ModuleType]) -> Iterator[OwnFile]:
+    """Yield the imported modules of the outermost package, and add those parts of it to `packages` that are in use.
+
+    Its other parts may belong to other programs, as may a package without `__init__.py` around it.
+    """
+    outermost = package
+    while getattr(sys.modules.get(parent := outermost.rpartition(".")[0]), "__file__", None):
+        outermost = parent
+    used = {package, *(each.__name__.rpartition(".")[0] for each in read)}
+    for name, module in sorted(each for each in sys.modules.copy().items() if _is_within(each[0], outermost)):
+        if name in used and not any(_is_within(name, each) for each in packages):
+            packages[name] = list(getattr(module, "__path__", ()))
+        if (file := getattr(module, "__file__", None)) and not any(map(is_left_out, name.split("."))):
+            yield OwnFile(name, Path(file))
+
+
+def _is_within(name: str, package: str) -> bool:
+    return f"{name}.".startswith(f"{package}.")
 
 
 def _list_top_level(folder: Path, packages: dict[str, list[str]], read: Iterable[ModuleType]) -> Iterator[OwnFile]:

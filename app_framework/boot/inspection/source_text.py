@@ -17,8 +17,8 @@ _DECORATORS = {
     *("after_commit", "background_task", "bean", "component", "configuration", "exception_handler"),
     *("on_event", "on_message", "runner", "scheduled"),
 }
-MAY_DECLARE = re.compile("|".join(["app_framework", ROUTER, *(f"@{each}" for each in _DECORATORS)]))
-"""Tells the texts that are worth parsing."""
+_NAMES = "|".join(sorted(_DECORATORS))
+_MAY_DECLARE = re.compile(rf"@(?:\w+\.)*(?:{_NAMES})\b")
 _Function = ast.FunctionDef | ast.AsyncFunctionDef
 
 
@@ -33,6 +33,12 @@ class Declared:
     method: str = ""  # the marked method of a class that has no mark itself
 
 
+def may_declare(text: str) -> bool:
+    """Return whether a text is worth parsing, which takes a hundred times as long as this test."""
+    is_renamed = " as " in text and any(f"{each} as " in text for each in _DECORATORS)
+    return is_renamed or f"{ROUTER}(" in text or _MAY_DECLARE.search(text) is not None
+
+
 class SourceText:
     """The syntax of a module, in which names are resolved by its imports."""
 
@@ -44,6 +50,7 @@ class SourceText:
                 self._tree = ast.parse(file.text)
         except (SyntaxError, ValueError, RecursionError):
             self._tree = ast.Module([], [])
+        self._nodes = list(ast.walk(self._tree))
         self._imports = dict(self._read_imports())
 
     def list_declared(self) -> Iterator[Declared]:
@@ -58,7 +65,7 @@ class SourceText:
 
     def list_sources(self) -> Iterator[str]:
         """Yield the full names of what may be a source of some application: items of lists, and scanned packages."""
-        for node in ast.walk(self._tree):
+        for node in self._nodes:
             if isinstance(node, ast.Call) and _is_call_of(node, "Application"):
                 yield from self._resolve_all([*node.args, *(each.value for each in node.keywords)])
                 scans = (inner for each in node.keywords if each.arg == "scan" for inner in ast.walk(each.value))
@@ -75,7 +82,7 @@ class SourceText:
 
     def list_arguments(self) -> Iterator[str]:
         """Yield the full names of what is given to a function or returned by one, as a router is to be served."""
-        for node in ast.walk(self._tree):
+        for node in self._nodes:
             if isinstance(node, ast.Call) and not _is_call_of(node, "Application"):
                 given = self._resolve_all([*node.args, *(each.value for each in node.keywords)])
                 yield from (each.removesuffix(".routes") for each in given)
@@ -85,7 +92,7 @@ class SourceText:
     def includes_any_router(self) -> bool:
         """Return whether it includes routers whose names the text does not tell, as a loop does."""
         known = {*self._imports, *(each.name for each in self.list_declared())}
-        calls = (each for each in ast.walk(self._tree) if isinstance(each, ast.Call))
+        calls = (each for each in self._nodes if isinstance(each, ast.Call))
         included = (each.args[0] for each in calls if _is_call_of(each, "include_router") and each.args)
         return any(_read_dotted(each).partition(".")[0] not in known for each in included)
 
@@ -127,7 +134,7 @@ class SourceText:
 
     def _read_imports(self) -> Iterator[tuple[str, str]]:
         """Yield each imported name with its full name. ``*`` is among them if it imports all of the framework."""
-        for node in ast.walk(self._tree):
+        for node in self._nodes:
             if isinstance(node, ast.Import):
                 for each in node.names:
                     top = each.name.partition(".")[0]

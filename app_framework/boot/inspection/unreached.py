@@ -26,9 +26,12 @@ from app_framework.boot.decorators import (
 from app_framework.boot.graph.definition import Definition, FactoryKind, locate, locate_line
 from app_framework.boot.graph.scanning import import_scanned
 from app_framework.boot.inspection.own_code import Home, OwnFile, list_own_files
-from app_framework.boot.inspection.source_text import MAY_DECLARE, ROUTER, Declared, SourceText
+from app_framework.boot.inspection.source_text import ROUTER, Declared, SourceText, may_declare
 
-_CREATES_APPLICATION = re.compile(r"\bApplication\(")
+_CREATES_APPLICATION = re.compile(r"Application\((?<!\wApplication\()")  # a text at its start makes it fast
+_WEB_MODULES = ("fastapi.routing", "starlette.applications", "starlette.routing")
+_ROUTER_PARTS = ("routes", "router", "original_router", "app")
+"""The attributes in which web applications, routers and mounts have what they serve."""
 
 
 def find_unreached(
@@ -52,7 +55,7 @@ def find_unreached(
         if file.module is not None:
             found += _search_module(file, file.module, reach)
             yield from idle_marks_of_module(file.module) if file.module not in read else ()
-        elif MAY_DECLARE.search(file.text) and not _has_other_application(file, home):
+        elif may_declare(file.text) and not _has_other_application(file, home):
             found += [each for each in SourceText(file).list_declared() if each.name not in reach.names]
     found = [each for each in found if not (_has_other_application(each.file, home) or _works_by_hand(each, files))]
     for each in _drop_intended(found, files, {each.__name__ for each in read}):
@@ -64,21 +67,25 @@ class _Reach:
 
     Attributes:
         names: the names in the code of its beans, which may create or import what they return.
+        has_web_beans: whether a bean returns a router or a web application, which may include any other router.
     """
 
     def __init__(self, sources: Iterable[object], definitions: Iterable[Definition]) -> None:
         self.names: set[str] = set()
-        self._ids = set(map(id, sources))
+        self.has_web_beans = False
+        self._ids: set[int] = set()
         self._returned: set[type] = set()
         for each in definitions:
             self._ids.update(map(id, (each.target, *each.provided_class.__mro__)))
             if isinstance(each.target, type):
                 self._ids.update(map(id, each.target.__mro__))
             if each.kind is FactoryKind.VALUE:
-                self._ids.add(id(each.factory()))
+                self._add_with_parts(each.factory())
             elif each.owner is None and inspect.isroutine(each.target):
                 self._returned.add(each.provided_class)
+                self.has_web_beans |= _is_of_web(each.provided_class)
                 self.names.update(_list_names(getattr(inspect.unwrap(each.target), "__code__", None)))
+        self._ids.update(map(id, sources))
 
     def has(self, target: object) -> bool:
         """Return whether something is a source, the class or a base class of a component, or may be that of a bean."""
@@ -88,6 +95,18 @@ class _Reach:
             return False
         is_returned = mark_of(target, ComponentMark) is None and not self._returned.isdisjoint(target.__mro__[1:-1])
         return is_returned or target.__name__ in self.names or any(map(self.has, type.__subclasses__(target)))
+
+    def _add_with_parts(self, instance: object) -> None:
+        waiting = [instance]
+        while waiting:
+            if id(whole := waiting.pop()) not in self._ids:
+                self._ids.add(id(whole))
+                for part in (getattr(whole, name, None) for name in _ROUTER_PARTS) if _is_of_web(type(whole)) else ():
+                    waiting += part if isinstance(part, list) else [part]
+
+
+def _is_of_web(cls: type) -> bool:
+    return any(each.__module__ in _WEB_MODULES for each in cls.__mro__)
 
 
 def _list_names(code: CodeType | None) -> Iterator[str]:
@@ -100,7 +119,7 @@ def _list_names(code: CodeType | None) -> Iterator[str]:
 def _search_module(file: OwnFile, module: ModuleType, reach: _Reach) -> Iterator[Declared]:
     yield from _search_members(file, vars(module), module.__name__, "", reach)
     routers = {name for name, each in vars(module).items() if type(each).__name__ == ROUTER and not reach.has(each)}
-    if routers := {name for name in routers if vars(module)[name].routes}:
+    if routers := {name for name in routers if vars(module)[name].routes and not reach.has_web_beans}:
         yield from (each for each in SourceText(file).list_declared() if each.name in routers)
 
 
@@ -147,9 +166,7 @@ def _drop_intended(found: list[Declared], files: Iterable[OwnFile], read: set[st
     """Leave out what the code lists for some application, and the routers that it includes in others."""
     if not found:
         return []
-    words = {word for each in found for word in (each.name, *each.file.name.split("."))}
-    mentions = re.compile("|".join([_CREATES_APPLICATION.pattern, "include_router", *map(re.escape, words)]))
-    texts = [SourceText(each) for each in files if mentions.search(each.text)]
+    texts = [SourceText(each) for each in _select_relevant(files, found)]
     listed = {name for each in texts for name in each.list_sources()} - read
     passed = {name for each in texts for name in each.list_arguments()} - read
     has_unknown_routers = any(each.includes_any_router() for each in texts)
@@ -158,6 +175,21 @@ def _drop_intended(found: list[Declared], files: Iterable[OwnFile], read: set[st
         for each in found
         if not _is_among(each, listed) and (each.decorator or not (has_unknown_routers or _is_among(each, passed)))
     ]
+
+
+def _select_relevant(files: Iterable[OwnFile], found: Sequence[Declared]) -> Iterator[OwnFile]:
+    """Yield the files that may list or include something that was found. Parsing all of them would take seconds."""
+    words = {each.name for each in found} | {"include_router" for each in found if not each.decorator}
+    parts = "|".join({re.escape(part) for each in found for part in each.file.name.split(".")})
+    lists_module = re.compile(rf"\b(?:{parts})(?:\s*[\]),]| as | if | else )")
+    for file in files:
+        text = file.text
+        if (
+            any(each in text for each in words)
+            or lists_module.search(text)
+            or ("Application(" in text and "scan" in text)
+        ):
+            yield file
 
 
 def _is_among(declared: Declared, names: set[str]) -> bool:

@@ -70,12 +70,19 @@ def test_what_is_forgotten_is_named_and_can_be_silenced(project: Project, name: 
     assert read_warnings(project.runner().properties({"app.ignore-warnings": [name[:-1], ""]})) == [warning]
 
 
-def test_the_whole_package_around_the_application_is_its_own_code(project: Project) -> None:
-    project.write(
-        {"shop/__init__.py": "", "shop/web/main.py": "app = Application()", "shop/fraud.py": FRAUD, "other.py": FRAUD}
-    )
-    (warning,) = read_warnings(project.runner("shop.web.main"))
-    assert "shop.fraud.Fraud" in warning
+@pytest.mark.parametrize(
+    ("main", "is_named"),
+    [
+        ("app = Application()", False),
+        ("import shop.fraud\napp = Application()", True),
+        ("app = Application(scan='shop.web')", True),
+    ],
+)
+def test_the_package_around_that_of_the_application_counts_once_it_is_used(
+    project: Project, main: str, is_named: bool
+) -> None:
+    project.write({"shop/__init__.py": "", "shop/web/main.py": main, "shop/fraud.py": FRAUD, "other.py": FRAUD})
+    assert ["shop.fraud.Fraud" in each for each in read_warnings(project.runner("shop.web.main"))] == [True] * is_named
 
 
 CORRECT = {
@@ -128,6 +135,16 @@ CORRECT = {
         "main.py": "import a, fastapi\napi = fastapi.FastAPI()\napi.include_router(a.router)\n"
         "app = Application(sources=[api])",
         "a.py": ROUTER,
+    },
+    "a bean includes a router": {
+        "main.py": "import a, fastapi\n@bean\ndef api() -> fastapi.FastAPI: ...\napp = Application(sources=[api])",
+        "a.py": ROUTER,
+    },
+    "another application lists the package": {
+        "main.py": "app = Application()",
+        "worker.py": "import jobs\napp = Application(sources=[jobs])",
+        "jobs/__init__.py": "",
+        "jobs/mail.py": FRAUD,
     },
     "routers are included in a loop": {
         "main.py": "import fastapi\napi = fastapi.FastAPI()\n"
