@@ -20,6 +20,7 @@ IDLE_S_MAX = 3.0
 """Servers close a connection that nobody uses, Node.js after five seconds; between two rounds there may be a minute."""
 
 _LENGTH = b"content-length:"
+_CHUNKED = b"transfer-encoding: chunked"
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,6 +85,8 @@ class KeepAlive:
         received = self._receive()
         while (end := received.find(b"\r\n\r\n")) < 0:
             received += self._receive()
+        if _CHUNKED in received[:end].lower():
+            return Answer(int(received[9:12]), self._receive_chunks(bytearray(received[end + 4 :])))
         missing = end + 4 + _length(received[:end]) - len(received)
         parts = [received[end + 4 :]]
         while missing > 0:
@@ -116,6 +119,20 @@ class KeepAlive:
         opened = socket.create_connection(("127.0.0.1", self.peer_port), TIMEOUT_S)
         opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         return opened
+
+    def _receive_chunks(self, received: bytearray) -> bytes:
+        """Return the body of a large answer, which a node sends in chunks while it writes them."""
+        chunks: list[bytearray] = []
+        while not chunks or chunks[-1]:
+            while (end := received.find(b"\r\n")) < 0:
+                received += self._receive()
+            size = int(received[:end], 16)
+            while len(received) < end + size + 4:
+                received += self._receive()
+            chunks.append(received[end + 2 : end + 2 + size])
+            del received[: end + size + 4]
+        self._used_s = time.monotonic()
+        return b"".join(chunks)
 
     def _receive(self) -> bytes:
         received = self._socket.recv(1 << 18)
