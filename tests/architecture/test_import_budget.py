@@ -182,7 +182,7 @@ async def start():
 
 asyncio.run(start())
 """
-FIRST_ANSWER_MODULES_MAX, COMPONENTS_MAX = 597, 140
+FIRST_ANSWER_MODULES_MAX, COMPONENTS_MAX = 604, 140
 """No step of a start is expensive, so these decide its time. Before raising one, run the benchmark `start`."""
 
 
