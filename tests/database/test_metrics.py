@@ -41,7 +41,7 @@ def source(tmp_path, monkeypatch):
 
 
 def test_meters_follow_the_commits_and_the_sources(distribution, source):
-    (node,) = distribution.cluster(Application("shop"), nodes=1)
+    (node,) = distribution.cluster(Application("shop"), nodes=1, properties={"sql.url": "sqlite:///shop.db"})
     distribution.advance(1)
     before = scrape(node)
     for ids in ([1, 2], [2, 3]):

@@ -88,7 +88,7 @@ class ProjectFiles:
                 file = naming.environment.directory / unquote(written)
         if naming.is_of_test(address[0], file) or not (address["scheme"] or _is_database(file, is_path=True)):
             return address[0]
-        copy = self._copy(file)
+        copy = self._replace(file)
         return f"{address['scheme']}{copy.as_uri() if is_uri else copy.as_posix()}{address['query'] or ''}"
 
     def _redirect_path(self, text: str, path: KeyPath, naming: _Naming) -> str:
@@ -100,29 +100,27 @@ class ProjectFiles:
         is_written = _BEGIN_EMPTY.fullmatch(key) or _COPIED.fullmatch(key) or _is_database(file, is_path=is_path)
         if not is_written or naming.is_of_test(text, file):
             return text
-        return str(self._create_place(file) if _BEGIN_EMPTY.fullmatch(key) else self._copy(file))
+        return str(self._replace(file, is_copied=not _BEGIN_EMPTY.fullmatch(key)))
 
-    def _copy(self, file: Path) -> Path:
+    def _replace(self, file: Path, *, is_copied: bool = True) -> Path:
+        """Return the place of a file in the test. The name stays, because DuckDB calls a database after its file."""
         file = file.resolve()  # the logs are beside the target of a link
-        if file not in self._copies:
-            copy = self._copies[file] = self._create_place(file)
-            try:
-                if file.is_dir():
-                    shutil.copytree(file, copy)
-                else:
-                    copy_database(file, copy)
-            except OSError as error:
-                raise UserError(
-                    f"the test needs a copy of {file}, which cannot be made: {error}. Stop the program that uses it, "
-                    "or name another one in the properties of the test"
-                ) from error
-        return self._copies[file]
-
-    def _create_place(self, file: Path) -> Path:
-        """Return a path in a new folder. The name stays, because DuckDB calls a database after its file."""
-        folder = self._folder / str(len([*self._folder.glob("*")]))
-        folder.mkdir(parents=True)
-        return folder / (file.resolve().name or "data")
+        if file in self._copies:
+            return self._copies[file]
+        copy = self._folder / str(len(self._copies)) / (file.name or "data")
+        copy.parent.mkdir(parents=True, exist_ok=True)
+        try:
+            if is_copied and file.is_dir():
+                shutil.copytree(file, copy)
+            elif is_copied:
+                copy_database(file, copy)
+        except OSError as error:
+            raise UserError(
+                f"the test needs a copy of {file}, which cannot be made: {error}. Stop the program that uses it, "
+                "or name another one in the properties of the test"
+            ) from error
+        self._copies[file] = copy
+        return copy
 
 
 @dataclass(frozen=True, slots=True)

@@ -24,6 +24,7 @@ from app_framework._internal.files.disk import replace_file
 from app_framework._internal.system.processes import is_running
 from app_framework.boot import Application
 from app_framework.cluster.membership.recovery import replace_store
+from app_framework.testing.application.project_files import ProjectFiles
 from app_framework.testing.clusters.cluster import REQUEST_TIMEOUT_S, ApplicationCluster, DiskSnapshot
 from app_framework.testing.clusters.node import ApplicationNode, NodeStartError
 from app_framework.testing.clusters.settings import ClusterSettings
@@ -46,40 +47,26 @@ class RealCluster(ApplicationCluster):
     def __init__(self, settings: ClusterSettings, folder: Path) -> None:
         if settings.overrides:
             raise NotOnRealNodesError("`overrides`, whose objects are in the process of the test")
-        module, variable = _find_variable(settings.app)
+        self._module, self._variable = _find_variable(settings.app)
+        self._settings = settings
         self._folder = folder
-        self._directory = settings.directory
+        self._files = ProjectFiles(folder / "project.copies")
         self._notes: list[str] = []
         with ExitStack() as held:  # until all are chosen, so that they differ
-            ports = {name: _free_port(held) for name in settings.names}
-            second = {name: _free_port(held) for name in ports if settings.has(name, "management.server.port")}
-        urls = {name: f"http://127.0.0.1:{port}" for name, port in ports.items()}
-        peers = urls | {name: f"http://127.0.0.1:{port}" for name, port in second.items()}
+            self._ports = {name: _free_port(held) for name in settings.names}
+            managed = [name for name in settings.names if settings.has(name, "management.server.port")]
+            self._management_ports = {name: _free_port(held) for name in managed}
+        urls = {name: f"http://127.0.0.1:{port}" for name, port in self._ports.items()}
+        self._peers = urls | {name: f"http://127.0.0.1:{port}" for name, port in self._management_ports.items()}
         self.processes = {name: RealProcess(folder / name, {}) for name in settings.names}
-        settings.copy_project_files(folder / "project.copies", {name: folder / name / "data" for name in ports})
-        for name, port in ports.items():
-            properties = settings.properties_of(name, folder / name / "data", peers)
-            properties |= {"server.port": port, "messaging.type": "nats"}
-            properties |= {"management.server.port": second[name]} if name in second else {}
-            if settings.has(name, "nats"):  # a test must not join the servers of production
-                properties |= {"nats.servers": [], "nats.embedded": True, "nats.port": 0}
-            launch = {
-                "path": sys.path,
-                "module": module.__name__,
-                "file": module.__file__,
-                "variable": variable,
-                "profiles": settings.profiles,
-                "environ": settings.environ[name],
-                "properties": properties,
-            }
-            (folder / name / "launch.json").write_text(json.dumps(launch, default=str), encoding="utf-8", newline="\n")
         self.nodes = {name: ApplicationNode(self, name, url, _client_of(url)) for name, url in urls.items()}
 
     @override
     def start(self, names: Sequence[str]) -> None:
         for name in names:
             (self._folder / name / "status.json").unlink(missing_ok=True)
-            self.processes[name].launch([_MAIN, str(self._folder / name)], self._directory)
+            self._write_launch(name)
+            self.processes[name].launch([_MAIN, str(self._folder / name)], self._settings.directory)
         try:
             for name in names:
                 self.processes[name].wait_until_ready()
@@ -172,6 +159,26 @@ class RealCluster(ApplicationCluster):
             self.processes[name].kill()
         for name in self.nodes:
             self._await_disk(name)  # the caller may delete the folder next
+
+    def _write_launch(self, name: str) -> None:
+        """Tell the next process of a node what to run."""
+        settings, folder = self._settings, self._folder / name
+        properties = settings.properties_of(name, folder / "data", self._peers, self._files)
+        properties |= {"server.port": self._ports[name], "messaging.type": "nats"}
+        if name in self._management_ports:
+            properties["management.server.port"] = self._management_ports[name]
+        if settings.has(name, "nats"):  # a test must not join the servers of production
+            properties |= {"nats.servers": [], "nats.embedded": True, "nats.port": 0}
+        launch = {
+            "path": sys.path,
+            "module": self._module.__name__,
+            "file": self._module.__file__,
+            "variable": self._variable,
+            "profiles": settings.profiles,
+            "environ": settings.environ[name],
+            "properties": properties,
+        }
+        (folder / "launch.json").write_text(json.dumps(launch, default=str), encoding="utf-8", newline="\n")
 
     def _await_disk(self, name: str) -> Path:
         """Return the data folder of a node that is down. A NATS server can outlive it for a moment, and change it."""

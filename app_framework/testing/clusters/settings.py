@@ -74,42 +74,28 @@ class ClusterSettings:
                 f"Install it with: {install_command(f'app-framework-starter-{missing[0]}')}"
             )
         self._configured = {name: self._read(name) for name in self.names}
-        self._redirected: dict[str, dict[str, object]] = {name: {} for name in self.names}
-
-    def copy_project_files(self, folder: Path, disks: Mapping[str, Path]) -> None:
-        """Give the nodes copies of the files that the project names, so that the test does not change these.
-
-        Args:
-            folder: the folder for the copies that all nodes share, such as that of an SQLite database.
-            disks: the first data folder of each node, which gets its analytic database.
-        """
-        files = ProjectFiles(folder)
-        for name, disk in disks.items():
-            options = self.options_of(name, {**self._properties[name], "cluster.node.name": name, "app.data-dir": disk})
-            if not options.sources and not any(each.root.origin.path for each in self._configured[name].sources):
-                continue  # nothing but the test configures it
-            self._redirected[name] = files.redirect(ApplicationContext(options), options, disk)
-            if (database := self._redirected[name].get("database.path")) and (copy := Path(str(database))).exists():
-                disk.mkdir(parents=True, exist_ok=True)
-                copy_database(copy, disk / copy.name)
+        self._started: set[str] = set()
 
     def has(self, name: str, key: str) -> bool:
         """Return whether the application or the test configures a setting or a section for a node."""
         return self._configured[name].contains(key)
 
-    def properties_of(self, name: str, folder: Path, peers: Mapping[str, str]) -> dict[str, object]:
-        """Return the settings of a node that override its files.
+    def properties_of(
+        self, name: str, folder: Path, peers: Mapping[str, str], files: ProjectFiles
+    ) -> dict[str, object]:
+        """Return the settings that override the files of a node at its next start, and copy the files that it needs.
 
         Args:
             name: the name of the node.
             folder: its data folder.
             peers: the URL of each node.
+            files: the copies that all nodes share, such as that of an SQLite database.
         """
-        configured = self._configured[name]
+        configured, redirected = self._configured[name], self._redirect_files(name, folder, files)
         voters = [each for each in self.names if self._configured[each].get("cluster.node.type", "voter") == "voter"]
         properties: dict[str, object] = {
             **self._properties[name],
-            **self._redirected[name],
+            **redirected,
             "app.data-dir": str(folder),
             "cluster.enabled": True,
             "cluster.node.name": name,
@@ -122,7 +108,7 @@ class ClusterSettings:
         properties |= {f"{each}.enabled": False for each in ("server.ssl", "cluster.ssl") if configured.contains(each)}
         addresses = ("cluster.address", "cluster.advertise", "management.server.address")
         properties |= {each: None for each in addresses if configured.contains(each)}
-        path = str(self._redirected[name].get("database.path") or configured.get("database.path", ":memory:"))
+        path = str(redirected.get("database.path") or configured.get("database.path", ":memory:"))
         if path != ":memory:":  # each machine has its own disk
             properties["database.path"] = str(folder / Path(path).name)
         if "sql-endpoint" in self._ids:
@@ -141,6 +127,19 @@ class ClusterSettings:
             properties=properties,
             exclude=self.app.exclude,
         )
+
+    def _redirect_files(self, name: str, folder: Path, files: ProjectFiles) -> dict[str, object]:
+        """Return the settings that lead to copies. A test may have edited the configuration since the last start."""
+        options = self.options_of(name, {**self._properties[name], "cluster.node.name": name, "app.data-dir": folder})
+        is_first = name not in self._started
+        self._started.add(name)
+        if not options.sources and not any(each.root.origin.path for each in self._read(name).sources):
+            return {}  # nothing but the test configures it
+        redirected = files.redirect(ApplicationContext(options), options, folder)
+        if is_first and "database.path" in redirected and (copy := Path(str(redirected["database.path"]))).exists():
+            folder.mkdir(parents=True, exist_ok=True)
+            copy_database(copy, folder / copy.name)
+        return redirected
 
     def _read(self, name: str) -> Environment:
         return Environment.load(

@@ -26,6 +26,7 @@ from app_framework.cluster.membership.recovery import replace_store
 from app_framework.messaging.bus import Message
 from app_framework.messaging.memory import MemoryNetwork, router_of
 from app_framework.messaging.memory_router import Faults
+from app_framework.testing.application.project_files import ProjectFiles
 from app_framework.testing.clusters.cluster import REQUEST_TIMEOUT_S, ApplicationCluster, DiskSnapshot
 from app_framework.testing.clusters.node import ApplicationNode
 from app_framework.testing.clusters.settings import ClusterSettings
@@ -74,14 +75,13 @@ class SimulatedCluster(ApplicationCluster):
         with ExitStack() as exits:
             self.folder = Path(tempfile.mkdtemp(prefix="app-framework-cluster-")).resolve()
             exits.callback(shutil.rmtree, self.folder, ignore_errors=True)
-            disks = {name: self.folder / f"{name}-0" for name in settings.names}
-            settings.copy_project_files(self.folder / "project.copies", disks)
+            self.files = ProjectFiles(self.folder / "project.copies")
             self.timeline = ClusterTimeline(loop.time, f"{self.folder}/")
             logging.root.addHandler(self.timeline)
             exits.callback(logging.root.removeHandler, self.timeline)
             self.machine = machine = SimulatedMachine(exits, loop, seed, self.code, self._note_outside)
             machine.connections.watch_drivers(exits, has_sql=any(settings.has(each, "sql") for each in settings.names))
-            self.processes = {name: SimulatedProcess(self, name, disk) for name, disk in disks.items()}
+            self.processes = {name: SimulatedProcess(self, name) for name in settings.names}
             self.urls = {name: each.url for name, each in self.processes.items()}
             hosts = {each.host: each for each in self.processes.values()}
             transport = _Transport(SimulatedHttp(exits, machine, network, self.timeline, hosts))

@@ -59,15 +59,15 @@ class SimulatedProcess:
 
     Attributes:
         lives: all runs, the newest last. Those that were killed keep their files open until the end of the test.
-        disk: the folder with the present files of the node; None after it was wiped.
+        disk: the folder with the present files of the node; None before its first start.
     """
 
-    def __init__(self, cluster: SimulatedCluster, name: str, disk: Path) -> None:
+    def __init__(self, cluster: SimulatedCluster, name: str) -> None:
         self.name = name
         self.host = f"{name.lower()}.localhost"
         self.url = f"http://{self.host}:{PORT}"
         self.lives: list[Life] = []
-        self.disk: Path | None = disk
+        self.disk: Path | None = None
         self.alive = False
         self._cluster = cluster
         self._loop = cluster.machine.loop
@@ -167,7 +167,7 @@ class SimulatedProcess:
             return _SocketlessServer(life, self.host, app, events, second and (second[1] or PORT + 1))
 
         cluster, settings = self._cluster, self._cluster.settings
-        properties = settings.properties_of(self.name, life.folder, cluster.urls)
+        properties = settings.properties_of(self.name, life.folder, cluster.urls, cluster.files)
         properties |= {"messaging.type": "in-memory", "management.watchdog.enabled": False, "server.port": PORT}
         if settings.has(self.name, "messaging.direct"):
             properties["messaging.direct.enabled"] = False

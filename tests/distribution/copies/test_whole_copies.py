@@ -39,7 +39,8 @@ def start(distribution, shop, tmp_path, monkeypatch):
 
     def start(nodes=3):
         start.save()
-        return distribution.cluster(Application("shop"), nodes)
+        own = {"sql": shop["sql"]} if "sql" in shop else {}  # the file that the test changes, not a copy
+        return distribution.cluster(Application("shop"), nodes, properties=own)
 
     start.save = lambda: (tmp_path / "application.yml").write_text(yaml.safe_dump(shop, sort_keys=False))
     return start

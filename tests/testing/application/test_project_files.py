@@ -181,3 +181,10 @@ def test_nodes_share_one_copy_of_sqlite_and_have_their_own_analytic_files(
     counts = [each.client.post("/cubes/sales/query", json={"measures": ["count"]}).json()["rows"] for each in (a, b)]
     assert counts == [[[3]], [[0]]]
     assert read_files(project) == before
+
+    create_orders(Path("data/other.db"))
+    Path("application.yml").write_text(CUBE + "sql.url: sqlite:///data/other.db")
+    before = read_files(project)
+    distribution.restart(a)
+    assert a.client.delete("/orders").json() == ["rum", "tea"]
+    assert read_files(project) == before
