@@ -15,11 +15,12 @@ import logging
 import secrets
 import time
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from app_framework._internal.clock import Clock, SystemClock
+from app_framework._internal.deprecation import warn_deprecated
 from app_framework.cluster.errors import ConflictError, NoQuorumError, UnknownOutcomeError
 from app_framework.cluster.store.interface import RECOVERED, VALUE_BYTES_MAX
 from app_framework.cluster.store.records import follow_records, write_record
@@ -99,9 +100,17 @@ class ClusterTransactions:
     Args:
         databases: the databases of this node.
         clock: the time of changes.
+        lacking: deprecated. It named the nodes of releases that can no longer be part of a cluster.
     """
 
-    def __init__(self, databases: DocumentDatabases, clock: Clock | None = None) -> None:
+    def __init__(
+        self,
+        databases: DocumentDatabases,
+        clock: Clock | None = None,
+        lacking: Callable[[], Collection[str]] | None = None,
+    ) -> None:
+        if lacking is not None:
+            warn_deprecated("ClusterTransactions(lacking=…)", "ClusterTransactions(databases, clock)")
         self._databases = databases
         self._clock = clock or SystemClock()
         self._locks: dict[str, asyncio.Lock] = {}
