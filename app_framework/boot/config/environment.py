@@ -42,6 +42,7 @@ from app_framework.boot.config.property_source import (
 )
 from app_framework.boot.config.shape import Canonical, Shape, key_of, shape_of_models
 from app_framework.boot.config.unread_settings import (
+    find_properties_files,
     find_unknown_profiles,
     find_unprefixed_variables,
     find_unread_env_file,
@@ -465,7 +466,7 @@ class Environment:
         self._unread = [*find_unprefixed_variables(gathered, self._shape, self._merged, self._sources, texts)]
         if profiles is not None:
             self._unread += find_unknown_profiles(gathered, self._resolved, (*profiles, *self._asked_profiles))
-            self._unread += find_unread_env_file(gathered)
+            self._unread += [*find_unread_env_file(gathered), *find_properties_files(gathered)]
 
     def _problems_with(self, required: Iterable[type[ConfigProperties]]) -> tuple[ConfigProblem, ...]:
         """Return all problems, including values that the `required` models lack."""

@@ -56,6 +56,21 @@ def find_unread_env_file(gathered: Gathered) -> Iterator[ConfigProblem]:
             )
 
 
+def find_properties_files(gathered: Gathered) -> Iterator[ConfigProblem]:
+    """Yield the files in Spring's other format that stand where YAML files are looked for."""
+    for stem in dict.fromkeys(each.with_suffix("") for each in gathered.stems):
+        for path in sorted(stem.parent.glob("*.properties")):
+            if f"{path.stem}-".startswith(f"{stem.name}-"):
+                shown = path.relative_to(gathered.directory) if path.is_relative_to(gathered.directory) else path
+                yield ConfigProblem(
+                    "unread-properties-file",
+                    f"{shown.as_posix()} is not read, because configuration files are YAML",
+                    None,
+                    action=f"Move its settings to {path.stem}.yml, where a line reads `server.port: 8080`. "
+                    f"{offer_to_ignore(path.name)}.",
+                )
+
+
 def find_unprefixed_variables(
     gathered: Gathered, shape: Shape, values: ConfigValue, sources: Sequence[PropertySource], texts: Iterable[str]
 ) -> Iterator[ConfigProblem]:

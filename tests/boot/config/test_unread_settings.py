@@ -57,6 +57,13 @@ def test_profiles_of_files_documents_groups_and_conditions_are_known(project: Pr
     assert len(read_warnings(runner.profiles("e", "f"))) == 2
 
 
+@pytest.mark.parametrize("name", ["application.properties", "config/application-prod.properties"])
+def test_a_properties_file_is_named(project: Project, runner: ContextRunner, name: str) -> None:
+    project.write({name: "shop.tax-rate=0.07", "messages.properties": "hello=Hallo"})
+    (warning,) = read_warnings(runner)
+    assert f"{name} is not read" in warning
+
+
 def test_a_test_of_some_components_may_use_any_profile() -> None:
     assert read_warnings(ContextRunner().profiles("prod")) == []
 
