@@ -80,7 +80,7 @@ def test_a_cluster_with_an_unanswering_node_or_two_leaders_does_not_work() -> No
 def test_a_section_and_a_group_can_be_asked_for_alone() -> None:
     assert program._parse_options(["--only", "handover", "--quick"]).only == ["handover"]
     chosen = program._parse_options(["--only", "idle,cluster"])
-    assert chosen.only == ["node-death", "machine-death", "alone", "messenger", "formation", "handover", "idle"]
+    assert chosen.only == ["node-death", "machine-death", "messenger", "formation", "handover", "idle"]
     assert (chosen.trials, program._parse_options(["--quick"]).trials) == (None, 1)
 
 

@@ -76,7 +76,7 @@ CONFIGURATION: list[tuple[str, State, State]] = [
     ("Write 'port' instead of 'prot'.", "server: {prot: 1}", "server: {port: 1}"),
     ("Remove 'zzz': 'server' knows", "server: {zzz: 1}", "server: {}"),
     ("Write 'server' instead of 'sevrer'.", "sevrer: {port: 1}", "server: {port: 1}"),
-    ("Remove the section 'zzzzzz', or install", "zzzzzz: 1", ""),
+    ("Remove the section 'zzzzzz', install", "zzzzzz: 1", ""),
     ("Or remove the section 'cluster'.", "cluster: {id: a}", ""),
     ("Correct the value of server.port.", "server: {port: many}", "server: {port: 1}"),
     ("Set server.shutdown to 'graceful'.", "server: {shutdown: gracefull}", "server: {shutdown: graceful}"),

@@ -239,12 +239,13 @@ def test_a_kept_level_has_its_own_days(daily: CubeTester, word: Any, values: lis
     assert daily.query(["x"], ["weekday"], where, define=define, totals="grand").column("x") == values
 
 
-def test_nodes_that_do_not_know_keep_take_the_measure_for_concealed(daily: CubeTester) -> None:
-    outline = outline_of(daily.cube.model)
-    sent: Any = outline.to_json()
-    assert sent["concealed-measures"] == ["weekends"]
-    assert "weekends" not in [each["name"] for each in sent["measures"]]
-    assert PublishedModel.parse(sent) == outline
+def test_a_measure_with_keep_is_published_and_read_in_the_form_of_the_previous_release(daily: CubeTester) -> None:
+    published = outline_of(daily.cube.model)
+    sent: Any = published.to_json()
+    assert PublishedModel.parse(sent) == published
+    position = [each["name"] for each in sent["measures"]].index("weekends")
+    sent |= {"keep-measures": [[position, sent["measures"].pop(position)]], "concealed-measures": ["weekends"]}
+    assert PublishedModel.parse(sent) == published
 
 
 def test_a_measure_cannot_keep_its_own_way(daily: CubeTester) -> None:
