@@ -20,6 +20,8 @@ PROCESSES := (browser or processes)
 BRIEF := --brief --quiet -rfE -o console_output_style=classic
 # A test that hangs prints the stacks of all threads and ends the run, also if it holds the GIL.
 DEADLINE := -o faulthandler_timeout=600 -o faulthandler_exit_on_timeout=true --max-worker-restart 0
+# RESUME=FILE leaves out the tests that earlier runs with this file have passed.
+RESUMED := $(if $(RESUME),--resume=$(RESUME))
 # Their tables are too small for the rewrites of the planner, so `make acceptance` runs them again with all of these.
 ORACLES := oracle or measure_pairs or calendars or trees or readable_part or test_versions or split_equals_whole
 # Otherwise, every process that a test or the demo starts would compile the source again.
@@ -39,7 +41,7 @@ JAVASCRIPT := .make/javascript/.tools-$(shell cksum < tests/javascript/package-l
 NOT_FOR_PEERS := faker markdown-it-py mdurl polyfactory rich rich-click
 
 .DEFAULT_GOAL := help
-.PHONY: help demo run test test-slow test-processes test-durability test-installed test-windows coverage check check-javascript acceptance soak peers bench docs lock release clean
+.PHONY: help demo run test test-slow test-processes test-durability test-all test-installed test-windows coverage check check-javascript acceptance soak peers bench docs lock release clean
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' Makefile
@@ -51,7 +53,7 @@ run: $(DEMO) ## start one node of the sample application
 	@exec $(BIN)/af run sample_app.main:app $(ARGS)
 
 test: $(READY) ## run the default suite; with ARGS, also the selected tests of test-slow and test-processes
-	@$(BIN)/python -m pytest -m "$(USUAL)$(if $(ARGS),, and not slow and not $(PROCESSES))" --dist loadfile $(if $(ARGS),-n 2 $(ARGS),-n 3 $(BRIEF) $(DEADLINE))
+	@$(BIN)/python -m pytest -m "$(USUAL)$(if $(ARGS),, and not slow and not $(PROCESSES))" --dist loadfile $(RESUMED) $(if $(ARGS),-n 2 $(ARGS),-n 3 $(BRIEF) $(DEADLINE))
 
 test-slow: $(READY) ## run the tests that are too slow for the default suite, such as comparisons on generated data
 	@$(BIN)/python -m pytest -m "$(USUAL) and slow and not $(PROCESSES)" -n 3 --dist loadfile $(DEADLINE) $(ARGS)
@@ -61,6 +63,9 @@ test-processes: $(READY) ## run the tests that need a browser, or nodes in proce
 
 test-durability: $(READY) ## kill real nodes and restore their disks, and look for what they had acknowledged
 	@$(BIN)/python -m pytest -m durability -n 3 --maxschedchunk 1 $(DEADLINE) $(ARGS)
+
+test-all: $(READY) ## run the tests of test, test-slow, test-processes and test-durability together
+	@$(BIN)/python -m pytest -m "($(USUAL)) or durability" -n 3 --dist loadfile $(RESUMED) $(DEADLINE) $(ARGS)
 
 test-installed: $(READY) .make/uv/bin/uv ## test each starter alone, installed from wheels; needs a package index
 	@$(BIN)/python -m pytest -m "installed and not acceptance" tests/starters $(DEADLINE) $(ARGS)

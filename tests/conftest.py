@@ -32,6 +32,7 @@ from app_framework.web.autoconfigure import WebAutoConfiguration
 from tests import tools
 from tests.brief_report import BriefReport
 from tests.open_connections import OpenConnections
+from tests.passed_tests import PassedTests
 
 if TYPE_CHECKING:
     from app_framework.database.engine.engine_pool import EnginePool
@@ -81,6 +82,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     text = "the mode of the planner's rewrites in cubes that set none; most pay only for large tables"
     parser.addoption("--rewrites", choices=("auto", "always", "never"), default="auto", help=text)
     parser.addoption("--brief", action="store_true", help="print little but the result")
+    parser.addoption("--resume", type=Path, help="a file of passed tests, which this run leaves out and extends")
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -94,6 +96,8 @@ def pytest_configure(config: pytest.Config) -> None:
     config.pluginmanager.register(DocstringExamples())
     if config.getoption("--brief"):
         config.pluginmanager.register(BriefReport())
+    if passed := config.getoption("--resume"):
+        config.pluginmanager.register(PassedTests(passed.resolve(), is_worker=hasattr(config, "workerinput")))
     if config.getoption("--hypothesis-profile") != "soak":
         # Hypothesis reads the constants of all our modules, which takes seconds, and draws from them. Without them, a
         # change of a constant does not change the examples of other tests.
