@@ -368,9 +368,12 @@ class BadTicketError(UserError):
 
 
 class PendingPayload:
-    """A payload that waits for its only download."""
+    """A payload that waits for its only download. It is one of `waiting` until that begins, or it ends without one."""
 
-    def __init__(self, chunks: AsyncIterable[bytes], *, secret: bytes, context: Context) -> None:
+    def __init__(
+        self, chunks: AsyncIterable[bytes], waiting: dict[bytes, PendingPayload], *, secret: bytes, context: Context
+    ) -> None:
+        self._waiting = waiting
         self.id = secrets.token_bytes(ID_BYTES)
         self.chunks = chunks
         self.context = context
@@ -387,6 +390,7 @@ class PendingPayload:
 
     def end(self) -> None:
         """Mark the payload as finished. Nothing more will be sent."""
+        self._waiting.pop(self.id, None)
         self.stop_expiry()
         if not self._ended.done():
             self._ended.set_result(None)
@@ -426,9 +430,9 @@ class PayloadTransfers:
         if len(self._open) >= self.tickets_max:
             raise TooManyTicketsError(self.tickets_max)
         secret = secrets.token_bytes(TOKEN_BYTES)
-        payload = PendingPayload(chunks, secret=secret, context=copy_context())
+        payload = PendingPayload(chunks, self._open, secret=secret, context=copy_context())
         self._open[payload.id] = payload
-        payload.expiry = asyncio.get_running_loop().call_later(self.ttl_s, self.expire, payload)
+        payload.expiry = asyncio.get_running_loop().call_later(self.ttl_s, payload.end)
         return payload, secret
 
     def take(self, payload_id: bytes, secret: bytes) -> PendingPayload | None:
@@ -440,12 +444,7 @@ class PayloadTransfers:
         payload.stop_expiry()
         return payload
 
-    def expire(self, payload: PendingPayload) -> None:
-        """Remove a payload that was not downloaded."""
-        if self._open.pop(payload.id, None) is not None:
-            payload.end()
-
     def clear(self) -> None:
         """Remove all payloads."""
         for payload in tuple(self._open.values()):
-            self.expire(payload)
+            payload.end()

@@ -11,7 +11,7 @@ import pytest
 
 from app_framework._internal.trace import current_traceparent, current_tracestate, new_traceparent, with_traceparent
 from app_framework.errors import UserError
-from app_framework.messaging.direct import MAGIC, BadTicketError, DirectStreams, TooManyTicketsError
+from app_framework.messaging.direct import MAGIC, BadTicketError, DirectStreams, TooManyTicketsError, download_directly
 from app_framework.messaging.errors import (
     DeadlineExceededError,
     NoRespondersError,
@@ -322,6 +322,26 @@ def test_open_tickets_are_bounded_and_expire() -> None:
         assert len(direct.payloads) == 0
         await (await direct.open(_nothing())).withdraw()
         await direct.close()
+
+    asyncio.run(talk())
+
+
+def test_a_withdrawn_ticket_is_refused_and_frees_its_place() -> None:
+    """Its producer is closed, so it would look like a complete payload without bytes."""
+
+    async def words() -> AsyncIterator[bytes]:
+        yield b"first"
+
+    async def talk() -> None:
+        direct = DirectStreams(tickets_max=1)
+        try:
+            offer = await direct.open(words())
+            await offer.withdraw()
+            await (await direct.open(words())).withdraw()
+            with pytest.raises(StreamBrokenError):
+                assert [chunk async for chunk in download_directly(offer.ticket, timeout_s=20, idle_s=20)]
+        finally:
+            await direct.close()
 
     asyncio.run(talk())
 
