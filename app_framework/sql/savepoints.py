@@ -49,6 +49,25 @@ class Savepoint:
     keeps_calls: bool = False  # whether the calls that were delayed inside of it are still made
 
 
+class ThreadTurn:
+    """A reentrant lock that may be held during a wait. Simulated threads can wait for a `Condition`, not an `RLock`."""
+
+    def __init__(self) -> None:
+        self._released = threading.Condition()
+        self._owner = self._depth = 0
+
+    def __enter__(self) -> None:
+        with self._released:
+            while self._depth and self._owner != threading.get_ident():
+                self._released.wait()
+            self._owner, self._depth = threading.get_ident(), self._depth + 1
+
+    def __exit__(self, *_: object) -> None:
+        with self._released:
+            self._depth -= 1
+            self._released.notify()
+
+
 class FollowedSession(ModelSession):
     """The session of one transaction in one database.
 
@@ -70,7 +89,7 @@ class FollowedSession(ModelSession):
         self.writes = 0
         self.is_rolled_back = False
         self.turn = asyncio.Lock()
-        self.thread_turn = threading.RLock()
+        self.thread_turn = ThreadTurn()
         self.is_sealed = False
         self.sending: list[object] = []
         self.entered_with_changes: list[bool] = []
