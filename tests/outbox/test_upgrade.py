@@ -1,4 +1,4 @@
-"""A deployment from the last release under load, with kills and a restart of the database, on real processes."""
+"""A deployment that migrates the tables of events under load, with kills and a restart of the database, on real processes."""
 
 import os
 import signal
@@ -16,7 +16,7 @@ from tests.sql.pgbouncer import run_pgbouncer
 
 pytestmark = [pytest.mark.acceptance, pytest.mark.durability]
 
-RELEASE = "b68f82db"
+RELEASE = "7fca3526"  # the last one with version 1 of the tables
 
 
 @pytest.fixture(scope="module")
