@@ -86,7 +86,7 @@ check: $(READY) check-javascript ## check style, types, import layers and import
 	@$(BIN)/mypy --platform darwin --cache-dir .mypy_cache/darwin -p app_framework -p sample_app
 	@$(BIN)/mypy --platform win32 --cache-dir .mypy_cache/win32 -p app_framework -p sample_app
 	@$(BIN)/mypy --strict tests/typing
-	@$(BIN)/python -m pytest tests/architecture $(ARGS)
+	@$(BIN)/python -m pytest tests/architecture $(RESUMED) $(ARGS)
 
 check-javascript: $(READY) $(JAVASCRIPT) ## lint the scripts of the pages and check their types; needs npm
 	@$(BIN)/python -m tests.javascript.check
