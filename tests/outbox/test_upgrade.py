@@ -1,4 +1,4 @@
-"""A deployment that migrates the tables of events under load, with kills and a restart of the database, on real processes."""
+"""A deployment that migrates the tables of events under load, with kills and a restart of the database."""
 
 import os
 import signal
