@@ -55,5 +55,5 @@ class RunOptions:
     manage_logging: bool = True
     process_end: ProcessEnd | None = None
     data_dir: Path | None = None
-    _home: Home | None = None  # the module of the `Application`, if the run is that of one
     _units: UnitRegistry = field(default_factory=UnitRegistry, compare=False)
+    _home: Home | None = None  # the module of the `Application`, if the run is that of one
