@@ -1,4 +1,4 @@
-"""What users of Spring and FastAPI write first, and what to write instead. Only a mistake loads this module.
+"""Names from Spring and FastAPI, each with the name to write instead. Only a mistake loads this module.
 
 Names match regardless of case and underscores, so `PostConstruct` also stands for `post_construct`. Our names are in
 `app_framework` unless they have a package. A test compares these tables with the page for users of Spring Boot.

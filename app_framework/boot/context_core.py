@@ -32,7 +32,7 @@ _NOT_PREPARED = "the application is not prepared: call prepare(), or enter it wi
 
 
 class ContextCore:
-    """What an `ApplicationContext` consists of. No release promises it to users.
+    """The state of an `ApplicationContext`. No release promises it to users.
 
     `environment`, `wiring` and `store` are assigned by the start. Reading one of them earlier is refused.
 

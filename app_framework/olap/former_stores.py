@@ -1,4 +1,4 @@
-"""What programs of earlier releases find in the place of tiles and flat facts. Aggregates have replaced both."""
+"""Empty stores of tiles and flat facts for programs of earlier releases. Aggregates have replaced both."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What all layers know about one request: its id, its sender, its components, and the state of its answer."""
+"""The facts of a request that all layers share: its id, its sender, its components, and the state of its answer."""
 
 from __future__ import annotations
 

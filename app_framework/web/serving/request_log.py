@@ -1,4 +1,4 @@
-"""What operators learn about a request: its metric, its line in the access log, and unexpected errors."""
+"""The records of a request for operators: its metric, its line in the access log, and unexpected errors."""
 
 from __future__ import annotations
 
