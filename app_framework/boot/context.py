@@ -25,7 +25,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, overload
 
 from app_framework._internal.clock import Clock, SystemClock
 from app_framework._internal.concurrency.background import BackgroundTasks
-from app_framework._internal.current_user import CURRENT_USER, NoUser
+from app_framework._internal.current_user import CURRENT_USER, NoUser, as_application
 from app_framework._internal.files.disk import DiskReserve
 from app_framework._internal.system.event_loops import has_imported_psycopg
 from app_framework._internal.wrong_names import refuse_attribute
@@ -192,6 +192,7 @@ class ApplicationContext:
         """
         self.prepare()
         self._core.loop = asyncio.get_running_loop()
+        caller = CURRENT_USER.get()
         CURRENT_USER.set(NoUser.APPLICATION)
         self._core.variables = contextvars.copy_context().copy
         settings = self.environment.bind(AppProperties)
@@ -214,8 +215,11 @@ class ApplicationContext:
             raise
         finally:
             self.is_starting = False
+            if not isinstance(caller, NoUser):  # a request does not gain rights by starting an application
+                CURRENT_USER.set(caller)
         self._tasks.start(reserve.keep(), "reserve of disk space")
 
+    @as_application
     async def stop(self) -> None:
         """Refuse traffic, let current requests finish, then stop and close all components in reverse order."""
         if self._core.runner is None:
@@ -417,8 +421,6 @@ class ApplicationContext:
     async def unit(self) -> AsyncIterator[RequestScope]:
         """Open a unit of work: a request scope with its own transaction, which is committed unless the block fails."""
         await self._require(self.wiring.in_every_unit)
-        if CURRENT_USER.get() is NoUser.UNKNOWN:  # a job. Inside a request, a unit keeps its user
-            CURRENT_USER.set(NoUser.APPLICATION)
         begin_lazy_work()
         outer = contextvars.copy_context()
         try:

@@ -9,6 +9,7 @@ from dataclasses import replace
 from functools import cached_property
 from typing import Any, TypeVar
 
+from app_framework._internal.current_user import acting_as, find_user
 from app_framework.boot.autowiring.diagnosis import find_flaw, near_misses
 from app_framework.boot.autowiring.parameters import Parameter
 from app_framework.boot.autowiring.selection import select
@@ -134,6 +135,7 @@ class ContextCore:
         elif asyncio._get_running_loop() is self.loop:
             problem = "this code runs on the application's event loop: write `await` instead"
         else:
-            return asyncio.run_coroutine_threadsafe(coroutine, self.loop).result()
+            with acting_as(find_user(self.loop)):
+                return asyncio.run_coroutine_threadsafe(coroutine, self.loop).result()
         coroutine.close()
         raise FrameworkError(problem)

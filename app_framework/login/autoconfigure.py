@@ -8,6 +8,7 @@ import logging
 from collections.abc import AsyncIterator
 
 from app_framework._internal.clock import Clock
+from app_framework._internal.current_user import NoUser, acting_as
 from app_framework._internal.lazy_exports import lazy_exports
 from app_framework.boot import (
     ApplicationContext,
@@ -151,7 +152,8 @@ class LoginAutoConfiguration:
 
         def version_of(name: str, subject: str) -> str | None:
             if not subject:
-                return authenticator.session_version(name)
+                with acting_as(NoUser.APPLICATION):
+                    return authenticator.session_version(name)
             return (
                 None if properties.oidc is None else " ".join(sorted({*properties.oidc.allowed_domains} - {EVERYBODY}))
             )

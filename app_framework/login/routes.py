@@ -28,6 +28,7 @@ from app_framework.login.session import COMPANY, USERS, Session
 from app_framework.login.session_records import SessionDetails
 from app_framework.security import Authenticator, Principal, UnauthenticatedError
 from app_framework.security.audit import log_session
+from app_framework.security.authenticator import identify_sender
 from app_framework.security.sessions import METADATA
 from app_framework.web.access import principal_of
 from app_framework.web.autowired import REQUEST_CONTEXT, Autowired
@@ -86,7 +87,7 @@ async def log_in(
     name, goal = form.get("name", ""), own_path(request, form.get("next", ""))
     basic = b"Basic " + b64encode(f"{name}:{form.get('password', '')}".encode())
     try:
-        principal = await authenticator.authenticate(basic)
+        principal = await identify_sender(authenticator, basic)
     except UnauthenticatedError as error:
         log_session("refused login", error.name, _client(request), USERS)
         return redirect(request, f"/login?{urlencode({'why': 'wrong', 'next': goal})}")

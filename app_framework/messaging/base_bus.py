@@ -14,6 +14,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, Generic, TypeVar
 
+from app_framework._internal.current_user import keep_user
 from app_framework.messaging.bus import Bus, BusEvent, EventKind, Handler, Message, Subscription
 from app_framework.messaging.errors import DeadlineExceededError, DisconnectedError, PayloadTooLargeError
 from app_framework.messaging.subject import check_pattern, check_queue, check_subject, headers_size
@@ -43,7 +44,7 @@ class BaseBus(Bus, Generic[S]):
 
     def listen(self, listener: Callable[[BusEvent], None]) -> None:
         """Call `listener` with every event of the connection, on the event loop that is running now, if any."""
-        self._listeners.append((listener, running_loop()))
+        self._listeners.append((keep_user(listener), running_loop()))
 
     async def drain(self, timeout_s: float = 5.0) -> None:
         """End all subscriptions, handle waiting messages within the time limit, and close; see `Bus.drain`."""

@@ -19,7 +19,7 @@ from io import BytesIO
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any, NoReturn, Self, TypeVar
 
-from app_framework._internal.current_user import NoUser
+from app_framework._internal.current_user import NoUser, acting_as, find_user
 from app_framework._internal.text import json_text
 from app_framework._internal.text.json_values import to_json_value
 from app_framework.client.access.cubes import ARROW, XLSX, CubeAccess
@@ -115,13 +115,9 @@ class NodeCubeAccess(CubeAccess):
         return whole
 
     async def run_in_loop(self, work: Work[T]) -> T:
-        """Run a coroutine in the event loop, unless the caller's thread has lost its user."""
-        try:
-            self._find_user()
-        except RuntimeError:
-            work.close()
-            raise
-        return await super().run_in_loop(work)
+        """Run a coroutine in the event loop, for the user of the caller."""
+        with acting_as(find_user(self._loop)):
+            return await super().run_in_loop(work)
 
     async def describe(self, cube: str | None, /, *, for_display: bool = False) -> dict[str, Any]:
         """Return a description. It waits for nothing, so blocking callers can have it in the event loop, too."""

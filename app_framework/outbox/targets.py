@@ -12,7 +12,7 @@ from typing import Any, TypeAlias
 import sqlalchemy as sa
 from typing_extensions import override
 
-from app_framework._internal.current_user import CURRENT_USER, NoUser
+from app_framework._internal.current_user import as_application
 from app_framework._internal.error_codes import CODES
 from app_framework._internal.trace import TRACEPARENT
 from app_framework.boot import ApplicationContext
@@ -184,6 +184,7 @@ class ListenerTarget(Target):
             return None
         return _back_off(options.backoff_s if options else BACKOFF_S, claim.attempts, PAUSE_S_MAX)
 
+    @as_application  # the commit of a request may have started this worker
     async def _call(
         self,
         listener: Listener,
@@ -196,7 +197,6 @@ class ListenerTarget(Target):
     ) -> None:
         commits: list[bool] = []
         async with self._context.unit() as scope:
-            CURRENT_USER.set(NoUser.APPLICATION)  # the commit of a request may have started this worker
             scope.give(self._delivery, Delivery(claim.event, claim.attempts))
             whole = current_transaction()
             assert whole is not None

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 
+from app_framework._internal.current_user import as_application
 from app_framework.security.principal import Principal
 
 
@@ -32,3 +33,9 @@ class Authenticator(ABC):
         nodes, and does not leave them. This is called for every request with a session, so it must not wait.
         """
         return ""
+
+
+@as_application
+async def identify_sender(authenticator: Authenticator, authorization: bytes) -> Principal:
+    """Call an authenticator as the application, because it may look the user up in a cube."""
+    return await authenticator.authenticate(authorization)

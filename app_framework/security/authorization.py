@@ -10,7 +10,7 @@
 from __future__ import annotations
 
 from app_framework.security.access_rules import ANYONE, AccessRules
-from app_framework.security.authenticator import Authenticator
+from app_framework.security.authenticator import Authenticator, identify_sender
 from app_framework.security.credentials import NO_CREDENTIALS
 from app_framework.security.errors import ForbiddenError, MissingGroupError, UnauthenticatedError
 from app_framework.security.principal import Principal
@@ -53,7 +53,7 @@ class Authorization:
                 return None
             raise UnauthenticatedError(NO_CREDENTIALS, needs=needs.value, door=endpoint)
         try:
-            principal = known if authorization is None else await self._authenticator.authenticate(authorization)
+            principal = known if authorization is None else await identify_sender(self._authenticator, authorization)
         except UnauthenticatedError as error:
             if needs is not ANYONE:
                 error.needs, error.door = needs.value, endpoint

@@ -107,6 +107,14 @@ def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> 
     return True
 
 
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup() -> None:
+    """Let a test read cubes as the application, also in a task of the node's event loop that a test runner creates."""
+    users = sys.modules.get("app_framework._internal.current_user")
+    if users is not None:
+        users.CURRENT_USER.set(users.NoUser.APPLICATION)
+
+
 def pytest_sessionfinish() -> None:
     """Stop the applications that tests have shared."""
     runner = sys.modules.get("app_framework.testing.application.runner")

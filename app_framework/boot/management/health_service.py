@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from app_framework._internal.concurrency.daemon_threads import DaemonThread
+from app_framework._internal.current_user import as_application
 from app_framework.boot.management.health import (
     HTTP_STATUSES,
     STATUS_ORDER,
@@ -219,6 +220,7 @@ class HealthProbe:
             self._running.cancel()
             await asyncio.gather(self._running, return_exceptions=True)
 
+    @as_application  # all who ask meanwhile share the result, and probes have no login
     async def _run(self) -> Health:
         started_s, limit = time.monotonic(), asyncio.timeout(self._timeout_s)
         try:

@@ -13,6 +13,7 @@ from logging import getLogger
 
 from app_framework._internal.clock import Clock
 from app_framework._internal.concurrency.background import is_cancelling
+from app_framework._internal.current_user import CURRENT_USER, NoUser
 from app_framework._internal.error_monitors import report_error
 from app_framework.boot.decorators import BackgroundTaskMark
 from app_framework.boot.events import Events, Ready
@@ -108,6 +109,7 @@ class TaskSupervisor(Lifecycle):
         self._clock = clock
         self._stop_node = stop_node
         self._context = contextvars.copy_context()  # that of a request would end with the request
+        self._users: dict[BackgroundTask, object] = {}  # of the tasks that wait for the start
         self._is_ready = False
         self._is_stopping = False
         self._failures = None
@@ -131,6 +133,8 @@ class TaskSupervisor(Lifecycle):
     ) -> BackgroundTask:
         """Run work in the background, at once or as soon as the application is ready.
 
+        Work that a request starts keeps its user, also after a restart.
+
         Args:
             work: a coroutine function without parameters.
             name: its name in the log, in health and in metrics.
@@ -149,7 +153,9 @@ class TaskSupervisor(Lifecycle):
             self.tasks.remove(each)
         self.tasks.append(task)
         if self._is_ready:
-            self._run(task)
+            self._run(task, CURRENT_USER.get())
+        else:
+            self._users[task] = CURRENT_USER.get()
         return task
 
     async def cancel(self, task: BackgroundTask) -> None:
@@ -179,11 +185,13 @@ class TaskSupervisor(Lifecycle):
         self._is_ready = True
         for task in self.tasks:
             if task.state is TaskState.WAITING:
-                self._run(task)
+                self._run(task, self._users.get(task, NoUser.APPLICATION))
+        self._users.clear()
 
-    def _run(self, task: BackgroundTask) -> None:
-        supervised = self._supervise(task)
-        task.running = asyncio.create_task(supervised, name=f"background {task.name}", context=self._context.copy())
+    def _run(self, task: BackgroundTask, user: object) -> None:
+        variables = self._context.copy()
+        variables.run(CURRENT_USER.set, user)
+        task.running = asyncio.create_task(self._supervise(task), name=f"background {task.name}", context=variables)
 
     async def _supervise(self, task: BackgroundTask) -> None:
         delay_s = 0.0

@@ -16,6 +16,7 @@ from typing import Any, Self, TypeAlias, TypeVar, overload
 
 from app_framework._internal.concurrency.daemon_threads import DaemonThread
 from app_framework._internal.concurrency.uninterrupted import CancelledAfterSuccessError, uninterrupted
+from app_framework._internal.current_user import acting_as, find_user
 from app_framework._internal.system.event_loops import run_in_new_loop
 from app_framework.boot.context import ApplicationContext, core_of
 from app_framework.boot.failure import ANALYSIS_NOTE, FailureAnalysis
@@ -143,7 +144,8 @@ class _BlockingCall:
         self._ended = threading.Event()
 
     def wait(self) -> _Outcome:
-        self._loop.call_soon_threadsafe(self._begin)
+        with acting_as(find_user(self._loop)):
+            self._loop.call_soon_threadsafe(self._begin)
         try:
             for call in iter(self._calls.get, None):
                 self._called.set_result(_attempt(call))

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, cast
 
 from app_framework.distribution.copies.messages import Read, keep_own_version
 from app_framework.distribution.copies.remote_cube import RemoteCube
+from app_framework.olap.access.reads import READS, CubeProxy, find_request
 from app_framework.olap.relative_dates import RelativeDates, dates_of
 from app_framework.security.cube_rules import WHOLE, ReadablePart
 
@@ -14,18 +15,7 @@ if TYPE_CHECKING:
     from app_framework.database import CommitListener
     from app_framework.distribution.copies.cube_copies import CubeCopies
     from app_framework.olap.manager import Queryable
-
-
-def _route_request(method: str) -> Callable[..., Any]:
-    """Return a method whose first argument, a query or a drillthrough, decides which cube is called."""
-
-    def call(cube: CopiedCube, *args: Any, **kwargs: Any) -> Any:
-        read = args[0] if args else kwargs.pop("query", None) or kwargs.pop("drillthrough", None)
-        if cube._is_local(read):
-            return getattr(cube._local, method)(read and keep_own_version(read, cube._copies), *args[1:], **kwargs)
-        return getattr(cube._remote, method)(read, *args[1:], **kwargs)
-
-    return call
+    from app_framework.olap.query import CubeQuery
 
 
 def _route_member(name: str) -> Any:
@@ -33,7 +23,7 @@ def _route_member(name: str) -> Any:
     return property(lambda cube: getattr(cube._local if cube._copies.is_caught_up else cube._remote, name))
 
 
-class CopiedCube:
+class CopiedCube(CubeProxy):
     """A proxy with the class and the attributes of a cube of this node. Only its reads may go to another node.
 
     Args:
@@ -52,22 +42,6 @@ class CopiedCube:
         assert dates is not None, "cubes over a database and query cubes resolve periods"
         self._dates = RelativeDates(cast("Queryable", self), dates._clock, dates._model_for)
 
-    query = _route_request("query")
-    query_sync = _route_request("query_sync")
-    query_arrow = _route_request("query_arrow")
-    query_stream = _route_request("query_stream")
-    explain = _route_request("explain")
-    explain_sync = _route_request("explain_sync")
-    drillthrough = _route_request("drillthrough")
-    drillthrough_sync = _route_request("drillthrough_sync")
-    check = _route_request("check")
-    check_drillthrough = _route_request("check_drillthrough")
-    versions = _route_request("versions")
-    tables = _route_request("tables")
-    untouched = _route_request("untouched")
-    _has_same_rows = _route_request("_has_same_rows")
-    _catch_up = _route_request("_catch_up")
-    members = _route_member("members")
     _condition = _route_member("_condition")
     _list_branches = _route_member("_list_branches")
     _run_from_thread = _route_member("_run_from_thread")
@@ -81,6 +55,28 @@ class CopiedCube:
     def readable(self, part: ReadablePart) -> CopiedCube:
         """Return the cube that answers as if only a part of its rows and names existed."""
         return CopiedCube(self._local.readable(part), self._copies, part)
+
+    def _af_find(self) -> Queryable:
+        return self._local
+
+    def _af_read(self, method: str, /, *args: Any, **kwargs: Any) -> Any:
+        if (parameter := READS[method]) is None:
+            return getattr(self._local if self._is_local(None) else self._remote, method)(*args, **kwargs)
+        read = find_request(method, args, kwargs)
+        kwargs.pop(parameter, None)
+        return self._route(method, read, *args[1:], **kwargs)
+
+    def _route(self, method: str, read: Read | None, /, *args: Any, **kwargs: Any) -> Any:
+        """Call a method of the cube that can answer a query or a drillthrough."""
+        if self._is_local(read):
+            return getattr(self._local, method)(read and keep_own_version(read, self._copies), *args, **kwargs)
+        return getattr(self._remote, method)(read, *args, **kwargs)
+
+    def _has_same_rows(self, query: CubeQuery, old: Mapping[str, int], new: Mapping[str, int]) -> Any:
+        return self._route("_has_same_rows", query, old, new)
+
+    def _catch_up(self, query: CubeQuery) -> Any:
+        return self._route("_catch_up", query)
 
     def _is_local(self, read: Read | None) -> bool:
         copies = self._copies
@@ -96,18 +92,8 @@ class CopiedCube:
     def _af_base_cube(self) -> CopiedCube:
         return self
 
-    @property  # type: ignore[misc]
-    def __class__(self) -> type:
-        return self._local.__class__
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._local, name)
-
     def __setattr__(self, name: str, value: object) -> None:
         object.__setattr__(self if name in CopiedCube.__slots__ else self._local, name, value)
-
-    def __repr__(self) -> str:
-        return repr(self._local)
 
 
 def unwrap(cube: Queryable) -> Queryable:

@@ -6,7 +6,7 @@ import time
 from collections.abc import Collection, Coroutine, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.copies.messages import Read, Request, read_cells, read_rows
@@ -84,6 +84,10 @@ class RemoteCube:
         with suppress(ServiceUnavailableError):
             return self.local.check_drillthrough(cell._with_filters(_without_state(cell.query)), known)
         return tuple(known)
+
+    def plan(self, query: CubeQuery, known: Sequence[QueryProblem] = ()) -> Any:
+        """Return the plan that this node has for a query."""
+        return cast("Any", self.local).plan(query, known)
 
     def versions(self, query: CubeQuery | None) -> Mapping[str, int]:
         """Return the version that a query would read, as far as it is announced."""

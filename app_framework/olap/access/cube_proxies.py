@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
-from functools import partial
 from inspect import isawaitable
 from typing import TYPE_CHECKING, Any, cast
 
 from app_framework.database.errors import NoSuchBranchError
 from app_framework.database.versions.branches import MASTER
+from app_framework.olap.access.reads import READS, CubeProxy, find_request
 from app_framework.olap.errors import UNKNOWN_BRANCH, QueryError, QueryProblem
 
 if TYPE_CHECKING:
@@ -18,32 +18,18 @@ if TYPE_CHECKING:
     from app_framework.security.closed_tables import ClosedBranches
 
 _CHECKS = frozenset({"check", "check_drillthrough"})
-_READS = _CHECKS | {
-    *("query", "query_arrow", "query_stream", "query_sync", "explain", "members", "versions", "untouched"),
-    *("drillthrough", "drillthrough_sync"),
-}
 
 
-class _CubeProxy:
-    """Has the attributes and the class of a cube. Calls of the methods that read go through `_af_read`."""
+class _CallerCube(CubeProxy):
+    """A cube that has the rights of its caller at each use."""
 
-    __slots__ = ("_af_find",)
+    __slots__ = ("_af_manager", "_af_name")
 
-    def __init__(self, find: Callable[[], Queryable]) -> None:
-        self._af_find = find
+    def __init__(self, manager: Manager, name: str) -> None:
+        self._af_manager, self._af_name = manager, name
 
-    @property  # type: ignore[misc]
-    def __class__(self) -> type:
-        return self._af_find().__class__
-
-    def __getattr__(self, name: str) -> Any:
-        return partial(self._af_read, name) if name in _READS else getattr(self._af_find(), name)
-
-    def _af_read(self, method: str, /, *args: Any, **kwargs: Any) -> Any:
-        return getattr(self._af_find(), method)(*args, **kwargs)
-
-    def __repr__(self) -> str:
-        return repr(self._af_find())
+    def _af_find(self) -> Queryable:
+        return self._af_manager._for_caller().cube(self._af_name)
 
 
 class CallerCubes(Mapping[str, "Queryable"]):
@@ -56,7 +42,7 @@ class CallerCubes(Mapping[str, "Queryable"]):
     def __getitem__(self, name: str) -> Queryable:
         if name not in self._among or name not in self._manager._for_caller().cubes:
             raise KeyError(name)
-        return cast("Queryable", _CubeProxy(lambda: self._manager._for_caller().cube(name)))
+        return cast("Queryable", _CallerCube(self._manager, name))
 
     def __iter__(self) -> Iterator[str]:
         return (name for name in self._manager._for_caller().cubes if name in self._among)
@@ -65,19 +51,21 @@ class CallerCubes(Mapping[str, "Queryable"]):
         return sum(1 for _ in self)
 
 
-class BranchGuard(_CubeProxy):
+class BranchGuard(CubeProxy):
     """A cube that neither reads nor suggests the branches that are closed to its user."""
 
-    __slots__ = ("_af_closed",)
+    __slots__ = ("_af_closed", "_af_cube")
 
     def __init__(self, cube: Queryable, closed: ClosedBranches) -> None:
-        super().__init__(lambda: cube)
-        self._af_closed = closed
+        self._af_cube, self._af_closed = cube, closed
+
+    def _af_find(self) -> Queryable:
+        return self._af_cube
 
     def _af_read(self, method: str, /, *args: Any, **kwargs: Any) -> Any:
-        closed, request = self._af_closed, args[0] if args else kwargs.get("query", kwargs.get("drillthrough"))
-        query = request.query if request is not None and "drillthrough" in method else request
-        branch = kwargs.get("branch", MASTER) if query is None or method == "members" else query.branch
+        closed, request = self._af_closed, find_request(method, args, kwargs)
+        query = request.query if request is not None and READS[method] == "drillthrough" else request
+        branch = kwargs.get("branch", MASTER) if query is None else query.branch
         if refusal := find_branch_refusal(closed, branch):
             if method in _CHECKS:
                 return refusal.problems

@@ -27,7 +27,7 @@ from starlette.requests import ClientDisconnect, Request
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from starlette.websockets import WebSocket, WebSocketDisconnect
 
-from app_framework._internal.current_user import CURRENT_USER, NoUser, acting_as
+from app_framework._internal.current_user import CURRENT_USER, acting_as
 from app_framework._internal.error_monitors import record_in_span, report_error
 from app_framework._internal.trace import with_traceparent
 from app_framework.boot.deferred_calls import CURRENT_WORK, UnitTransaction
@@ -366,8 +366,7 @@ class RequestMiddleware:
             note = partial(setattr, context, "wrong_password")
             authorization = self._settings.application_login.authorization_for(context.destination.guards, note)
         check = partial(admit, authorization, sessions, method, path, credentials, headers.get(b"cookie"))
-        with acting_as(NoUser.APPLICATION):  # an authenticator may look the user up in a cube
-            principal = await check()
+        principal = await check()
         CURRENT_USER.set(principal)
         context.stop_watching()  # middleware of the application may pass a request on twice
         if principal is not None:
