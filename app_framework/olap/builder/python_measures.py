@@ -29,7 +29,7 @@ def build_function(definition: MeasureDefinition, reader: ExpressionReader) -> t
     if function is None or kind is None:
         return None
     uses = tuple(cast("Sequence[str]", definition.options["of"]))
-    return FunctionCall(definition.argument, uses, _digest(function), function), kind
+    return FunctionCall(definition.argument, uses, _digest(function), function, _number_of(function)), kind
 
 
 def _imported(definition: MeasureDefinition, reader: ExpressionReader) -> Callable[..., object] | None:
@@ -63,30 +63,33 @@ _next_number = itertools.count(1)
 
 
 def _digest(function: Callable[..., object]) -> str:
-    """Return a text that differs between functions with different results, so that cached answers are not reused.
-
-    It is a hash of the code. Closures, methods, callable objects and functions with defaults also depend on other
-    values, which have no general hash. They are distinguished by a number for each object.
-    """
+    """Return a hash of the code of a function, which is the same on all nodes that have it."""
     # Later versions of this format depend on the number of references to the constants of the code.
-    code = marshal.dumps(_replace_slices(getattr(function, "__code__", None)), 2)
-    digest = blake2b(code, digest_size=8).hexdigest()
-    plain = isinstance(function, FunctionType) and not (
-        function.__closure__ or function.__defaults__ or function.__kwdefaults__
-    )
-    return digest if plain else f"{digest} {_number_of(function)}"
+    code = marshal.dumps(_normalize_code(getattr(function, "__code__", None)), 2)
+    return blake2b(code, digest_size=8).hexdigest()
 
 
-def _replace_slices(constant: Any) -> Any:
-    """Write the slices in code as tuples. From Python 3.14 on, they are constants that `marshal` 2 cannot write."""
+def _normalize_code(constant: Any) -> Any:
+    """Remove the path of the file, which differs between machines, and write slices as tuples.
+
+    From Python 3.14 on, slices are constants that `marshal` 2 cannot write.
+    """
     if isinstance(constant, CodeType):
-        return constant.replace(co_consts=_replace_slices(constant.co_consts))
+        return constant.replace(co_consts=_normalize_code(constant.co_consts), co_filename="")
     if isinstance(constant, tuple):
-        return tuple(map(_replace_slices, constant))
+        return tuple(map(_normalize_code, constant))
     return ("slice", constant.start, constant.stop, constant.step) if isinstance(constant, slice) else constant
 
 
 def _number_of(function: Callable[..., object]) -> int:
+    """Return a number for each function that holds values, so that cached answers of another one are not reused.
+
+    The values of closures, methods, callable objects and defaults have no general hash.
+    """
+    if isinstance(function, FunctionType) and not (
+        function.__closure__ or function.__defaults__ or function.__kwdefaults__
+    ):
+        return 0
     number = next(_next_number)
     try:
         return _numbers.setdefault(function, number)

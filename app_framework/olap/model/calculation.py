@@ -247,8 +247,10 @@ class FunctionCall:
 
     name: str  # ``module:function``
     uses: tuple[str, ...]  # the measures that it receives as columns
-    digest: str  # a text that changes with its code, and with the values that it holds
+    digest: str  # a text that changes with its code
     function: Callable[..., object] = field(repr=False, compare=False)
+    # Tells functions with the same code and other values apart, within one process; 0 if it holds no values.
+    instance: int = field(default=0, compare=False)
 
 
 @dataclass(frozen=True, slots=True)

@@ -480,10 +480,16 @@ def uses_of(measure: Measure) -> tuple[str, ...]:
 
 
 def fingerprint(model: CubeModel) -> str:
-    """Return the fingerprint of a model, which covers all its parts and the version of the code that reads it."""
+    """Return the fingerprint of a model. While it is the same in one process, the same data gives the same answers."""
+    calls = (each.calculation for each in model.measures.values() if isinstance(each, CalculatedMeasure))
+    return digest_model(model, *(getattr(each, "instance", 0) for each in calls))  # only a `FunctionCall` has one
+
+
+def digest_model(model: CubeModel, *more: object) -> str:
+    """Return a digest of a model, of further values and of the release. It is the same in every process."""
     from app_framework import __version__
 
-    text = f"{__version__}{_write_parts(model, {})}"
+    text = f"{__version__}{_write_parts((model, more), {})}"
     if model.definition is not None and model.definition.calendars is not None:
         text += repr(sorted(model.definition.calendars))
     if model._aliases or model._time_zone:
@@ -511,9 +517,11 @@ def _write_parts(value: object, known: dict[int, str]) -> str:
         ]
         return known.setdefault(id(value), f"{type(value).__name__}\0{''.join(parts)}")
     if isinstance(value, Set):
-        return "".join([f"{each}\0" for each in sorted(map(repr, value))])
+        return "".join([f"{each}\0" for each in sorted(_write_parts(each, known) for each in value)])
     if isinstance(value, Mapping):
         return "".join([f"{key!s}\0{_write_parts(each, known)}" for key, each in value.items()])
+    if callable(value):  # a function of an aggregation. Its `repr` has a memory address
+        return f"{getattr(value, '__qualname__', type(value).__qualname__)}\0"
     return f"{value!r}\0"
 
 

@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
 import pytest
 
 from app_framework.boot import ApplicationContext
 from app_framework.database import Database, Insert, Table
+from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.olap import Cube, CubeDefinition
+from app_framework.olap.autoconfigure import OlapAutoConfiguration
 from app_framework.olap.model.cube_model import fingerprint
-from app_framework.testing import Client
+from app_framework.testing import Client, ContextRunner
+from app_framework.web.autoconfigure import WebAutoConfiguration
 from tests.olap.http.shop import ARROW, QUERY, client, context
 
 __all__ = ["client", "context"]
@@ -98,6 +102,24 @@ def test_discovery_and_members_have_tags_too(client: Client, request: pytest.Fix
     request.getfixturevalue("at_rest")
     for path, tag in zip(paths, tags, strict=True):
         assert client.get(path, headers={"If-None-Match": tag}).status_code == 304
+
+
+@pytest.mark.slow
+def test_a_tag_does_not_outlive_the_files_of_its_start(tmp_path: Path) -> None:
+    """A database in memory numbers its versions from 1 again."""
+    cube = {"dimensions": {"City": ["city"]}, "measures": {"amount": {"sum": "amount"}}}
+    properties = {
+        "database": {"tables": {"sales": {"source": {"csv": str(tmp_path / "sales.csv")}}}},
+        "schemas": {"Shop": {"base": "sales", "cubes": {"sales": cube}}},
+    }
+    auto = [WebAutoConfiguration, OlapAutoConfiguration, DatabaseAutoConfiguration]
+    runner, tag = ContextRunner(auto).directory(tmp_path).properties({**properties, "server.enabled": False}), '"none"'
+    for amount in (1, 2):
+        (tmp_path / "sales.csv").write_text(f"city,amount\nOslo,{amount}\n")
+        with runner.run() as started, Client(started) as asking:
+            answer = asking.get("/cubes/sales/query?measures=amount", headers={"If-None-Match": tag})
+            assert (answer.status_code, answer.json()["rows"]) == (200, [[amount]])
+            tag = answer.headers["etag"]
 
 
 def test_a_model_that_differs_in_anything_has_another_fingerprint() -> None:
