@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -11,10 +12,10 @@ import click
 from app_framework.cli.cluster_call import cluster_call
 from app_framework.cli.cluster_text import health_code, node_line, status_lines
 from app_framework.cli.connection import Connection, connecting
-from app_framework.cli.failures import CommandError
+from app_framework.cli.failures import CommandError, NotPreparedError
 from app_framework.cli.lazy import CommandGroup
 from app_framework.cli.output import DEBUG, OUTPUT, as_json, say
-from app_framework.cli.selection import TAKES_SETTINGS, Selection, selecting
+from app_framework.cli.selection import TAKES_SETTINGS, Selection, prepare, selecting
 
 if TYPE_CHECKING:
     from app_framework.client import Client
@@ -144,8 +145,17 @@ def replace_member(selection: Selection, data_dir: Path | None) -> None:
 
 
 def _find_configured_server(selection: Selection) -> Path | None:
-    """Return the nats-server program, if the configuration names one."""
-    configured = selection.environment().get("nats.binary")
+    """Return the nats-server program, if the configuration names one.
+
+    Mistakes in other settings do not matter. These may need the name of the node, or secrets that the operator lacks.
+    """
+    from app_framework.boot.context import core_of
+
+    context = selection.context()
+    with suppress(NotPreparedError):
+        prepare(context)
+    environment = core_of(context).loaded_environment
+    configured = environment.get("nats.binary") if environment else None
     return Path(str(configured)) if configured else None
 
 

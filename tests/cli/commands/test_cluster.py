@@ -6,7 +6,7 @@ import json
 import socket
 import sys
 import types
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
@@ -158,6 +158,27 @@ def test_recovery_asks_for_the_clusters_id(af: Af, folder: Path, recovered: Reco
     assert "Later changes made by the lost nodes" in done.stderr
     assert af("cluster", "recover", "--data-dir", "d", "--yes-the-cluster-is=Sales").exit_code == 0
     assert len(recovered) == 2
+
+
+@pytest.mark.parametrize(
+    "configuration",
+    ['database: {path: "${cluster.node.name}.duckdb"}', 'cluster: {secret: "${UNSET_SECRET}"}', "cluster: [", "x: 1"],
+)
+def test_rescue_commands_need_only_the_data_folder(
+    af: Af, installed: Callable[..., Path], folder: Path, monkeypatch: pytest.MonkeyPatch, configuration: str
+) -> None:
+    from app_framework.cluster.membership import recovery
+
+    installed("web", "messaging", "nats", "cluster", "database")
+    binaries: list[Path | None] = []
+    done = recovery.Recovery("a", "shop", 1, 3, 7, (), "d")
+    monkeypatch.setattr(recovery, "recover", lambda *arguments: binaries.append(arguments[-1]) or done)
+    monkeypatch.setattr(recovery, "replace_store", lambda *arguments: binaries.append(arguments[-1]))
+    (folder / "d").mkdir()
+    (folder / "application.yml").write_text(configuration)
+    assert af("cluster", "recover", "--data-dir", "d", input="shop\n").exit_code == 0
+    assert af("cluster", "replace", "--data-dir", "d", "--nats.binary=own-server").exit_code == 0
+    assert binaries == [None, Path("own-server")]
 
 
 def test_recovery_without_a_folder_or_an_answer_does_nothing(af: Af, folder: Path, recovered: Recovered) -> None:
