@@ -9,6 +9,7 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Literal
 from uuid import uuid4
 
+from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework.database.database import core_of
 from app_framework.database.errors import NoSuchBranchError, UnknownTableError
 from app_framework.database.versions.branches import MASTER
@@ -51,6 +52,10 @@ class _Step:
     revisions: Mapping[str, Whole] = field(default_factory=dict)
 
 
+_PROBE = _Step("release", "", "")
+"""A step without an effect. Nodes of release 0.6 answer it too."""
+
+
 class SharedTables:
     """The connection between the tables of this node and those of the others."""
 
@@ -60,6 +65,7 @@ class SharedTables:
         self._guard = guard
         self._client: DataCubeClient | None = None
         self._running = AsyncExitStack()
+        self._incarnation = uuid4().int >> 66  # the reply to all steps but `publish`
 
     async def open(self, cluster: str) -> None:
         """Begin to accept writes and to compare rows."""
@@ -91,49 +97,71 @@ class SharedTables:
         return tuple(sorted({*tables, *(n for n, each in self.comparison.database.tables.items() if each._placement)}))
 
     @asynccontextmanager
-    async def changing(self, branch: str, *, needs_all: bool = True) -> AsyncIterator[None]:
+    async def changing(self, branch: str, *, needs_all: bool = True) -> AsyncIterator[DataCubeClient]:
         """Surround a change on all nodes. It causes no mark while it is on its way, and is recorded at the end.
+
+        It provides a client whose requests fail within seconds if their node dies.
 
         Raises:
             WriteUnavailableError: the change `needs_all` nodes, and one does not answer.
         """
         own, step = self.comparison, _Step("hold", branch, uuid4().hex)
         nodes = {own.node, *own.records, *(own.listed if needs_all else ())}
-        held = await self._call(nodes, step, own.limits.announcement_s)
+        client, watching = DataCubeClient(self.client.context, lambda _: None), BackgroundTasks("a change on all nodes")
+        held = await _call(client, nodes, step, own.limits.announcement_s)
+        for node in sorted(held.keys() - {own.node}):
+            watching.start(self._watch(client, node, held[node]), f"watching {node}")
         try:
             for node in sorted(nodes - (held.keys() & own.records.keys())) if needs_all else ():
                 reason = "it does not answer" if node in own.records else "it has not started with release 0.6 or later"
                 raise WriteUnavailableError(node, "it is still starting" if node in held else reason)
-            yield
+            yield client
         finally:
-            await asyncio.shield(self._finish(held, step))
+            await asyncio.shield(self._finish(client, held, step, watching))
 
-    async def _finish(self, nodes: Collection[str], step: _Step) -> None:
-        revisions = await self._call(nodes, replace(step, method="publish"), STEP_S)
-        step = replace(step, method="release", revisions=revisions)
-        await self._call(nodes, step, self.comparison.limits.announcement_s)
+    async def _watch(self, client: DataCubeClient, node: str, incarnation: int) -> None:
+        """Let the requests to a node fail as soon as it is silent, or has started again and so forgotten them."""
+        limits = self.comparison.limits
+        while True:
+            await asyncio.sleep(limits.heartbeat_s)
+            if await _call(client, [node], _PROBE, limits.announcement_s) != {node: incarnation}:
+                break
+        while True:
+            client.fail_queries(str(DataCubeId(node, _NAME)))
+            await asyncio.sleep(limits.heartbeat_s)
 
-    async def _call(self, nodes: Collection[str], step: _Step, timeout_s: float) -> dict[str, int]:
-        """Return the replies of the nodes that answer."""
-        replies = {}
-
-        async def call(node: str) -> None:
-            with suppress(MessengerError, RemoteError, DataCubeFailedError):
-                pieces = await self.client.send(DataCubeId(node, _NAME), _COMPARE, write_json(step), timeout_s)
-                replies[node] = read_json(int, b"".join(pieces), "a revision")
-
-        await all_of(map(call, sorted(nodes)))
-        return replies
+    async def _finish(
+        self, client: DataCubeClient, nodes: Collection[str], step: _Step, watching: BackgroundTasks
+    ) -> None:
+        try:
+            revisions = await _call(client, nodes, replace(step, method="publish"), STEP_S)
+            step = replace(step, method="release", revisions=revisions)
+            await _call(client, nodes, step, self.comparison.limits.announcement_s)
+        finally:
+            await watching.stop()
 
     async def _answer(self, call: Call) -> bytes:
-        step, revision = read_json(_Step, call.data, "a step of a comparison"), 0
+        step, reply = read_json(_Step, call.data, "a step of a comparison"), self._incarnation
         if step.method == "hold":
             self.comparison.hold(step.branch, step.change)
         elif step.method == "publish":
-            revision = await asyncio.shield(self.comparison.publish())
+            reply = await asyncio.shield(self.comparison.publish())
         else:
             await self.comparison.release(step.branch, step.change, step.revisions)
-        return await ANSWERS.pack(self._messenger, [b"%d" % revision])
+        return await ANSWERS.pack(self._messenger, [b"%d" % reply])
+
+
+async def _call(client: DataCubeClient, nodes: Collection[str], step: _Step, timeout_s: float) -> dict[str, int]:
+    """Return the replies of the nodes that answer."""
+    replies = {}
+
+    async def call(node: str) -> None:
+        with suppress(MessengerError, RemoteError, DataCubeFailedError):
+            pieces = await client.send(DataCubeId(node, _NAME), _COMPARE, write_json(step), timeout_s)
+            replies[node] = read_json(int, b"".join(pieces), "the reply to a step of a comparison")
+
+    await all_of(map(call, sorted(nodes)))
+    return replies
 
 
 @dataclass(frozen=True)
@@ -154,15 +182,15 @@ class SharedWriter(Forwarder):
             core_of(own.database).writer.check_writable([write.table], write.branch)
         if node is not None:
             raise refuse_node(write.table)
-        async with self.shared.changing(write.branch):
+        async with self.shared.changing(write.branch) as client:
             nodes = [name for name, each in own.records.items() if write.table in each.find_digests(write.branch)]
             if not nodes:
                 raise NoSuchBranchError(write.branch, ())
-            return await write_copies(self.shared.client, write, [DataCubeId(name, _NAME) for name in sorted(nodes)])
+            return await write_copies(client, write, [DataCubeId(name, _NAME) for name in sorted(nodes)])
 
     async def _send_branch_change(self, change: BranchChange, caller: Caller | None) -> dict[str, int]:
-        steps = BranchSteps(self.shared.client, change, caller, self.shared.list_frozen(self.tables))
-        async with self.shared.changing(change.name):
+        async with self.shared.changing(change.name) as client:
+            steps = BranchSteps(client, change, caller, self.shared.list_frozen(self.tables))
             nodes = [DataCubeId(name, _NAME) for name in sorted(self.shared.comparison.records)]
             if not (nodes := await steps.try_change(nodes)):
                 raise NoSuchBranchError(change.name, ())

@@ -3,12 +3,15 @@
 
 import asyncio
 import random
+import time
 from contextlib import suppress
 
 import pytest
 
 from app_framework import Application
 from app_framework.client import AsyncCubes, connect
+from app_framework.database import Database
+from app_framework.distribution.writing.table_service import TableService
 from app_framework.testing import UnsettledError
 from tests.distribution.placement.placed_shop import ORDERS, TOTAL, ask, rows, shop, sql, summarize  # noqa: F401
 
@@ -79,6 +82,34 @@ def test_writes_through_cubes_reach_all_nodes_and_local_ones_are_marked(distribu
     assert (refused.status_code, "needs node 'c'" in refused.text, read_goal(a)) == (503, True, [[322]])
     replace_disk(distribution, c)
     assert read_goal(c) == "differs"
+
+
+@both_forms
+@pytest.mark.parametrize("failure", ["kill", "hold", "restart"])
+def test_a_write_ends_within_seconds_if_a_node_fails_during_it(distribution, start, monkeypatch, copies, failure):
+    a, _, c = start(copies)
+    commit, arrived = TableService._commit, []
+
+    async def stall_on_c(service, write, timeout_s):
+        if service.database is stalling:
+            arrived.append(write)
+            await asyncio.Event().wait()
+        return await commit(service, write, timeout_s)
+
+    def write():
+        begun_s = time.monotonic()
+        response = a.client.post("/cubes/plan/tables/budgets/rows", json=[{"region": "north", "goal": 1}], timeout=200)
+        return response.json()["code"], time.monotonic() - begun_s
+
+    def fail():
+        while not arrived:
+            time.sleep(0.01)
+        getattr(distribution, failure)(c)
+
+    stalling = c[Database]
+    monkeypatch.setattr(TableService, "_commit", stall_on_c)
+    (code, took_s), _ = distribution.together(write, fail)
+    assert (code, took_s < 10) == ("PARTLY_WRITTEN", True), took_s
 
 
 def test_a_table_of_a_data_cube_takes_no_writes_through_another_cube(shop, start):
