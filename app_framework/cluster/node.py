@@ -55,6 +55,7 @@ class ClusterNode(ClusterService, ClusterFeatures):
         self._entered: list[tuple[asyncio.AbstractEventLoop, Callable[[], object]]] = []
         self._decision_sources: list[Callable[[], Sequence[Decision]]] = []
         self.list_lost_copies: Callable[[], Sequence[str]] = tuple  # for the summary, on the loop of the application
+        self.warning_sources: list[Callable[[], Sequence[str]]] = []  # the same, for what does not change the health
         self._lock = threading.Lock()
 
     async def open(self) -> None:

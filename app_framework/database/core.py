@@ -39,6 +39,7 @@ from app_framework.database.model.changes import Change, Commit, OnError
 from app_framework.database.model.rejected_rows import Rejects
 from app_framework.database.model.rows import Row
 from app_framework.database.model.schema import Reference, TableSchema
+from app_framework.database.model.source import Source
 from app_framework.database.versions.branches import MASTER
 from app_framework.database.versions.history import UNCHANGED, DataView
 from app_framework.database.versions.receipt import Receipt
@@ -109,6 +110,7 @@ class DatabaseCore:
         self.widenings: list[Widening] = []  # the cubes of this start must not compare these columns
         self.found_version = 0  # the newest version of the file before it was opened
         self.written: set[str] = set()  # the tables with commits that no source has
+        self.file_sources: Mapping[str, Source] = {}  # of the tables that are loaded from files
         self.file_id = ""  # the id in the inventory of the node, if it is listed there
         self.is_derived = True  # whether sources hold all rows, also those of branches
         self.before_commit: Callable[[], None] | None = None  # called before commits that no source has
@@ -124,6 +126,7 @@ class DatabaseCore:
         """Take over what the start has found and done. It began at `opened_ms`."""
         self._reports, self.widenings = start.reports, start.widenings
         self.found_version, self.written = start.found_version, start.written
+        self.file_sources = start.file_sources
         self.is_derived = not (start.written or start.branches)
         self.writer.opened_ms = opened_ms
         self.writer.is_provisional = start.is_provisional

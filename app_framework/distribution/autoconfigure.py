@@ -98,6 +98,7 @@ class DistributedCubes(Lifecycle):
         else:
             self.node.on_entered(lambda: self._tasks.start(self._enter(), "opening"))
             self.node.list_lost_copies = self._list_lost_copies
+            self.node.warning_sources.append(self._list_differences)
             self._ends.append(self.node.listen(self._view_changed))
             self._tasks.start(self._follow_members(), "following the members")
             await self._enter()
@@ -117,6 +118,9 @@ class DistributedCubes(Lifecycle):
 
     def _list_lost_copies(self) -> list[str]:
         return self.distribution._placement.list_lost_copies()  # read each time, because the model may change
+
+    def _list_differences(self) -> list[str]:
+        return self.distribution._placement.list_differences()
 
     def _log_required_nodes(self, cube: QueryCube) -> None:
         """Log the nodes that a query cube requires if `required-nodes` is not set, because others may be missing."""

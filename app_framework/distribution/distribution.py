@@ -260,6 +260,7 @@ class Distribution(CubeSource):
             assert self._messengers is not None, "the start reports it"
             messenger, rules = self._messengers.get(""), self._rules or CubeRules()
             self._copies = ClusterCopies(self.node, cubes[0].database, messenger, self.limits, rules, self._followed)
+            self._copies.read_records = lambda: self._shared.comparison.records if self._shared else {}
         joining = [
             (self._query_cubes[name], [cube for cube in cubes if cube.name in declared.cubes])
             for name, declared in self._query_cubes_declared.items()

@@ -10,7 +10,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from app_framework.boot import ApplicationContext
-from app_framework.cluster.http.verdict import describe_cluster, list_lost_copies, verdict
+from app_framework.cluster.http.verdict import describe_cluster, list_lost_copies, list_warnings, verdict
 from app_framework.cluster.service import ClusterService
 from app_framework.web.access import AccessCheck
 from app_framework.web.pages import json_page, render_page
@@ -42,12 +42,13 @@ def cluster_page_router(context: ApplicationContext, find: Callable[[], ClusterS
         view, decisions, lost = service.view(), service.decisions(), list_lost_copies(service)
         if form == "json":
             entries = [decision.as_json() for decision in decisions]
-            return json_page({**describe_node(context), **describe_cluster(view, lost), "decisions": entries})
+            return json_page({**describe_node(context), **describe_cluster(view, service), "decisions": entries})
         return render_page(
             TEMPLATES / "cluster.html",
             node=describe_node(context),
             view=view,
             verdict=verdict(view, lost),
+            warnings=list_warnings(service),
             place=_PLACES.get(view.place, view.place),
             decisions=decisions[:DECISIONS_SHOWN],
             base_url=str(request.base_url).rstrip("/"),

@@ -22,7 +22,7 @@ from typing_extensions import TypedDict
 from app_framework._internal.loopback import is_loopback
 from app_framework.cluster.errors import UnknownNodeError
 from app_framework.cluster.http.forwarder import may_forward
-from app_framework.cluster.http.verdict import describe_cluster, list_lost_copies
+from app_framework.cluster.http.verdict import describe_cluster
 from app_framework.cluster.service import ClusterService
 from app_framework.cluster.state.view import COLLECTION, ClusterView, NodeDocument
 from app_framework.errors import FrameworkError, ServiceUnavailableError, near_matches
@@ -134,6 +134,9 @@ class ClusterState(TypedDict):
     clockOffsets: NotRequired[
         Annotated[dict[str, int], about("Nodes whose clock differs from the others, with its lead in seconds.")]
     ]
+    warnings: NotRequired[
+        Annotated[list[str], about("Reasons why nodes may give different answers. They do not change the health.")]
+    ]
 
 
 class Decision(TypedDict):
@@ -171,7 +174,7 @@ def _add_readers(router: APIRouter, find: Find) -> None:
     async def read_cluster() -> Response:
         """Read the state and members of the cluster, as this node knows them."""
         view = find().view()
-        return _json(describe_cluster(view, list_lost_copies(find())), view)
+        return _json(describe_cluster(view, find()), view)
 
     @router.get("/api/cluster/decisions", operation_id="listClusterDecisions")
     @answers(list[Decision])

@@ -69,9 +69,16 @@ def list_lost_copies(service: ClusterService) -> Sequence[str]:
     return getattr(service, "list_lost_copies", tuple)()
 
 
-def describe_cluster(view: ClusterView, lost_copies: Sequence[str] = ()) -> dict[str, object]:
+def list_warnings(service: ClusterService) -> list[str]:
+    """Return the reasons why nodes may give different answers. Rolling changes must go on, so these are no faults."""
+    return [text for source in getattr(service, "warning_sources", ()) for text in source()]
+
+
+def describe_cluster(view: ClusterView, service: ClusterService) -> dict[str, object]:
     """Return a view as endpoints show it, with its summary and how far this node is behind the leader."""
-    return {**view.as_json(), **verdict(view, lost_copies).as_json(), "lag": view.lag, "elections": view.elections}
+    summary, warnings = verdict(view, list_lost_copies(service)).as_json(), list_warnings(service)
+    described = {**view.as_json(), **summary, "lag": view.lag, "elections": view.elections}
+    return {**described, "warnings": warnings} if warnings else described
 
 
 def alone(node: str) -> ClusterView:

@@ -14,6 +14,7 @@ from app_framework.database.errors import DatabaseError, ModelError, ResultTooLa
 from app_framework.database.loading.table_loader import TableLoader
 from app_framework.database.loading.widening import Widening, check_widenings
 from app_framework.database.model.schema import Reference, Table, TableSchema
+from app_framework.database.model.source import Source
 from app_framework.database.versions.file_format import FORMAT, migrate, read_format, undo_last_migration
 from app_framework.database.versions.savepoint import Savepoint
 from app_framework.database.versions.version import Branch, Ledger
@@ -37,6 +38,7 @@ class Start:
     reports: list[str]
     is_provisional: bool  # whether it has made changes that wait for a confirmation
     loaded_rows: Mapping[str, int]  # by table, the rows that it has loaded into memory
+    file_sources: Mapping[str, Source]  # by table
 
 
 def start_tables(
@@ -95,6 +97,7 @@ def start_tables(
         reports,
         has_changes and provisional,
         loader.loaded_rows,
+        {each.name: each.source for each in tables if each.source},
     )
 
 

@@ -6,7 +6,7 @@ Nothing is stored in the consensus store, so reads need neither a leader nor a m
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Coroutine, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Coroutine, Iterable, Mapping, Sequence
 from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -39,6 +39,7 @@ if TYPE_CHECKING:
     from app_framework.cluster.store.interface import ConsensusStore
     from app_framework.database import Database
     from app_framework.distribution.limits import DistributionLimits
+    from app_framework.distribution.shared.records import NodeRecord
     from app_framework.messaging import Messenger
     from app_framework.messaging.bus import Message
     from app_framework.olap.cube import Cube
@@ -69,6 +70,7 @@ class ClusterCopies:
         self.cubes: Mapping[str, CubeCopies] = {}
         self.statuses: Mapping[str, NodeStatus] = {}
         self.is_open = False
+        self.read_records: Callable[[], Mapping[str, NodeRecord]] = dict  # the digests of unplaced tables, by node
         self.proxies: Mapping[str, CopiedCube] = {}
         self._beacon = Beacon[str](self.messenger, self.limits.heartbeat_s, self.limits.suspect_s)
         self._incarnation, self._numbers = uuid4().hex, count()
@@ -170,7 +172,7 @@ class ClusterCopies:
 
     def _tell_listeners(self) -> None:
         for name, copies in self.cubes.items():
-            status = None if (is_here := copies.is_caught_up) else copies.find_answering()
+            status = None if (is_here := copies.answers_here()) else copies.find_answering()
             state, versions = ((status.node, status.cubes[name]), status.versions) if status else (is_here, {})
             (old_state, old), self._reported[name] = self._reported.get(name, (None, {})), (state, versions)
             branches = sorted({MASTER, *self.database.branches, *old, *versions})
@@ -223,9 +225,14 @@ class ClusterCopies:
             self._note(read_json(NodeStatus, head["status"], "the status of a node"))
         return head, body
 
+    @property
+    def can_block(self) -> bool:
+        """Whether the current thread can wait for another node."""
+        return self._loop is not None and self._loop is not asyncio._get_running_loop()
+
     def run_from_thread(self, work: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine in the event loop of the node, and block this thread until it ends."""
-        if self._loop is None or self._loop is asyncio._get_running_loop():
+        if self._loop is None or not self.can_block:
             work.close()
             raise ServiceUnavailableError(
                 "This node has no current copy of the cube, and cannot wait for another node during its start or in its"

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, cast
 
+from app_framework.database.errors import StaleTableError
 from app_framework.distribution.copies.messages import Read, keep_own_version
 from app_framework.distribution.copies.remote_cube import RemoteCube
 from app_framework.olap.access.reads import READS, CubeProxy, find_request
@@ -17,10 +18,12 @@ if TYPE_CHECKING:
     from app_framework.olap.manager import Queryable
     from app_framework.olap.query import CubeQuery
 
+_AWAITED = ("query", "query_arrow", "query_stream", "drillthrough")
+
 
 def _route_member(name: str) -> Any:
     """Return a property with a member of the cube that answers ordinary requests now."""
-    return property(lambda cube: getattr(cube._local if cube._copies.is_caught_up else cube._remote, name))
+    return property(lambda cube: getattr(cube._local if cube._copies.answers_here() else cube._remote, name))
 
 
 class CopiedCube(CubeProxy):
@@ -61,15 +64,29 @@ class CopiedCube(CubeProxy):
 
     def _af_read(self, method: str, /, *args: Any, **kwargs: Any) -> Any:
         if (parameter := READS[method]) is None:
-            return getattr(self._local if self._is_local(None) else self._remote, method)(*args, **kwargs)
+            return getattr(self._local if self._copies.answers_here() else self._remote, method)(*args, **kwargs)
         read = find_request(method, args, kwargs)
         kwargs.pop(parameter, None)
+        if method in _AWAITED and read is not None and read.fresh:
+            return self._read_fresh(method, read, *args[1:], **kwargs)
         return self._route(method, read, *args[1:], **kwargs)
+
+    async def _read_fresh(self, method: str, read: Read, /, *args: Any, **kwargs: Any) -> Any:
+        """Answer a request with `fresh`. It may be the first to find that this node cannot reach the source."""
+        try:
+            return await self._route(method, read, *args, **kwargs)
+        except StaleTableError:
+            if not self._copies.has_current_peer(read):
+                raise
+        return await getattr(self._remote, method)(read, *args, **kwargs)
 
     def _route(self, method: str, read: Read | None, /, *args: Any, **kwargs: Any) -> Any:
         """Call a method of the cube that can answer a query or a drillthrough."""
-        if self._is_local(read):
-            return getattr(self._local, method)(read and keep_own_version(read, self._copies), *args, **kwargs)
+        copies = self._copies
+        # A marked answer is better than none, if this thread cannot wait for a current copy.
+        must_stay = method.endswith("_sync") and not copies.cluster.can_block and copies.is_caught_up
+        if copies.answers_here(read) or (must_stay and copies.node in copies.list_allowed(read)):
+            return getattr(self._local, method)(read and keep_own_version(read, copies), *args, **kwargs)
         return getattr(self._remote, method)(read, *args, **kwargs)
 
     def _has_same_rows(self, query: CubeQuery, old: Mapping[str, int], new: Mapping[str, int]) -> Any:
@@ -78,15 +95,11 @@ class CopiedCube(CubeProxy):
     def _catch_up(self, query: CubeQuery) -> Any:
         return self._route("_catch_up", query)
 
-    def _is_local(self, read: Read | None) -> bool:
-        copies = self._copies
-        return copies.is_caught_up and (read is None or copies.node in copies.list_allowed(read))
-
     def _open_batch(self, queries: Any) -> Any:
         return cast("Any", self._local)._open_batch(queries) if all(map(self._reads_here, queries)) else None
 
     def _reads_here(self, query: Read | None = None) -> bool:
-        return self._is_local(query) and (query is None or keep_own_version(query, self._copies) is query)
+        return self._copies.answers_here(query) and (query is None or keep_own_version(query, self._copies) is query)
 
     @property
     def _af_base_cube(self) -> CopiedCube:

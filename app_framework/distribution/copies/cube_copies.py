@@ -5,21 +5,25 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import cached_property
 from hashlib import blake2b
+from pathlib import PureWindowsPath
 from typing import TYPE_CHECKING
 
 from app_framework._internal.recent import RecentValues
 from app_framework.database.database import core_of
+from app_framework.database.files.source_file import is_remote
 from app_framework.distribution.copies.messages import CubeStatus, NodeStatus, Read
 from app_framework.distribution.errors import NoCopyError
 from app_framework.distribution.placement.copies import ABSENT, BEHIND, LOADING
 from app_framework.distribution.query_cube import QueryCube
 from app_framework.olap.freshness import read_state
 from app_framework.olap.manager import SEEN_MAX, Queryable
+from app_framework.olap.model.cube_model import digest_model
 from app_framework.olap.protected_tables import tables_behind
 from app_framework.security.cube_rules import WHOLE, ReadablePart
 
 if TYPE_CHECKING:
     from app_framework.distribution.copies.cluster_copies import ClusterCopies
+    from app_framework.distribution.shared.records import NodeRecord
     from app_framework.olap.cube import Cube
 
 STATES = ("current", "behind", "old")
@@ -29,6 +33,7 @@ A copy that is behind has caught up once, and cannot follow its source now. An o
 run, because the source does not answer. The answers of both are marked.
 """
 OTHER_RULES = "has another model and other `security.cube-rules`"
+FILES_SHOWN_MAX = 3
 _FAULTS = {"current": "", "behind": BEHIND, "old": BEHIND, "loading": LOADING}
 _UNLISTED = "is not among the `nodes` in its own configuration"
 
@@ -67,17 +72,32 @@ class CubeCopies:
     def model(self) -> str:
         """A digest of the model, which is the same on all nodes with this model."""
         own = self._query_cube and (self._query_cube.measures, self._query_cube.dimensions)
-        return _digest([each.fingerprint for each in self.facts], own)
+        return _digest([digest_model(each.model, own) for each in self.facts])
 
     @property
     def is_caught_up(self) -> bool:
-        """Whether this node answers by itself."""
+        """Whether this node has read all sources of the cube since its start."""
         return self._find_state() in STATES[:2]
+
+    def answers_here(self, read: Read | None = None) -> bool:
+        """Return whether this node answers a request by itself. If it is behind, a current copy is preferred."""
+        state = self._find_state()
+        if state not in STATES[:2] or (read is not None and self.node not in self.list_allowed(read)):
+            return False
+        return state == "current" or not self.has_current_peer(read)
+
+    def has_current_peer(self, read: Read | None) -> bool:
+        """Return whether another node can answer a request from a current copy."""
+        best = self.find_answering(read, {self.node})
+        if best is None or best.cubes[self.name].state != "current":
+            return False
+        return read is None or read.branch in best.versions or read.branch not in self.database.branches
 
     def read_status(self) -> CubeStatus:
         """Return the state of the cube on this node."""
-        sources = _digest(*(each.digest for each in self.copied.values()))
-        return CubeStatus(self._find_state(), self.model, self.rules, sources, _digest(read_state(self.local)))
+        tables = {name: each.digest for name, each in self.copied.items()}
+        sources, condition = _digest(*tables.values()), _digest(read_state(self.local))
+        return CubeStatus(self._find_state(), self.model, self.rules, sources, condition, tables)
 
     def _find_state(self) -> str:
         if self.node not in self.nodes:
@@ -143,11 +163,13 @@ class CubeCopies:
         cube = status.cubes.get(self.name)
         return cube is not None and cube.state in STATES and self.fits(cube.model, cube.rules)
 
-    def _rank(self, status: NodeStatus) -> tuple[int, bool, bool, str]:
+    def _rank(self, status: NodeStatus) -> tuple[int, bool, bool, bool, str]:
         cube = status.cubes[self.name]
         # The digest spreads the nodes without a copy over those with one.
         spread = _digest(self.node, status.node)
-        return STATES.index(cube.state), cube.model != self.model, status.node != self._last, spread
+        # This node forwards only if it is not current, which its last announcement may not say yet.
+        is_doubtful = status.node == self.node and cube.state == "current"
+        return STATES.index(cube.state), is_doubtful, cube.model != self.model, status.node != self._last, spread
 
     def find_faults(self) -> dict[str, str]:
         """Return the listed nodes without a current copy, each with the reason."""
@@ -170,17 +192,43 @@ class CubeCopies:
 
     def list_differences(self) -> list[str]:
         """Return sentences about copies that may give other answers, as they do during a rolling change."""
-        cubes = {node: each.cubes.get(self.name) for node, each in sorted(self.cluster.statuses.items())}
+        cubes = {
+            node: cube
+            for node, each in self.cluster.statuses.items()
+            if (cube := each.cubes.get(self.name)) and cube.state in STATES
+        }
         sentences = []
-        for field, words in (("model", "models"), ("sources", "files or sources")):
-            groups: dict[str, list[str]] = {}
-            for node, cube in cubes.items():
-                if cube is not None and cube.state in STATES:
-                    groups.setdefault(getattr(cube, field), []).append(node)
-            if len(groups) > 1:
-                nodes = " and on ".join(", ".join(each) for each in groups.values())
-                sentences.append(f"Cube {self.name!r} has different {words} on {nodes}.")
+        if nodes := _name_groups({node: each.model for node, each in cubes.items()}):
+            sentences.append(f"Cube {self.name!r} has different models on {nodes}.")
+        records = self.cluster.read_records()
+        groups = {table: _name_groups(self._collect_digests(table, cubes, records)) for table in self._tables}
+        sentences += [self._describe_difference(table, nodes) for table, nodes in groups.items() if nodes]
+        has_older_node = not all(each.tables for each in cubes.values())
+        if has_older_node and (nodes := _name_groups({node: each.sources for node, each in cubes.items()})):
+            sentences.append(f"Cube {self.name!r} has different files or sources on {nodes}.")
         return sentences
+
+    def _collect_digests(
+        self, table: str, cubes: Mapping[str, CubeStatus], records: Mapping[str, NodeRecord]
+    ) -> Mapping[str, str]:
+        """Return, by node, a digest of what has been loaded into a table."""
+        if table in self.copied:
+            return {node: each.tables[table] for node, each in cubes.items() if table in each.tables}
+        if any(table in each.written for each in records.values()):  # `CopyComparison` reports these
+            return {}
+        found = {node: records[node].tables.get(table) for node in cubes.keys() & records.keys()}
+        return {node: _digest(each) for node, each in found.items() if each}
+
+    def _describe_difference(self, table: str, nodes: str) -> str:
+        if (source := core_of(self.database).file_sources.get(table)) is None:
+            return f"Table {table!r} has different sources on {nodes}."
+        # Without folders and parameters, because an address may have a password or a signature.
+        names = [PureWindowsPath(each.partition("?")[0] if is_remote(each) else each).name for each in source.files]
+        files = ", ".join([*names[:FILES_SHOWN_MAX], *(["…"] if len(names) > FILES_SHOWN_MAX else [])])
+        return (
+            f"Table {table!r} was loaded from different files ({files}) on {nodes}: restart the nodes that have the"
+            " old ones, with `reload: if-changed`."
+        )
 
     def describe(self) -> dict[str, object]:
         """Return the nodes with a copy, and those that have lost it."""
@@ -198,6 +246,18 @@ def list_common_nodes(groups: Iterable[Collection[str]]) -> tuple[str, ...]:
     """Return the nodes that are in all groups; none without groups."""
     sets = [set(each) for each in groups]
     return tuple(sorted(set.intersection(*sets))) if sets else ()
+
+
+def _name_groups(digests: Mapping[str, str]) -> str:
+    """Return the nodes in groups with the same digest; nothing if all agree.
+
+    >>> _name_groups({"c": "x", "b": "y", "a": "x"})
+    'a, c and on b'
+    """
+    groups: dict[str, list[str]] = {}
+    for node, digest in sorted(digests.items()):
+        groups.setdefault(digest, []).append(node)
+    return " and on ".join(", ".join(each) for each in groups.values()) if len(groups) > 1 else ""
 
 
 def _is_assembling(cube: QueryCube) -> bool:

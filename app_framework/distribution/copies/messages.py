@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Mapping
-from dataclasses import astuple, dataclass, replace
+from dataclasses import astuple, dataclass, field, replace
 from datetime import date, datetime, time
 from decimal import Decimal
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
@@ -43,6 +43,7 @@ class CubeStatus:
     rules: str  # the digest of its cube rules
     sources: str  # the digest of the sources of its copied tables
     condition: str  # changes whenever the same versions give other answers or marks
+    tables: Mapping[str, str] = field(default_factory=dict)  # the digests in `sources` by table; none from release 0.6
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,7 +143,7 @@ def read_answer(data: bytes) -> tuple[Mapping[str, Any], bytes]:
     line, _, body = data.partition(b"\n")
     head = _decode(json.loads(line))
     if problems := head.get("problems"):
-        raise QueryError.of([QueryProblem(code, field, text, tuple(near)) for code, field, text, near in problems])
+        raise QueryError.of([QueryProblem(code, place, text, tuple(near)) for code, place, text, near in problems])
     return head, body
 
 

@@ -41,4 +41,4 @@ class PlacementState:
 
     def list_differences(self) -> list[str]:
         """Return a sentence for each whole copy that may give other answers."""
-        return [text for copies in self.copied.values() for text in copies.list_differences()]
+        return [*dict.fromkeys(text for copies in self.copied.values() for text in copies.list_differences())]

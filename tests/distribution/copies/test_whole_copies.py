@@ -3,6 +3,8 @@
 # ruff: noqa: F811 - fixtures are imported
 
 import asyncio
+import sqlite3
+from contextlib import closing
 from datetime import date
 from decimal import Decimal
 
@@ -207,6 +209,65 @@ def test_files_models_and_nodes_change_one_node_at_a_time(distribution, start, s
         health = node.client.get("/actuator/health").text
         assert ("different models" in health) == ("different files" in health) == (node is not a)
     assert find_answering(a) != "a"
+
+
+def list_warnings(node):
+    status = node.client.get("/api/cluster").json()
+    assert status["health"] == "healthy"  # so that a change can go from one node to the next
+    return status.get("warnings", [])
+
+
+@pytest.mark.parametrize("is_placed", [False, True], ids=["unplaced", "placed"])
+def test_a_joined_table_from_other_files_is_named(distribution, start, shop, tmp_path, is_placed):
+    (file := tmp_path / "teams.csv").write_text("region,team\nnorth,red\nsouth,red\n")
+    shop["database"]["tables"]["teams"] = {"key": "region", "source": {"csv": str(file), "reload": "if-changed"}}
+    shop["database"]["references"] = ["orders.region -> teams.region"]
+    shop["schemas"]["Shop"]["cubes"]["sales"]["dimensions"]["Team"] = ["teams.team"]
+    if is_placed:
+        shop["distribution"]["placement"]["teams"] = {"nodes": ["a", "b"], "copies": "all"}
+    a, b, _ = nodes = start()
+    assert [*map(list_warnings, nodes)] == [[]] * 3
+
+    file.write_text("region,team\nnorth,blue\nsouth,red\n")
+    distribution.restart(b)
+    distribution.advance("1s")
+    for node in nodes:
+        (warning,) = list_warnings(node)
+        assert warning.startswith("Table 'teams' was loaded from different files (teams.csv) on a and on b")
+        health = node.client.get("/actuator/health").json()["components"]["distribution"]
+        assert (health["status"], health["details"]["reason"]) == ("UNKNOWN", warning)
+    assert "different files (teams.csv)" in a.client.get("/studio/cluster").text
+
+    distribution.restart(a)  # `c` keeps its old rows, but never answers from them
+    distribution.advance("1s")
+    assert [*map(list_warnings, nodes)] == [[]] * 3
+
+
+def test_a_node_that_cannot_follow_its_source_forwards_while_another_can(distribution, start, shop, sql, tmp_path):
+    with closing(sqlite3.connect(tmp_path / "own.db", isolation_level=None)) as own:
+        sql.backup(own)
+        start.save()
+        urls = {"a": shop["sql"]["url"], "b": f"sqlite:///{tmp_path / 'own.db'}"}
+        a, b = distribution.cluster(Application("shop"), {name: {"sql.url": url} for name, url in urls.items()})
+        b.client.post("/database/branches", json={"name": "mine"}).raise_for_status()
+        before = ask(b)["versions"]
+        own.execute("ALTER TABLE orders RENAME TO unreachable")
+        sql.execute("UPDATE orders SET amount = 1")
+        assert rows(b, fresh=True) == [[40, 40]]  # this request is the first that finds the fault
+        assert (rows(b), find_answering(b)) == ([[40, 40]], "a")
+        assert b.client.post("/sql", json={"sql": "select sum(amount) from sales"}).status_code != 503
+        assert ask(b, version=before)["rows"] == ask(b, branch="mine")["rows"] == TOTAL
+
+        async def query_in_the_loop():
+            return b[Manager].cubes["sales"].query_sync(CubeQuery(["revenue"]))
+
+        assert b.run(query_in_the_loop()).partial
+
+        distribution.kill(a)
+        assert (ask(b)["rows"], ask(b)["missing"][0]["reason"]) == (TOTAL, "behind")
+        distribution.restart(a)
+        own.execute("ALTER TABLE unreachable RENAME TO orders")
+        distribution.until(lambda: find_answering(b) == "b", "2m")
 
 
 def test_cube_rules_apply_on_the_node_that_answers(distribution, start, shop):
