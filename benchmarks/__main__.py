@@ -33,7 +33,7 @@ ROUNDS_MIN = 3
 QUICK_ROUNDS, QUICK_TRIALS, QUICK_ROWS = 3, 1, 600_000
 LATE_AFTER_S = 24 * 60
 """From then on, everything is repeated as little as possible, so that a slow machine finishes within half an hour."""
-TIMEOUT_S = 300
+TIMEOUT_S = 900
 """The time after which a benchmark is given up, so that one that hangs does not cost the whole run."""
 
 
@@ -69,7 +69,11 @@ def main(arguments: Sequence[str], *, timeout_s: int | None = None) -> int:
         if options.is_whole or not options.update or not page.origin:
             when = f"on {datetime.now(UTC):%Y-%m-%d}, in {(time.perf_counter() - started) / 60:.0f} minutes"
             page.origin = f"`make bench` wrote this page {when}. Fact tables have {options.rows:,} rows."
-            page.machine = machine
+            page.machine, page.elsewhere = machine, {}
+        for name in options.only:
+            page.elsewhere.pop(name, None)
+            if name_processors(machine) != name_processors(page.machine):
+                page.elsewhere[name] = name_processors(machine)
         if not options.update:
             page.rows, page.headlines = {name: page.rows[name] for name in options.only}, {}
         page.headlines |= judge.headlines
@@ -87,9 +91,11 @@ def _open_page(options: argparse.Namespace, machine: Sequence[str]) -> Page:
     if not options.is_comparable or not RESULTS.exists():
         return Page(recorded_on=here)
     page = Page.parse(RESULTS.read_text(encoding="utf-8"))
-    there = page.recorded_on if options.accept else name_processors(page.machine)
-    if options.update and not options.is_whole and there != here:
-        raise SystemExit(f"{RESULTS.name} is from another machine, with {there}. Run all benchmarks to replace it.")
+    if options.accept and not options.is_whole and page.recorded_on != here:
+        raise SystemExit(
+            f"the records of {RESULTS.name} are from another machine, with {page.recorded_on}. "
+            "Run all benchmarks to replace them, or keep them with --update."
+        )
     return replace(page, recorded_on=here) if options.accept else page
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from statistics import median
 
@@ -17,6 +17,7 @@ Row = dict[str, str]
 
 FAILED, REGRESSED = "failed", "regressed"
 RECORDED_ON = "The records are from "
+MEASURED_ELSEWHERE = re.compile(r"Measured later, on (.+): (.+)")
 HEADS = ("benchmark", "ours, ms", "reference", "reference, ms", "ratio", "rounds", "target", "status", "record", "name")
 FIGURE_HEADS = ("experiment", "median", "highest", "samples", "target", "status", "record", "name")
 HEADLINE_HEADS = ("benchmark", "result", "compared with", "target", "status")
@@ -50,6 +51,8 @@ class Page:
     machine: Sequence[str] = ()
     recorded_on: str = ""
     """The processors on which the records were set."""
+    elsewhere: dict[str, str] = field(default_factory=dict)
+    """The processors of the benchmarks that were not measured on `machine`."""
     headlines: dict[str, Row] = field(default_factory=dict)
     """By their titles."""
     rows: dict[str, list[Row]] = field(default_factory=dict)
@@ -66,11 +69,19 @@ class Page:
         page = cls(origin)
         for block in blocks:
             if block.startswith("- ") and RECORDED_ON in block:
-                *page.machine, last = (line.removeprefix("- ") for line in block.splitlines())
-                page.recorded_on = last.removeprefix(RECORDED_ON)
+                page._read_facts(block)
             elif block.startswith("|"):
                 page._read_table(block)
         return page
+
+    def _read_facts(self, text: str) -> None:
+        for fact in (line.removeprefix("- ") for line in text.splitlines()):
+            if fact.startswith(RECORDED_ON):
+                self.recorded_on = fact.removeprefix(RECORDED_ON)
+            elif found := MEASURED_ELSEWHERE.fullmatch(fact):
+                self.elsewhere |= dict.fromkeys(found[2].split(", "), found[1])
+            else:
+                self.machine = [*self.machine, fact]
 
     def _read_table(self, text: str) -> None:
         heads, _rule, *body = (re.split(r" *(?<!\\)\| *", line)[1:-1] for line in text.splitlines())
@@ -100,12 +111,19 @@ class Page:
         for status, text in ((FAILED, "Not measured, because it failed"), (REGRESSED, "Regressed")):
             if found := [name for name in names if any(row["status"] == status for row in self.rows[name])]:
                 parts.append(f"**{text}: {', '.join(found)}.**")
-        facts = "\n".join(f"- {fact}" for fact in (*self.machine, RECORDED_ON + self.recorded_on))
+        facts = "\n".join(f"- {fact}" for fact in self._list_facts(names))
         parts += ["## Machine and method", facts, METHOD]
         for section in sections:
             if tables := self.render_tables(section.benchmarks):
                 parts += [f"## {section.title}", *tables, section.method.format(rows=f"{fact_rows:,}")]
         return "\n\n".join(parts) + "\n"
+
+    def _list_facts(self, names: Sequence[str]) -> Iterator[str]:
+        yield from self.machine
+        yield RECORDED_ON + self.recorded_on
+        for processors in sorted({self.elsewhere[name] for name in names if name in self.elsewhere}):
+            measured = ", ".join(name for name in names if self.elsewhere.get(name) == processors)
+            yield f"Measured later, on {processors}: {measured}"
 
     def render_tables(self, names: Iterable[str]) -> list[str]:
         """Return the table of the comparisons among some benchmarks, and that of the experiments, if they have rows."""

@@ -116,10 +116,22 @@ def test_a_record_outlasts_a_run_without_its_reference(bench: Bench) -> None:
 def test_another_machine_has_more_tolerance_and_sets_no_records_unasked(bench: Bench) -> None:
     bench.machine = "16 cores (Other), 64 GiB"
     with pytest.raises(SystemExit, match="another machine"):
-        bench.run(options="--only routes --update")
+        bench.run(options="--only routes --accept")
     assert [bench.run(1), bench.run(4), bench.run(6, 6, 6)] == [0, 0, 1]
     assert bench.read("record") == ["2.00"]
     assert [bench.run(4, options="--accept"), bench.run(6, 6, 6)] == [0, 1]
+
+
+def test_the_page_names_the_rows_from_another_machine_until_they_are_measured_again(bench: Bench) -> None:
+    own, bench.machine = bench.machine, "16 cores (Other @ 2.00GHz), 64 GiB"
+    assert [bench.run(1, options="--only routes --update"), bench.run(options="--only writes --update")] == [0, 0]
+    assert "- Measured later, on 16 cores (Other @ 2.00GHz): routes, writes\n" in bench.file.read_text()
+    assert bench.read("record") == ["2.00"]
+    bench.machine = own
+    assert bench.run(2, options="--only routes --update") == 0
+    assert "- Measured later, on 16 cores (Other @ 2.00GHz): writes\n" in bench.file.read_text()
+    assert bench.run(2) == 0
+    assert "Measured later" not in bench.file.read_text()
 
 
 def test_some_benchmarks_update_only_their_rows_and_only_on_request(bench: Bench) -> None:
