@@ -242,7 +242,12 @@ class Migrations:
 
     async def _inspect(self) -> AppliedMigrations:
         run = self._run if self._own.may_rename_version_table() else self._database.run
-        applied = await run(self._read_applied)
+        try:
+            applied = await run(self._read_applied)
+        except DBAPIError as error:
+            if mysql.read_error_number(error.orig or error) != mysql.TABLE_HAS_CHANGED:
+                raise
+            applied = await self._run(self._read_applied)  # another node is migrating, so wait for it
         if applied.later:
             doubt = ", ".join(self._list_titles(applied.uncertain))
             _logger.warning(

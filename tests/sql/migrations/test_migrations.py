@@ -5,10 +5,11 @@ from __future__ import annotations
 import importlib
 import sys
 import threading
+from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from sqlalchemy import Column, Engine, ForeignKey, Integer, MetaData, String, Table, create_engine, inspect, text
+from sqlalchemy import Column, Engine, ForeignKey, Integer, MetaData, String, Table, create_engine, event, inspect, text
 
 from app_framework import Application
 from app_framework.boot import ApplicationContext
@@ -17,6 +18,7 @@ from app_framework.sql.autoconfigure import SqlAutoConfiguration
 from app_framework.sql.database import read_address
 from app_framework.sql.migrations.locks import LOCKS
 from app_framework.testing import ContextRunner, fresh_database
+from tests.sql.conftest import MARIADB
 from tests.sql.migrations.projects import empty as empty, runner
 
 
@@ -141,6 +143,12 @@ def upgrade():
 """
 
 
+def count_runs(address: str, folder: Path) -> int:
+    """Start a node, and return how often the migration has run."""
+    with runner(address, folder).run() as context, context[Engine].connect() as connection:
+        return connection.scalar(text("SELECT count(*) FROM runs"))
+
+
 @pytest.mark.slow
 def test_nodes_that_start_together_run_each_migration_once(empty: str, tmp_path: Path) -> None:
     """Also one that creates an index concurrently, which waits for all other transactions."""
@@ -148,19 +156,39 @@ def test_nodes_that_start_together_run_each_migration_once(empty: str, tmp_path:
     folder.mkdir()
     (folder / "once.py").write_text(ONCE)
     together = threading.Barrier(2)
-    counts: list[int] = []
 
-    def start() -> None:
+    def start() -> int:
         together.wait()
-        with runner(empty, folder).run() as context, context[Engine].connect() as connection:
-            counts.append(connection.scalar(text("SELECT count(*) FROM runs")) or 0)
+        return count_runs(empty, folder)
 
-    nodes = [threading.Thread(target=start) for _ in range(2)]
-    for node in nodes:
-        node.start()
-    for node in nodes:
-        node.join()
-    assert counts == [1, 1]
+    with ThreadPoolExecutor(2) as nodes:
+        assert [each.result() for each in [nodes.submit(start), nodes.submit(start)]] == [1, 1]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("empty", ["postgresql", MARIADB], indirect=True)
+def test_a_node_starts_while_another_one_finishes_the_first_migration(empty: str, tmp_path: Path) -> None:
+    """MySQL and MariaDB refuse to read a table that is newer than the snapshot of the transaction."""
+    folder = tmp_path / "migrations"
+    folder.mkdir()
+    (folder / "once.py").write_text(ONCE.partition("    if op.get_bind()")[0])
+    engine = create_engine(read_address(empty))
+    with engine.begin() as connection:
+        connection.execute(text("CREATE TABLE alembic_version (version_num VARCHAR(32) PRIMARY KEY)"))
+    engine.dispose()
+    others: list[Future[int]] = []
+    is_first = threading.Lock()
+
+    def let_other_node_start(_connection: object, _cursor: object, statement: str, *_: object) -> None:
+        if "FROM alembic_version" in statement and is_first.acquire(blocking=False):
+            with ThreadPoolExecutor(1) as node:
+                others.append(node.submit(count_runs, empty, folder))
+
+    event.listen(Engine, "after_cursor_execute", let_other_node_start)
+    try:
+        assert [count_runs(empty, folder), others[0].result()] == [1, 1]
+    finally:
+        event.remove(Engine, "after_cursor_execute", let_other_node_start)
 
 
 @pytest.mark.slow
