@@ -139,6 +139,7 @@ def write_codes(
         codes[level] = f"{quote(join.alias)}.{name}"
     for path, columns in added.items():
         table = tree.joins[path].table
-        rows = f"(SELECT {names(table.columns)}, {', '.join(columns)} FROM {tree.source(table.name)})"
+        # Without the OFFSET, the engine moves the casts behind the join, where they take longer than all the rest.
+        rows = f"(SELECT {names(table.columns)}, {', '.join(columns)} FROM {tree.source(table.name)} OFFSET 0)"
         tree = tree.with_rows(path, rows)
     return tree, codes
