@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
+from app_framework._internal.current_user import CURRENT_USER
 from app_framework.boot import Lazy
 from app_framework.olap import Manager
 from app_framework.security import (
@@ -84,6 +85,7 @@ class CubeLogin:
         if self._authenticator is not None:
             authorization = Authorization(self._authenticator, self._rules)
             principal, check = await self._authenticate(authorization, startup.user, client)
+        CURRENT_USER.set(principal)  # for the task of the connection, which has the context of the start
         name = principal.name if principal else ""
         access = AccessCheck(self._rules, principal, partial(self._audit.read, name, source, METHOD, ""))
         statements = CubeStatements(

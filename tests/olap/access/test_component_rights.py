@@ -7,6 +7,7 @@ import contextvars
 import logging
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from functools import partial
 
 import pytest
 from fastapi import APIRouter, BackgroundTasks, WebSocket
@@ -18,7 +19,9 @@ from app_framework import Application, Autowired, component
 from app_framework.boot import ApplicationContext
 from app_framework.client import AsyncCubes, Cubes
 from app_framework.messaging import Messages, message, on_message
-from app_framework.olap import CubeQuery, Manager
+from app_framework.olap import CubeQuery, Drillthrough, Manager, QueryError
+from app_framework.olap.access.reads import READS
+from app_framework.security import Principal, Role
 from app_framework.testing import Client, ContextRunner
 from app_framework.testing.virtual_time import until
 
@@ -262,6 +265,25 @@ def test_a_protected_branch_is_neither_read_nor_suggested(node, cube, way):
         assert ask(node, name, cube, way, "raises").status_code == 403
         misspelt = ask(node, name, cube, way, "raisse")
         assert (misspelt.status_code, "raises" in misspelt.text) == (400, False)
+
+
+@both_cubes
+@pytest.mark.parametrize("by_name", [False, True])
+def test_every_read_of_a_cube_refuses_a_protected_branch(node, cube, by_name):
+    seen = node[Manager].seen_by(Principal.of("ben", [Role.WRITER], ["staff"], {})).cube(cube)
+    query = CubeQuery(["spend"], branch="raises")
+    requests = {"query": query, "drillthrough": Drillthrough(branch="raises"), None: "tenant"}
+    others = {"members": {"branch": "raises"}, "untouched": {"since": 1, "changed": frozenset()}}
+    for name, parameter in READS.items():
+        if not hasattr(node[Manager].unrestricted().cube(cube), name):
+            assert not hasattr(seen, name)
+            continue
+        read, request = partial(getattr(seen, name), **others.get(name, {})), requests[parameter]
+        try:
+            problems = read(**{parameter or "level": request}) if by_name else read(request)
+        except QueryError as error:
+            problems = error.problems
+        assert [each.code for each in problems] == ["FORBIDDEN"], name
 
 
 @both_cubes

@@ -1,0 +1,47 @@
+"""The list of a cube's reads is complete for every kind of cube, so that the proxies intercept them all."""
+
+from __future__ import annotations
+
+import inspect
+
+import pytest
+
+from app_framework.distribution.copies.cube import CopiedCube
+from app_framework.distribution.copies.remote_cube import RemoteCube
+from app_framework.distribution.placement import cube as _placed  # noqa: F401 - it defines a kind of cube
+from app_framework.olap import restricted_cube as _restricted  # noqa: F401
+from app_framework.olap.access.reads import READS
+from app_framework.olap.base_cube import BaseCube
+from app_framework.olap.manager import Queryable
+from app_framework.olap.scenarios import side_by_side as _side_by_side  # noqa: F401
+
+OTHER_METHODS = {
+    *("discovery", "describe", "is_of", "of", "readable", "advise", "list_branches"),  # they read no rows of a branch
+    *("open", "close", "rejoin", "start_distribution", "stop_distribution", "listen"),
+    *("insert", "delete", "accept"),
+}
+
+
+def list_kinds(base=BaseCube):
+    own = [each for each in base.__subclasses__() if each.__module__.startswith("app_framework.")]
+    return [kind for each in own for kind in (each, *list_kinds(each))]
+
+
+def list_methods(kind):
+    return {name for name, _ in inspect.getmembers(kind, callable) if not name.startswith("_")}
+
+
+KINDS = [Queryable, RemoteCube, CopiedCube, *list_kinds()]
+
+
+@pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.__name__)
+def test_each_public_method_is_a_listed_read_or_known_to_be_none(kind):
+    assert list_methods(kind) - OTHER_METHODS <= READS.keys()
+
+
+def test_the_list_has_only_methods_that_exist():
+    assert {name for kind in KINDS for name in list_methods(kind)} == READS.keys() | OTHER_METHODS
+
+
+def test_a_node_without_a_copy_has_every_read():
+    assert list_methods(RemoteCube) == READS.keys()
