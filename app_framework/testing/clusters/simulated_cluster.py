@@ -18,6 +18,7 @@ from unittest import mock
 import httpx
 from typing_extensions import override
 
+from app_framework._internal.current_user import as_application
 from app_framework._internal.files.disk import DiskReserve
 from app_framework.boot import ApplicationContext
 from app_framework.client.background_loop import BackgroundLoop
@@ -238,7 +239,9 @@ class SimulatedCluster(ApplicationCluster):
         try:
             with self.machine.awaiting_outside():
                 loop.run_ready()
-                stops = [loop.create_task(life.context._close(), context=life.variables) for life in lives]
+                stops = [
+                    loop.create_task(as_application(life.context._close)(), context=life.variables) for life in lives
+                ]
                 if stops:
                     loop.run_until_complete(asyncio.wait([*tasks, *stops], timeout=STOP_S))
         finally:

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import httpx
 from typing_extensions import override
 
+from app_framework._internal.current_user import as_application
 from app_framework.boot import AddressBound, ApplicationContext, Events, bean
 from app_framework.cluster.backends.memory import MemoryBackend
 from app_framework.cluster.node import ClusterNode
@@ -140,6 +141,7 @@ class SimulatedProcess:
     async def run(self, work: Any) -> Any:
         """Do the work of `ApplicationNode.run`."""
 
+        @as_application
         async def run_here() -> Any:
             result = work if inspect.isawaitable(work) else await asyncio.to_thread(work)
             return await result if inspect.isawaitable(result) else result
