@@ -34,6 +34,7 @@ CODES: Mapping[str, tuple[int, str]] = {
     "NOT_LEADER": (503, "This node is not the leader"),
     "UNSTABLE": (503, "The cluster is changing"),
     "UNAVAILABLE": (503, "Service unavailable"),
+    "MAYBE_WRITTEN": (503, "The write may count"),
     "PARTLY_WRITTEN": (503, "Only some nodes have the change"),
     "TIMEOUT": (504, "Timeout"),
 }

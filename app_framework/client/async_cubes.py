@@ -30,6 +30,7 @@ from app_framework.client.query_document import (
     read_order,
 )
 from app_framework.client.text import missing_text
+from app_framework.errors import UserError
 
 if TYPE_CHECKING:
     import pyarrow
@@ -275,7 +276,9 @@ class AsyncCube:
             warn(missing_text(found["missing"]))
         return list(found["members"])
 
-    async def insert(self, table: str, rows: Any, *, node: str | None = None, branch: str = "master") -> CubeCommit:
+    async def insert(
+        self, table: str, rows: Any, *, node: str | None = None, branch: str = "master", idempotency_key: str = ""
+    ) -> CubeCommit:
         """Insert rows into a table of the cube. A query cube sends them to their nodes. Your later queries see them.
 
         Args:
@@ -284,21 +287,33 @@ class AsyncCube:
                 columns. A row replaces the one with the same key.
             node: the node for facts whose member has no owner yet, and for rows of ``local-tables``.
             branch: the branch to change.
+            idempotency_key: identifies the write, if you send it again yourself. It then counts once. The table must
+                have ``copies: all`` and no source.
 
         Raises:
             ProblemError: if nothing was written, for example with the code ``NO_OWNER``.
             UnavailableProblemError: if a node does not answer. With the code ``PARTLY_WRITTEN``, its ``facts`` list the
-                ``written``, ``failed`` and ``unknown`` nodes.
+                ``written``, ``failed`` and ``unknown`` nodes. After ``MAYBE_WRITTEN``, all nodes have it or none.
         """
         if hasattr(rows, "__arrow_c_stream__"):
-            return await self._access.write(self.name, CubeWrite(table, "arrow", rows, node, branch))
-        return await self._access.write(self.name, CubeWrite(table, "json", list_rows(rows), node, branch))
+            return await self._write(CubeWrite(table, "arrow", rows, node, branch, idempotency_key))
+        return await self._write(CubeWrite(table, "json", list_rows(rows), node, branch, idempotency_key))
 
-    async def delete(self, table: str, where: Where, *, node: str | None = None, branch: str = "master") -> CubeCommit:
+    async def delete(
+        self, table: str, where: Where, *, node: str | None = None, branch: str = "master", idempotency_key: str = ""
+    ) -> CubeCommit:
         """Delete the rows that match all filters on every node with the table, or only on `node`. See `insert`."""
         if not isinstance(where, Mapping):
             raise TypeError(f"`where` maps columns to values, such as {{'id': 3}}, and is not {where!r}")
-        return await self._access.write(self.name, CubeWrite(table, None, json_value(where), node, branch))
+        return await self._write(CubeWrite(table, None, json_value(where), node, branch, idempotency_key))
+
+    async def _write(self, write: CubeWrite) -> CubeCommit:
+        if write.key and not write.counts_once(await self._access.describe(self.name)):
+            raise UserError(
+                f"`idempotency_key` is for master of a table without a source that has `copies: all`. A write to"
+                f" {write.table!r} in {write.branch!r} would count each time."
+            )
+        return await self._access.write(self.name, write)
 
     async def create_branch(self, name: str, *, follow: bool = False) -> None:
         """Create a branch for a what-if scenario, on all nodes of the cube. The level ``@branch`` compares branches.

@@ -41,6 +41,11 @@ class CubeWrite:
     content: Any  # a list of mappings, a data frame, or the filters
     node: str | None
     branch: str
+    key: str = ""  # the idempotency key that the caller has chosen
+
+    def counts_once(self, cube: Mapping[str, Any]) -> bool:
+        """Return whether the cube with a description knows a repetition of this write by its key."""
+        return self.branch == "master" and self.table in cube.get("placement", {}).get("logged", ())
 
     @property
     def is_long(self) -> bool:

@@ -24,6 +24,7 @@ PROBE_AFTER_S, PROBE_AFTER_MAX_S = 1.0, 30.0
 MEASURE_EVERY_S = 60.0
 """The time after which the speed of each node is measured again."""
 
+MAYBE_WRITTEN = "MAYBE_WRITTEN"
 _NOT_DONE = frozenset({"UNAVAILABLE", "SERVICE_UNAVAILABLE", "WRONG_NODE", "NOT_LEADER", "UNSTABLE", "NO_QUORUM"})
 """Codes that mean that a node has not executed the request, and that another one may do it.
 
@@ -37,7 +38,7 @@ def is_for_another_node(status: int, code: object) -> bool:
     >>> is_for_another_node(503, "NOT_LEADER"), is_for_another_node(504, "TIMEOUT"), is_for_another_node(404, None)
     (True, False, False)
     """
-    return status in (421, 502, 503, 504) and (code is None or code in _NOT_DONE)
+    return status in (421, 502, 503, 504) and (code in (None, MAYBE_WRITTEN) or code in _NOT_DONE)
 
 
 def may_be_done(status: int, code: object) -> bool:
@@ -45,7 +46,7 @@ def may_be_done(status: int, code: object) -> bool:
 
     Only an idempotent request may be sent to another node then. The page of a proxy has no code, and does not tell.
     """
-    return status != 421 and code is None
+    return status != 421 and code in (None, MAYBE_WRITTEN)
 
 
 @dataclass(frozen=True, slots=True)

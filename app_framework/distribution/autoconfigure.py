@@ -49,6 +49,7 @@ with lazy_exports(globals()):
     from app_framework.cluster.node import ClusterNode
     from app_framework.cluster.state.view import ClusterView
     from app_framework.database.database import Database
+    from app_framework.database.feeding.log_store import LogStore
     from app_framework.distribution.definition import DataCubeDefinition, QueryCubeDefinition
     from app_framework.distribution.distribution import Distribution
     from app_framework.distribution.health import DistributionEndpoint, DistributionHealth
@@ -218,6 +219,7 @@ class DistributionAutoConfiguration:
         environment: Environment,
         context: ApplicationContext,
         clock: Clock,
+        log_store: LogStore | None,
     ) -> AsyncIterator[Distribution]:
         """The data cubes and query cubes from the YAML and from user code."""
         from app_framework.distribution.definition import messenger_problems, problems_of, unruled_data_cubes
@@ -250,6 +252,7 @@ class DistributionAutoConfiguration:
             tables = environment.bind(DatabaseProperties).tables if properties.placement else {}
             distribution._followed = _list_followed(environment) if properties.placement else {}
             distribution._unsourced = {name for name, each in tables.items() if each.source is None}
+            distribution._log_store = log_store
             yield distribution
         finally:
             await store.close()

@@ -19,8 +19,10 @@ from typing_extensions import override
 
 from app_framework._internal.clock import Clock
 from app_framework._internal.features import ClusterFeatures
+from app_framework._internal.installation import STARTER, install_command
 from app_framework.database.database import core_of
 from app_framework.database.errors import ModelError, ModelProblem
+from app_framework.database.model.parts import explain_log
 from app_framework.distribution.copies.checks import check_copied_tables
 from app_framework.distribution.copies.cluster_copies import ClusterCopies
 from app_framework.distribution.copies.cube import unwrap
@@ -34,7 +36,7 @@ from app_framework.distribution.limits import DistributionLimits
 from app_framework.distribution.model.model_publisher import Concealment
 from app_framework.distribution.placement.cube import PlacedCube, check_model
 from app_framework.distribution.placement.state import PlacementState
-from app_framework.distribution.placement.tables import SECTION
+from app_framework.distribution.placement.tables import SECTION, refuse_table
 from app_framework.distribution.protocol.subjects import SubjectNames
 from app_framework.distribution.query_cube import QueryCube
 from app_framework.distribution.shared.comparison import CopyComparison
@@ -52,7 +54,9 @@ from app_framework.security.cube_rules import CubeRules
 if TYPE_CHECKING:
     from app_framework.cluster.store.interface import ConsensusStore
     from app_framework.database import Database
+    from app_framework.database.feeding.log_store import LogStore
     from app_framework.distribution.placement.editions import FollowedSource
+    from app_framework.distribution.written.cluster_logs import ClusterLogs
     from app_framework.messaging.messengers import Messengers
     from app_framework.olap.cube import Cube
     from app_framework.olap.model.cube_model import CubeModel
@@ -118,6 +122,7 @@ class Distribution(CubeSource):
         self._copies: ClusterCopies | None = None  # None without whole copies
         self._followed: Mapping[str, FollowedSource] = {}  # by table
         self._unsourced: Collection[str] = ()  # the tables that have only written rows
+        self._log_store: LogStore | None = None  # None without keyed tables
         self._shared: SharedTables | None = None  # None without placement
         self._local: Mapping[str, Cube] = {}  # the cubes of the database in the newest model
         self._guard = WriteGuard(rules or CubeRules())
@@ -250,6 +255,7 @@ class Distribution(CubeSource):
             placed[cube.name] = self._placed.get(cube.name) or self._create_placed(cube)
             placed[cube.name].local = cube
         self._placed = placed
+        self._explain_logs()
         return {**placed, **self._take_over_copied(cubes, placed)}
 
     def _take_over_copied(self, cubes: Sequence[Cube], instead: Mapping[str, Queryable]) -> Mapping[str, Queryable]:
@@ -259,7 +265,8 @@ class Distribution(CubeSource):
                 return {}
             assert self._messengers is not None, "the start reports it"
             messenger, rules = self._messengers.get(""), self._rules or CubeRules()
-            self._copies = ClusterCopies(self.node, cubes[0].database, messenger, self.limits, rules, self._followed)
+            followed = {*self._followed, *(name for name, each in cubes[0].database.tables.items() if each._is_logged)}
+            self._copies = ClusterCopies(self.node, cubes[0].database, messenger, self.limits, rules, followed)
             self._copies.read_records = lambda: self._shared.comparison.records if self._shared else {}
         joining = [
             (self._query_cubes[name], [cube for cube in cubes if cube.name in declared.cubes])
@@ -471,7 +478,26 @@ class Distribution(CubeSource):
             followed=self._followed,
             unsourced=self._unsourced,
         )
-        return SharedTables(comparison, self._messengers.get(""), self._guard)
+        return SharedTables(comparison, self._messengers.get(""), self._guard, self._create_logs(database))
+
+    def _create_logs(self, database: Database) -> ClusterLogs | None:
+        if not (logged := [name for name, each in database.tables.items() if each._is_logged]):
+            return None
+        if self._log_store is None:
+            starter = f"{STARTER}documents"
+            reason = f"without a source, it needs a log, which {starter} keeps: {install_command(starter)}"
+            raise ModelError([refuse_table(name, reason) for name in logged])
+        from app_framework.distribution.written.cluster_logs import ClusterLogs  # it needs Arrow
+
+        assert self._messengers is not None, "the start reports it"
+        return ClusterLogs(self.node, database, self._log_store, self._messengers.get(""), self._guard, self.limits)
+
+    def _explain_logs(self) -> None:
+        """Let the refusal of a direct write to a table with a log name the route of one of its cubes."""
+        for name, cube in sorted(self._local.items(), reverse=True):
+            for table in tables_behind(cube.model, {}):
+                if table in cube.database.tables and cube.database.tables[table]._is_logged:
+                    core_of(cube.database).writer.explain_placement(table, explain_log(table, name))
 
     def _create_placed(self, local: Cube) -> PlacedCube:
         assert self._messengers is not None, "the start reports it"

@@ -5,6 +5,7 @@ ServiceUnavailableError
 ├── TablesDifferError          nodes started with the same joined table, and now contradict each other
 ├── WriteUnavailableError      a node that a write needs does not answer; nothing was written
 ├── PartlyWrittenError         PARTLY_WRITTEN  some nodes may have a write, and others not
+├── UnclearWriteError          MAYBE_WRITTEN   a write to a table with a log has no known outcome
 ├── OtherIncarnationError      a data cube was started again since its contribution was fetched
 ├── DistributionStoppedError   a query cube is stopped and does not answer
 ├── RulesMissingError          a query cube without cube rules queries a data cube with rules
@@ -278,6 +279,23 @@ class WriteUnavailableError(ServiceUnavailableError):
         text = f"This write needs node {self.node!r}, but {self.reason.removesuffix('.')}. Nothing was written."
         advice = "Replicas cannot catch up. To write while a node is down, use a source and `distribution.placement`."
         return f"{text} {advice}" if self.has_replicas else text
+
+
+@dataclass(eq=False)
+class UnclearWriteError(ServiceUnavailableError):
+    """Raised when a write to a table with a log has no outcome in time. It counts on all nodes, or on none."""
+
+    code = "MAYBE_WRITTEN"
+    retryable = False  # without the same key, it might count twice
+
+    node: str  # the last one that was asked to append it
+    reason: str
+
+    def __str__(self) -> str:
+        return (
+            f"Node {self.node!r} has not confirmed the write: {self.reason.removesuffix('.')}. A write needs a majority"
+            " of the nodes. It may count, so repeat it only with the same Idempotency-Key."
+        )
 
 
 @dataclass(eq=False)

@@ -22,3 +22,4 @@ class DistributionLimits:
     deltas_kept: int = 16  # the number of versions whose changes of members a data cube keeps
     failures_max: int = 8  # how often a query is repeated with a newer version before it is refused
     compared_rows_max: int = 100_000  # the most rows of a joined table that is compared between nodes key by key
+    written_bytes_max: int = 256 << 20  # the largest size of the values in a table without a source with `copies: all`

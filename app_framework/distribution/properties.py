@@ -105,7 +105,7 @@ class QueryCubeProperties(ConfigProperties):
 
 
 class PlacementProperties(ConfigProperties):
-    """The nodes that store the rows of a table. Each copies its rows from the source of the table."""
+    """The nodes that store the rows of a table. Each copies them from the source of the table, or from its log."""
 
     nodes: list[Annotated[str, Field(min_length=1)]] = Field(
         min_length=1, max_length=256, description="Names of the nodes that store the rows. Other nodes only answer."
@@ -167,6 +167,11 @@ class DistributionLimitsProperties(ConfigProperties):
         ge=1,
         description="Maximum size of a partial answer, and of the members of one data cube.",
     )
+    written_size: DataSize = Field(
+        default=_LIMITS.written_bytes_max,
+        ge=1,
+        description="Maximum size of the uncompressed values in a table without a source that has `copies: all`.",
+    )
     heartbeat: Duration = Field(default="500ms", description="Interval between two heartbeats of a data cube.")
     suspect: Duration = Field(
         default="2s", description="Time without a heartbeat after which a data cube gets no queries."
@@ -215,6 +220,7 @@ class DistributionLimitsProperties(ConfigProperties):
             deltas_kept=self.deltas,
             failures_max=self.attempts,
             compared_rows_max=self.compared_rows,
+            written_bytes_max=self.written_size,
         )
 
 

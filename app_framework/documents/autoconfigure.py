@@ -308,6 +308,17 @@ def follows_documents(context: ConditionContext) -> Outcome:
     return Outcome(False, "found no table with `source: {documents: …}` or `source: {table: …}`")
 
 
+def has_logs(context: ConditionContext) -> Outcome:
+    """Match if a placed table has no source in the configuration, so that it may need a log in a keyed table."""
+    environment = context.environment
+    if isinstance(placement := environment.get("distribution.placement"), Mapping):
+        tables = environment.bind(DatabaseProperties).tables
+        for name in placement:
+            if name not in tables or tables[name].source is None:
+                return Outcome(True, f"table {name} is placed without a source")
+    return Outcome(False, "found no placed table without a source")
+
+
 def unused(context: ConditionContext) -> Outcome:
     """Match if the node has no documents, entries or backups, and no other node can ask for them."""
     environment = context.environment
@@ -326,8 +337,9 @@ def unused(context: ConditionContext) -> Outcome:
         for role in (f"documents/{DECISIONS}", f"tables/{DECISIONS}"):
             if inventory.find(role, folder / role):
                 return Outcome(False, f"found {role} in the inventory")
-    if (followed := follows_documents(context)).matched:
-        return replace(followed, matched=False)
+    for needed in (follows_documents(context), has_logs(context)):
+        if needed.matched:
+            return replace(needed, matched=False)
     return Outcome(True, "found neither data, settings nor a cluster: it begins when it is first used")
 
 

@@ -24,7 +24,7 @@ from app_framework.cluster.decision_store import DECISIONS, decision_store
 from app_framework.cluster.state.clocks import ClusterClock
 from app_framework.cluster.state.links import NO_FAULTS
 from app_framework.database.properties import DatabaseProperties
-from app_framework.documents.autoconfigure import UNUSED, DocumentTables, StorageService, follows_documents
+from app_framework.documents.autoconfigure import UNUSED, DocumentTables, StorageService, follows_documents, has_logs
 from app_framework.messaging.messengers import Messengers
 from app_framework.tables.properties import KeyedTableProperties, TablesProperties
 
@@ -32,6 +32,7 @@ with lazy_exports(globals()):
     from app_framework.client.tables import AsyncTables, Tables
     from app_framework.cluster.node import ClusterNode
     from app_framework.database.database import Database
+    from app_framework.database.feeding.log_store import LogStore
     from app_framework.database.feeding.table_feed import TableFeed
     from app_framework.documents.databases import DocumentDatabases
     from app_framework.tables.keyed_tables import KeyedTables
@@ -143,13 +144,22 @@ class TablesAutoConfiguration:
             tables, properties.tables, is_alone=node is None, may_have_peers=environment.contains("sql.url")
         )
 
+    @bean(on_condition(has_logs))
+    def log_store(self, tables: KeyedTables) -> LogStore:
+        """Keeps the logs of the written tables with `copies: all`."""
+        from app_framework.tables.log_store import KeyedLogStore
+
+        return KeyedLogStore(tables)
+
     @bean(on_condition(follows_documents), on_component("app_framework.database.database:Database"), late=UNUSED)
     def document_tables(
         self, databases: DocumentDatabases, tables: KeyedTables, database: Database, environment: Environment
     ) -> DocumentTables:
         """The tables that follow collections of documents or keyed tables."""
+        from app_framework.database.errors import ModelError, ModelProblem
         from app_framework.documents.tasks.table_feed import DocumentSource, DocumentTableFeed
         from app_framework.tables.feed import KeyedTableFeed, KeyedTableSource
+        from app_framework.tables.log_names import is_log
 
         feeds: list[TableFeed] = []
         for name, table in environment.bind(DatabaseProperties).tables.items():
@@ -160,6 +170,9 @@ class TablesAutoConfiguration:
                 documents, _, collection = source.documents.partition("/")
                 followed = DocumentSource(documents, collection, *mapping)
                 feeds.append(DocumentTableFeed(name, followed, databases, database))
+            elif is_log(source.table):
+                text = f"{source.table!r} is the log of a written table, and cannot be followed. Use the table itself."
+                raise ModelError([ModelProblem(("database", "tables", name, "source", "table"), "INVALID_NAME", text)])
             elif source.table:
                 feeds.append(KeyedTableFeed(name, KeyedTableSource(source.table, *mapping), tables, database))
         return DocumentTables(feeds)

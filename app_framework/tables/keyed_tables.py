@@ -54,6 +54,7 @@ from app_framework.tables.errors import (
     UnknownTableError,
 )
 from app_framework.tables.forwarding import ForwardingEngine
+from app_framework.tables.log_names import LogName, is_hidden, is_log
 from app_framework.tables.nodes import BEACON_S, BEACONS, IDLE_BEACON_S, Sizes, TableNodes
 from app_framework.tables.operations import OPERATIONS, PURGE, REQUEST_MARK, EntryRow, shown
 from app_framework.tables.owned_tables import OwnedTables
@@ -305,7 +306,12 @@ class KeyedTables(WaitingStorage):
         Raises:
             UnknownTableError: there is no such table.
         """
+        if is_hidden(name):
+            raise UnknownTableError(name)
         return self._registry.record(name)
+
+    def _find_known(self, name: str) -> TableRecord | None:
+        return None if is_hidden(name) else self.records.get(name)
 
     async def find(self, name: str) -> TableRecord:
         """Return the record of a table. Unlike `record`, ask the cluster about a table that this node does not know.
@@ -315,7 +321,7 @@ class KeyedTables(WaitingStorage):
             NoQuorumError: the cluster cannot decide now, so there may be such a table.
         """
         await self._require_files()
-        if name not in self.records and NAME.match(name) and self._is_open:
+        if name not in self.records and _is_name(name) and self._is_open:
             await self._registry.fetch(name)
         return self.record(name)
 
@@ -325,6 +331,9 @@ class KeyedTables(WaitingStorage):
         Raises:
             ServiceUnavailableError: this node does not know its cluster yet.
         """
+        return [each for each in await self._list_with_logs() if not is_log(each.name)]
+
+    async def _list_with_logs(self) -> list[TableRecord]:
         await self._require_files()
         if self._known is not None:
             await wait_for_records(self._known, PREFIX, self._is_received)
@@ -342,12 +351,12 @@ class KeyedTables(WaitingStorage):
             DatabaseChangeError: the name is invalid.
             NoQuorumError: the cluster cannot decide now.
         """
-        if not NAME.match(name):
+        if not _is_name(name):
             raise DatabaseChangeError(explain_name(name, "table"))
         await self._open()
         settings = settings or self._default
         settings.check()
-        return await self._registry.create(name, settings)
+        return await self._registry.create(str(name), settings)  # a record must not pass on a `LogName`
 
     async def delete(self, name: str) -> None:
         """Delete a table with all its entries, on every node. Those that are away do it when they are back.
@@ -360,8 +369,9 @@ class KeyedTables(WaitingStorage):
         await self._require_files()
         if self._is_open and NAME.match(name):
             await self._registry.fetch(name)  # another node may have created it a moment ago
-        record = self.record(name)
-        if name in self._declared and not self._owned.describe_loss(name):  # a lost one has to make way for its backup
+        is_lost = bool(self._owned.describe_loss(name))  # then even a declared table or a log makes way for its backup
+        record = self._registry.record(name) if is_lost else self.record(name)
+        if name in self._declared and not is_lost:
             raise DeclaredTableError(name, self._declared[name])
         await self._engine_of(record).delete(record)
         await self._registry.delete(record)
@@ -417,7 +427,7 @@ class KeyedTables(WaitingStorage):
         Raises:
             PartitionUnavailableError: the node with the key cannot be reached.
         """
-        if (record := self.records.get(table)) is not None:
+        if (record := self._find_known(table)) is not None:
             with suppress(LookupError):
                 entry = EntryRow.of(self._engine_of(record).read(record, key))
                 if entry is None or entry.expires_ms is None:
@@ -435,7 +445,7 @@ class KeyedTables(WaitingStorage):
     ) -> Any:
         """Run prepared operations like `execute`, and return entries as their stored texts."""
         check_prepared(operations)
-        record = self.records.get(table) or await self._look_up(table)
+        record = self._find_known(table) or await self._look_up(table)
         number = record.partition_of(operations[0]["key"])
         if len(operations) > 1 and any(record.partition_of(each["key"]) != number for each in operations):
             raise SeveralPartitionsError(table, [operation["key"] for operation in operations])
@@ -524,7 +534,7 @@ class KeyedTables(WaitingStorage):
     async def _answer_scan(self, call: Call) -> bytes:
         assert self._messenger is not None
         wanted = json.loads(call.data)
-        record = self.record(wanted.pop("table"))
+        record = self._registry.record(wanted.pop("table"))
         await self._clock.settled()
         answer = await self._engine_of(record).scan(record, **wanted)
         return await pack(self._messenger, json.dumps(answer).encode())
@@ -606,8 +616,12 @@ class KeyedTables(WaitingStorage):
 
     def ends(self, table: str) -> Mapping[int, int]:
         """Return the number of the last change of each partition that this node owns."""
-        record = self.records.get(table)
+        record = self._find_known(table)
         return {} if record is None else self._engine_of(record).ends(record)
 
     def __repr__(self) -> str:
         return f"<KeyedTables of {self.node!r}: {', '.join(self.records) or 'none'}>"
+
+
+def _is_name(name: str) -> bool:
+    return isinstance(name, LogName) or bool(NAME.match(name))

@@ -25,6 +25,8 @@ NUMBER_MAX = 2**63 - 1
 KEY_BYTES_MAX = 1_024
 REQUEST_MARK = "\x01"
 """The first character of rows that remember a request. Keys of entries cannot begin with it."""
+RESTORING = f"{REQUEST_MARK}{REQUEST_MARK}restore"
+"""The key of a row that a table has while its entries are restored. Users do not see it."""
 LAST_REQUEST = REQUEST_MARK + chr(sys.maxunicode)
 REQUESTS_KEPT_MS = 300_000
 """The time in which a request with an idempotency key can be sent again."""

@@ -106,6 +106,11 @@ class OwnedTables(ForwardingEngine):
             f"'af restore --database {name}', or create it again to begin empty"
         )
 
+    def describe_position(self, name: str) -> str:
+        """Return the file of a table on this node with the last change of each partition; empty without a file."""
+        replicas = self._replicas.get(name)
+        return f"{replicas.file.id} {[each.state.end for each in replicas.partitions]}" if replicas else ""
+
     async def serve(self, messenger: Messenger) -> Service:
         """Answer feeds on other nodes."""
         return await self._changes.serve(messenger)

@@ -32,6 +32,7 @@ from app_framework.storage.unused_files import UnusedFiles
 from app_framework.tables.consensus_table import PREFIX as CONSENSUS_ENTRIES
 from app_framework.tables.engine import TableEngine
 from app_framework.tables.errors import UnknownTableError
+from app_framework.tables.log_names import is_log
 from app_framework.tables.nodes import TableNodes
 from app_framework.tables.partition import PartitionRecord
 from app_framework.tables.record import PREFIX, TableRecord, TableSettings
@@ -122,9 +123,8 @@ class TableRegistry:
         """
         record = self.records.get(name)
         if record is None:
-            raise UnknownTableError(
-                name, near_matches(name, [each for each in (DEFAULT, *self.records) if each != name])
-            )
+            others = [each for each in (DEFAULT, *self.records) if each != name and not is_log(each)]
+            raise UnknownTableError(name, near_matches(name, others))
         return record
 
     # -- changes of the cluster ----------------------------------------------------------------------------------------

@@ -159,6 +159,7 @@ LIBRARY_HOMES: dict[str, tuple[str, ...]] = {
         "backup.storage",
         "database.files.remote",
         "database.lakes",
+        "distribution.written.payloads",
         "inference.declarations",
         "olap.execution.arrow",
         "olap.execution.unpacked_size",

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import secrets
 from collections.abc import AsyncGenerator, Sequence
 from decimal import Decimal
 from typing import TYPE_CHECKING, Any
@@ -16,7 +17,9 @@ from app_framework.client.answer import Answer, CellRows
 from app_framework.client.cube_writes import BranchChange, CubeCommit, CubeWrite, WrittenVersions
 from app_framework.client.description import Document
 from app_framework.client.distribution import CubeDistribution
-from app_framework.client.errors import ProblemError, problem_error
+from app_framework.client.errors import AnswerLostError, ProblemError, UnavailableProblemError, problem_error
+from app_framework.client.node_choice import MAYBE_WRITTEN
+from app_framework.errors import ServiceUnavailableError
 
 if TYPE_CHECKING:
     from app_framework.client.client import Client
@@ -88,7 +91,13 @@ class HttpCubeAccess(CubeAccess):
         wanted = urlencode({"branch": write.branch} | ({} if write.node is None else {"node": write.node}))
         path = f"{_path_of(cube)}/tables/{quote(write.table, safe='')}/{'rows' if write.format else 'delete'}?{wanted}"
         body = write.encode() if write.format else b'{"where":%b}' % write.encode()
-        done = self._client.post_json(path, body, headers={"Content-Type": ARROW} if write.format == "arrow" else {})
+        headers = {"Idempotency-Key": _write_key(write)} | ({"Content-Type": ARROW} if write.format == "arrow" else {})
+        try:
+            done = self._client.post_json(path, body, headers=headers)
+        except (AnswerLostError, UnavailableProblemError) as error:
+            if not self._may_repeat(cube, write, error):
+                raise
+            done = self._client.post_json(path, body, headers=headers, replaces=True)
         if "version" not in done:  # a cube on one node always sees its own commits
             self._written.note(cube, write.branch, done["versions"])
         return CubeCommit(write.table, done["rows"], done["versions"])
@@ -115,6 +124,15 @@ class HttpCubeAccess(CubeAccess):
         """Return the address of a cube's page."""
         return f"{self.place}/studio{_path_of(cube)}"
 
+    def _may_repeat(self, cube: str, write: CubeWrite, error: AnswerLostError | ProblemError) -> bool:
+        """Return whether a write without an outcome can be sent again. Only a table with a log counts it once."""
+        if isinstance(error, ProblemError) and not error.code.startswith("HTTP_"):  # those are pages of proxies
+            return error.code == MAYBE_WRITTEN
+        try:
+            return write.counts_once(self._client.get_json(_path_of(cube)))
+        except (ProblemError, ServiceUnavailableError):
+            return False
+
     def _post(self, cube: str, endpoint: str, query: Document, accept: str | None) -> tuple[bytes, str]:
         if endpoint in ("query", "explain", "drillthrough"):
             query = self._written.require(cube, query)
@@ -124,6 +142,10 @@ class HttpCubeAccess(CubeAccess):
         """Return the seconds to wait for an answer: those of the client, or more if the query has more time."""
         seconds = seconds_of(query.get("timeout"))
         return max(self._client.timeout_s, seconds + TRAVEL_S) if seconds else self._client.timeout_s
+
+
+def _write_key(write: CubeWrite) -> str:
+    return quote(write.key) if write.key else secrets.token_hex(12)
 
 
 def _path_of(cube: str) -> str:

@@ -31,6 +31,7 @@ from app_framework.database.errors import (
 )
 from app_framework.database.model.changes import Change, Commit, Delete, OnError
 from app_framework.database.model.keys import FEW_KEYS, KeyCondition
+from app_framework.database.model.parts import explain_log
 from app_framework.database.model.rejected_rows import Rejects
 from app_framework.database.model.schema import Reference, TableSchema
 from app_framework.database.versions.branches import MASTER, Overlay, Trunk, is_branch_name
@@ -127,12 +128,13 @@ class Writer:
         self.feed = CommitFeed()
         self.on_commit: Callable[[float], None] = lambda _: None
         """Called with the seconds that each committed transaction took."""
-        placed = {
+        self._placed = {
             name: f"it is placed, and nodes only hold copies. Write to its source: {table._placement.source}"
             for name, table in tables.items()
             if table._placement is not None
         }
-        self.read_only: Mapping[str, str] = ChainMap(placed, cast("dict[str, str]", followed))
+        self._placed |= {name: explain_log(name) for name, table in tables.items() if table._is_logged}
+        self.read_only: Mapping[str, str] = ChainMap(self._placed, cast("dict[str, str]", followed))
         """The tables that only their source changes in master, each with the reason and the cure."""
         self.is_provisional = False
         """Whether the next start would undo the changes of this one."""
@@ -161,6 +163,10 @@ class Writer:
                 raise ReadOnlyTableError(name, self.read_only[name])
             if (table := self._tables[name]).parts or table._is_elsewhere:
                 raise ReadOnlyTableError(name, f"this node has {table._placement}. Write to the branch through a cube")
+
+    def explain_placement(self, table: str, reason: str) -> None:
+        """Replace the reason why a placed table refuses writes."""
+        self._placed[table] = reason
 
     def confirm_loads(self, cursor: Cursor) -> None:
         """Record that the application has started with the loaded tables."""

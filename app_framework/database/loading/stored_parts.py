@@ -12,7 +12,7 @@ from app_framework.database.errors import ModelProblem
 from app_framework.database.files.settings import RECOGNISED, FileSettings
 from app_framework.database.model.parts import TableParts, WholeCopy
 from app_framework.database.model.quoting import names, quote
-from app_framework.database.versions.receipt import Receipt, Receipts
+from app_framework.database.versions.receipt import WRITTEN_LOG, Receipt, Receipts
 from app_framework.errors import near_matches
 
 if TYPE_CHECKING:
@@ -32,14 +32,23 @@ class StoredParts:
         self._cursor = cursor
         self._receipts = receipts
         self._surveyed: dict[str, dict[str, str]] = {}
-        self._records = {each.item: json.loads(each.digest) for each in ([] if is_new else receipts.of(_SOURCE))}
+        records = {each.item: json.loads(each.digest) for each in ([] if is_new else receipts.of(_SOURCE))}
+        self._records = {name: each for name, each in records.items() if each["parts"]}
+        self._logged = {name for name, each in records.items() if each.get("isLogged")}  # in the last run
 
     def has_moved(self, table: Table) -> bool:
         """Return whether a stored table was placed, has another placement, or is no longer placed."""
         record = self._records.get(table.name, {})
         if (division := _describe_division(table)) and record.get("division") == division:
             return False  # at most its query has changed, which is handled as on one node, and keeps the branches
+        if table._is_logged and record.get("parts") == ["all", True]:
+            return _describe(table._placement) is not None  # the rows of its former source begin the log
         return bool(record.get("parts") != _describe(table._placement))
+
+    def note_log(self, table: Table) -> None:
+        """Record that a stored table has got a log, or lost it. It keeps its rows."""
+        if table._is_logged != (table.name in self._logged):
+            self._write(table, {"parts": _describe(table._placement), "content": ""})
 
     def find_losses(self, table: Table, branches: Collection[str], *, has_commits: bool) -> Iterator[ModelProblem]:
         """Yield a problem if loading a stored table again would drop something that its source does not have."""
@@ -75,7 +84,7 @@ class StoredParts:
         if table._placement is not None:
             record = self._records[table.name] = {"parts": _describe(table._placement), "content": content}
             record |= {"columns": self._surveyed.pop(table.name, {}), "division": _describe_division(table)}
-            self._receipts.record(Receipt(_SOURCE, table.name, json.dumps(record), replaces=True), [table.name], 0)
+            self._write(table, record)
 
     def find(self, table: Table, columns: Mapping[str, Column]) -> TableParts | None:
         """Return the parts of a loaded table, with the content that it has in their digest."""
@@ -88,11 +97,19 @@ class StoredParts:
 
     def find_copy(self, table: Table) -> WholeCopy | None:
         """Return the whole copy of a loaded table, with the content that it has in its digest."""
-        if (copy := table._copy) is None or copy.is_followed:
+        if (copy := table._copy) is not None and copy.is_logged:
+            return replace(copy, is_newly_logged=table.name not in self._logged)
+        if copy is None or copy.is_followed:
             return copy
         return replace(copy, digest=hash_document([copy.digest, self._records[table.name]["content"]]))
 
+    def _write(self, table: Table, record: Mapping[str, object]) -> None:
+        text = json.dumps({**record, "isLogged": True} if table._is_logged else record)
+        self._receipts.record(Receipt(_SOURCE, table.name, text, replaces=True), [table.name], 0)
+
     def _was_written(self, table: Table) -> bool:
+        if table._is_logged and table.name in self._logged and self._receipts.of(WRITTEN_LOG.format(table.name)):
+            return False  # this node is no longer listed, and the log has its rows
         if table._placement and table._placement.is_followed and self._receipts.is_following(table.name):
             return False
         return table.source is not None or bool(self._cursor.rows(f"FROM {quote(table.name)} LIMIT 1"))
@@ -138,6 +155,8 @@ def _describe_division(table: Table) -> list[object] | None:
 
 
 def _describe(parts: TableParts | WholeCopy | None) -> list[object] | None:
+    if isinstance(parts, WholeCopy) and parts.is_logged and parts.is_stored:
+        return None  # its rows are written ones, as without a placement
     if isinstance(parts, WholeCopy):  # it does not depend on other nodes, and its source changes as on one node
         return ["all", parts.is_stored]
     return [len(parts.layout.nodes), [*parts.own], parts.digest] if parts else None

@@ -231,6 +231,8 @@ class TableLoader:
                     return
                 self._drop(stored, "spelling")
             self._savepoint.note_new_table(table.name)
+        elif table.name in self._present:
+            self._parts.note_log(table)
         if table.source is None:
             self._create_empty(table, types)
             return

@@ -61,6 +61,10 @@ class Table:
     def _placement(self) -> TableParts | WholeCopy | None:
         return self.parts or self._copy
 
+    @property
+    def _is_logged(self) -> bool:
+        return self._copy is not None and self._copy.is_logged
+
     def __post_init__(self) -> None:
         if isinstance(self.key, str):
             object.__setattr__(self, "key", (self.key,))
@@ -92,6 +96,10 @@ class TableSchema:
     @property
     def _placement(self) -> TableParts | WholeCopy | None:
         return self.parts or self._copy
+
+    @property
+    def _is_logged(self) -> bool:
+        return self._copy is not None and self._copy.is_logged
 
     @property
     def _is_elsewhere(self) -> bool:

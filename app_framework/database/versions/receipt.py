@@ -13,6 +13,9 @@ if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
     from app_framework.database.engine.postponed import PostponedStatements
 
+WRITTEN_LOG = "log of {}"
+"""The source of the receipt with the position of a written table in its log."""
+
 
 @dataclass(frozen=True, slots=True)
 class Receipt:

@@ -233,11 +233,13 @@ class CubeCopies:
     def describe(self) -> dict[str, object]:
         """Return the nodes with a copy, and those that have lost it."""
         faults, warning = self.find_faults(), " ".join([*self.list_warnings().values(), *self.list_differences()])
+        logged = [name for name, each in self.copied.items() if each.is_logged]  # clients may repeat writes to these
         return {
             "table": ", ".join(self.copied),
             "copies": "all",
             "nodes": [node for node in self.nodes if node not in faults],
             "lost": [*faults],
+            **({"logged": logged} if logged else {}),
             **({"warning": warning} if warning else {}),
         }
 

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from dataclasses import asdict, replace
 from typing import Annotated, NotRequired
 
-from fastapi import APIRouter, Depends, Path, Query
+from fastapi import APIRouter, Depends, Header, Path, Query
 from starlette.requests import Request
 from starlette.responses import Response
 from typing_extensions import TypedDict
@@ -50,7 +50,15 @@ from app_framework.web.properties import ServerProperties
 CubeName = Annotated[str, Path(description="The name of a query cube, or of a cube that is not distributed.")]
 NewOwner = Annotated[str | None, Query(description="The node for facts without an owner, and for `local-tables`.")]
 OnlyNode = Annotated[str | None, Query(description="The only node on which rows are deleted.")]
-_CODES = ("UNKNOWN_CUBE", "CONFLICT", "PARTLY_WRITTEN")
+RequestId = Annotated[
+    str,
+    Header(
+        alias="Idempotency-Key",
+        description="For a table without a source that has `copies: all`: a write that is sent again with the same "
+        "text within five minutes counts once.",
+    ),
+]
+_CODES = ("UNKNOWN_CUBE", "CONFLICT", "MAYBE_WRITTEN", "PARTLY_WRITTEN")
 
 
 class CubeCommit(TypedDict):
@@ -84,6 +92,7 @@ def add_writes(router: APIRouter, find: Callable[[], Distribution | None]) -> No
         node: NewOwner = None,
         branch: BranchChoice = MASTER,
         on_error: OnErrorChoice = "refuse",
+        request_id: RequestId = "",
     ) -> Response:
         """Insert facts on every node that holds their member, or rows of a joined table on every node that has it.
 
@@ -101,7 +110,7 @@ def add_writes(router: APIRouter, find: Callable[[], Distribution | None]) -> No
             )
         async with body_file(request, properties.max_body_size) as file:
             await check_file(file, row_format, unpacked_max)
-            write = replace(write, body=await asyncio.to_thread(file.read_bytes))
+            write = replace(write, body=await asyncio.to_thread(file.read_bytes), request_id=request_id)
         return await _forward(request, writer, write, node)
 
     @router.post("/cubes/{cube}/tables/{table}/delete", dependencies=[Depends(_check_rights)])
@@ -115,6 +124,7 @@ def add_writes(router: APIRouter, find: Callable[[], Distribution | None]) -> No
         context: Autowired[ApplicationContext],
         node: OnlyNode = None,
         branch: BranchChoice = MASTER,
+        request_id: RequestId = "",
     ) -> Response:
         """Delete the rows that match all filters, on every node with the table.
 
@@ -124,7 +134,7 @@ def add_writes(router: APIRouter, find: Callable[[], Distribution | None]) -> No
             database = check_local_write(manager, cube, table, node).database
             return await delete_rows(table, body, request, database, context, branch)
         check_deletion([manager], principal_of(request), access_of(request).may, table, body.where)
-        write = TableWrite.of_filters(table, body.where, branch)
+        write = replace(TableWrite.of_filters(table, body.where, branch), request_id=request_id)
         return await _forward(request, writer, write, node)
 
 

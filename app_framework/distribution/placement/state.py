@@ -37,7 +37,12 @@ class PlacementState:
         for copies in self.copied.values():
             by_table |= copies.list_warnings()
         written = self.shared.comparison.list_warnings() if self.shared else ()
-        return [*by_table.values(), *written]
+        stuck = (f"Node {node!r} cannot follow table {table!r}: {why}." for node, table, why in self.list_obstacles())
+        return [*by_table.values(), *written, *stuck]
+
+    def list_obstacles(self) -> list[tuple[str, str, str]]:
+        """Return the node, the table and the reason for each copy that cannot follow its log without an operator."""
+        return [*self.shared.logs.list_obstacles()] if self.shared and self.shared.logs else []
 
     def list_differences(self) -> list[str]:
         """Return a sentence for each whole copy that may give other answers."""

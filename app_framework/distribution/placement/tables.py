@@ -22,6 +22,8 @@ if TYPE_CHECKING:
     from app_framework.distribution.properties import PlacementProperties
 
 SECTION = ("distribution", "placement")
+LOGGED = "log"
+"""The digest of a table with a log. It differs from that of any rows, so nodes without the log mark their answers."""
 
 
 def refuse_table(table: str, reason: str, *keys: str) -> ModelProblem:
@@ -62,11 +64,7 @@ class DeclaredPlacement(TablePlacer):
         followed = self._find_followed(table)
         if followed is None:
             if table.source is None:
-                yield refuse_table(
-                    table.name,
-                    "it has no source from which a node could copy it again. Keep its rows in a relational database"
-                    " (`source.sql`) or in a keyed table (`source.table`)",
-                )
+                yield from self._check_written(table.name)
         elif followed.engine:
             yield refuse_table(table.name, "its engine keeps the rows, so every node answers for all of them already")
         elif self._is_whole(table.name):
@@ -81,11 +79,25 @@ class DeclaredPlacement(TablePlacer):
                 "by",
             )
 
+    def _check_written(self, table: str) -> Iterator[ModelProblem]:
+        if not self._is_whole(table):
+            yield refuse_table(
+                table,
+                "it has no source from which a node could copy its part again. Set `copies: all`, or keep its rows in a"
+                " relational database (`source.sql`) or in a keyed table (`source.table`)",
+            )
+        elif table in self.database.tables and self.database.tables[table].keep:
+            reason = "with `keep`, each node would delete rows by its own clock. Remove it, and delete through a cube"
+            yield refuse_table(table, reason)
+
     def _is_whole(self, table: str) -> bool:
         return self.placement[table].copies == "all"
 
     def _place_table(self, table: Table) -> Table:
         declared, followed, files = self.placement[table.name], self._find_followed(table), table.source
+        nodes = tuple(sorted(declared.nodes))
+        if files is None and followed is None:
+            return replace(table, _copy=WholeCopy(nodes, self.node in nodes, "its log", True, LOGGED, is_logged=True))
         by = declared.columns or self._find_key(table)
         decisive: list[object] = [sorted(by), sorted(table.key)]
         if files is not None:
@@ -96,7 +108,7 @@ class DeclaredPlacement(TablePlacer):
             source = _describe_source(followed)
             decisive += [source, " ".join(followed.sql.split()), followed.where, followed.rows]
         digest = blake2b(json.dumps(decisive).encode(), digest_size=12).hexdigest()
-        nodes, is_followed = tuple(sorted(declared.nodes)), followed is not None
+        is_followed = followed is not None
         if declared.copies == "all":
             return replace(table, _copy=WholeCopy(nodes, self.node in nodes, source, is_followed, digest))
         layout = Layout(nodes, declared.copies)

@@ -20,6 +20,7 @@ from app_framework.database.database import core_of
 from app_framework.database.errors import NoSuchBranchError
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.errors import InvalidContributionError
+from app_framework.distribution.placement.tables import LOGGED
 from app_framework.distribution.protocol.json_documents import read_json, write_json
 from app_framework.distribution.protocol.subjects import SubjectNames, token
 from app_framework.distribution.shared.digests import TableDigests, find_own_version
@@ -142,7 +143,10 @@ class CopyComparison:
     def list_warnings(self) -> Iterator[str]:
         """Yield sentences for the status of the cluster. They name no branch, because some are closed to readers."""
         for table in self._differences.get(MASTER, ()) if self.is_ready else ():
-            yield f"Table {table!r} differs between nodes: write its rows again through a cube."
+            if any(each.tables.get(table) == {"0": LOGGED} for each in self.records.values()):
+                yield f"Table {table!r} has `copies: all` on only some nodes: start all with the same placement."
+            else:
+                yield f"Table {table!r} differs between nodes: write its rows again through a cube."
         if nodes := sorted({node for each in self.list_incomplete_branches().values() for node in each}):
             yield f"Branches are missing or outdated on {', '.join(nodes)}: delete them, and create them again."
 
@@ -271,7 +275,9 @@ class CopyComparison:
                 read = self._digests.read_branch(cursor, name, self._stored)
                 is_lost = self._own is None and name in before and before[name].shows_loss(read.version)
                 branches[name] = replace(read, is_lost=is_lost)
-        return version, NodeRecord(self.node, tables, tuple(self._list_written()), branches)
+        # Nodes that do not follow the log yet mark their answers, and send their writes here, where they are refused.
+        logged = {name: {"0": LOGGED} for name in self._stored if self.database.tables[name]._is_logged}
+        return version, NodeRecord(self.node, {**tables, **logged}, (*self._list_written(), *logged), branches)
 
     async def _keep_published(self) -> None:
         logged = ""

@@ -88,6 +88,11 @@ class TableDigests:
         return _add(_sum_rows(cursor, table, added), _sum_rows(cursor, table, hidden, table.key), -1)
 
 
+def digest_rows(cursor: Cursor, table: TableSchema, rows: str) -> str:
+    """Return a digest of the rows of an undivided table; empty without any."""
+    return f"{_sum_rows(cursor, table, rows)[0]:x}" if cursor.rows(f"FROM {rows} LIMIT 1") else ""
+
+
 def _sum_changes(cursor: Cursor, table: TableSchema, changed: ChangedRows) -> _Sums:
     if not changed.may_differ(table.name):
         return {}

@@ -35,6 +35,7 @@ if TYPE_CHECKING:
     from app_framework.distribution.shared.comparison import CopyComparison
     from app_framework.distribution.writing.guard import WriteGuard
     from app_framework.distribution.writing.table_write import Caller, TableWrite
+    from app_framework.distribution.written.cluster_logs import ClusterLogs
     from app_framework.messaging import Call, Messenger
 
 _NAME = "#tables"
@@ -59,8 +60,11 @@ _PROBE = _Step("release", "", "")
 class SharedTables:
     """The connection between the tables of this node and those of the others."""
 
-    def __init__(self, comparison: CopyComparison, messenger: Messenger, guard: WriteGuard) -> None:
+    def __init__(
+        self, comparison: CopyComparison, messenger: Messenger, guard: WriteGuard, logs: ClusterLogs | None
+    ) -> None:
         self.comparison = comparison
+        self.logs = logs  # None unless a table without a source has `copies: all`
         self._messenger = messenger
         self._guard = guard
         self._client: DataCubeClient | None = None
@@ -79,6 +83,9 @@ class SharedTables:
             self._running.push_async_callback(service.unsubscribe)
         context = QueryCubeContext(_NAME, own.node, subjects, messenger, own.store, own.limits, AGGREGATIONS)
         self._client = DataCubeClient(context, lambda _: None)
+        if self.logs is not None:
+            self._running.push_async_callback(self.logs.close)
+            await self.logs.open(cluster, own.store)
 
     async def close(self) -> None:
         """Stop."""
@@ -178,6 +185,10 @@ class SharedWriter(Forwarder):
         if write.table not in own.tables:
             text = f"Table {write.table!r} belongs to a data cube. Write through its query cube."
             raise WriteRefusedError(text, "CONFLICT")
+        if write.branch == MASTER and (logs := self.shared.logs) and write.table in logs.tables:
+            if node is not None:
+                raise refuse_node(write.table)
+            return await logs.write(write)
         if write.branch == MASTER or own.database.tables[write.table].parts:
             core_of(own.database).writer.check_writable([write.table], write.branch)
         if node is not None:

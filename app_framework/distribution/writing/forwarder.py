@@ -25,7 +25,8 @@ class Forwarder(WriteForwarder):
         """Create or delete a branch, and return its version by node."""
 
     async def _forward_write(self, write: CubeWrite, body: bytes) -> CubeCommit:
-        return await self._send_write(TableWrite(write.table, write.branch, write.format, body), write.node)
+        sent = TableWrite(write.table, write.branch, write.format, body, request_id=write.key)
+        return await self._send_write(sent, write.node)
 
     async def _forward_branch_change(self, change: BranchChange) -> dict[str, int]:
         return await self._send_branch_change(change, None)

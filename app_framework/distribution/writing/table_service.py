@@ -34,6 +34,7 @@ from app_framework.olap.partial.query import PartialAnswer, PartialCuboid
 if TYPE_CHECKING:
     from app_framework.database import Database
     from app_framework.database.engine.duckdb import Cursor
+    from app_framework.database.model.schema import TableSchema
     from app_framework.database.versions.history import DataView
     from app_framework.distribution.limits import DistributionLimits
     from app_framework.distribution.writing.guard import WriteGuard
@@ -55,9 +56,7 @@ class TableService:
 
     async def answer(self, call: Call) -> bytes:
         """Carry out one step of a write."""
-        write = read_message(TableWrite, await self._receive(call))
-        if write.caller is not None:
-            self.guard.check(write.caller.principal, write.path, write.branch)
+        write = await receive_write(call, self.messenger, self.guard, self.limits)
         if write.table not in self.tables:
             raise UnknownTableError(write.table, ())
         # Without suggestions, because they could name a branch that is concealed, or closed to the sender.
@@ -75,23 +74,13 @@ class TableService:
             raise WriteRefusedError(f"The body {error.reason}.") from error
         return await ANSWERS.pack(self.messenger, write_message(reply))
 
-    async def _receive(self, call: Call) -> list[bytes]:
-        pieces, size = [], 0
-        async with aclosing(ANSWERS.unpack(self.messenger, call.data, timeout_s=call.remaining_s)) as coming:
-            async for piece in coming:
-                if (size := size + len(piece)) > self.limits.bytes_max:
-                    text = f"A write has at most {self.limits.bytes_max:,} bytes (`distribution.limits.part-size`)."
-                    raise WriteRefusedError(text, "TOO_LARGE")
-                pieces.append(piece)
-        return pieces
-
     async def _commit(self, write: TableWrite, timeout_s: float) -> WriteReply:
         # Every node gets a write to the branch of a placed table, and keeps the rows of its parts.
         is_copied = write.branch != MASTER and self.database.tables[write.table].parts
         submit = core_of(self.database).submit_copy if is_copied else self.database.submit_commit
         with ExitStack() as stack:
             is_long = len(write.body) > LONG_BYTES or write.format not in (None, "json", "arrow")
-            change = await run_aside(lambda: stack.enter_context(self._read_change(write)), if_long=is_long)
+            change = await run_aside(lambda: stack.enter_context(read_change(self.database, write)), if_long=is_long)
             commit = await submit([change], branch=write.branch, timeout_s=timeout_s).wait()
         return WriteReply(commit.rows[0], commit.version)
 
@@ -102,7 +91,7 @@ class TableService:
             source = view.sources.get(table.name) or quote(table.name)
             if write.step == "find":
                 return WriteReply(self._find(cursor, source, write))
-            with self._read_change(write) as change:
+            with read_change(self.database, write) as change:
                 if not isinstance(change, Insert):
                     return WriteReply()
                 with try_insert(cursor, table, database.references, source, change) as count:
@@ -117,7 +106,7 @@ class TableService:
         if write.format is None:
             if write.levels and not self._can_miss_moved_keys(write):
                 return 0
-            with self._read_change(write) as delete:
+            with read_change(self.database, write) as delete:
                 assert isinstance(delete, Delete)
                 sql = f"SELECT count(*) FROM {source} AS {quote(write.table)} WHERE {delete.condition.sql}"
                 return cursor.count(sql, delete.condition.parameters)
@@ -150,22 +139,43 @@ class TableService:
         body = b"".join(PartialAnswer(view.version, (rows, members)).chunks())
         return _find_movable_key(self.model, write.levels), body
 
-    @contextmanager
-    def _read_change(self, write: TableWrite) -> Iterator[Change]:
-        table = self.database.tables[write.table]._of_source
-        if write.format is None:
-            yield delete_where(table, json.loads(write.body, parse_float=Decimal))
-        elif is_row_format(write.format, table.settings):
-            limit = UnpackedLimit(write.unpacked_max, "server.max-unpacked-size") if write.unpacked_max else None
-            yield read_rows(BytesIO(write.body), write.format, table, limit)
-        elif write.format == "json" and write.caller is None:  # the values of a program have no notation
-            yield read_rows(BytesIO(write.body), "json", table)
-        else:
-            with TemporaryDirectory(prefix="app-framework-") as folder:
-                (path := Path(folder, "body")).write_bytes(write.body)
-                settings = FileSettings(encoding=write.encoding)
-                with self.database.read_file(path, write.format, table.name, settings) as insert:
-                    yield insert
+
+async def receive_write(call: Call, messenger: Messenger, guard: WriteGuard, limits: DistributionLimits) -> TableWrite:
+    """Return the write in a call, if the rules of this node allow it."""
+    pieces, size = [], 0
+    async with aclosing(ANSWERS.unpack(messenger, call.data, timeout_s=call.remaining_s)) as coming:
+        async for piece in coming:
+            if (size := size + len(piece)) > limits.bytes_max:
+                text = f"A write has at most {limits.bytes_max:,} bytes (`distribution.limits.part-size`)."
+                raise WriteRefusedError(text, "TOO_LARGE")
+            pieces.append(piece)
+    write = read_message(TableWrite, pieces)
+    if write.caller is not None:
+        guard.check(write.caller.principal, write.path, write.branch)
+    return write
+
+
+@contextmanager
+def read_change(database: Database, write: TableWrite) -> Iterator[Change]:
+    """Provide the change of a write. Its rows can be read inside the block."""
+    table = database.tables[write.table]._of_source
+    if write.format is None:
+        yield delete_where(table, json.loads(write.body, parse_float=Decimal))
+    elif is_row_format(write.format, table.settings):
+        limit = UnpackedLimit(write.unpacked_max, "server.max-unpacked-size") if write.unpacked_max else None
+        yield read_rows(BytesIO(write.body), write.format, table, limit)
+    elif is_plain_json(write, table):
+        yield read_rows(BytesIO(write.body), "json", table)
+    else:
+        with TemporaryDirectory(prefix="app-framework-") as folder:
+            (path := Path(folder, "body")).write_bytes(write.body)
+            with database.read_file(path, write.format, table.name, FileSettings(encoding=write.encoding)) as insert:
+                yield insert
+
+
+def is_plain_json(write: TableWrite, table: TableSchema) -> bool:
+    """Return whether the rows of a write are JSON without a notation. The values of a program never have one."""
+    return write.format == "json" and (write.caller is None or is_row_format("json", table.settings))
 
 
 def _find_movable_key(model: CubeModel, levels: tuple[str, ...]) -> tuple[str, ...]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Literal, TypeVar
 
 from app_framework._internal.text.row_json import include_index, write_values
@@ -63,6 +63,7 @@ class TableWrite:
     # With `levels`, it counts only rows whose key could be on another node, where the same filters would not find it.
     step: Literal["place", "find", "try", "commit"] = "commit"
     levels: tuple[str, ...] = ()  # for ``place`` and ``find``, the full names of the distributing levels
+    request_id: str = ""  # the idempotency key, with which a table with a log knows a repetition
 
     @staticmethod
     def of_rows(table: str, rows: Iterable[Mapping[str, object]] | ArrowStream, branch: str) -> TableWrite:
@@ -94,6 +95,7 @@ class WriteReply:
     invalid_rows: tuple[RowProblem, ...] = ()
     invalid_filters: tuple[QueryProblem, ...] = ()
     body: bytes = b""  # of ``place``: a partial answer with a table of the rows, and one of their members
+    versions: Mapping[str, int] = field(default_factory=dict)  # of a table with a log: by node, instead of `version`
 
 
 Message = TypeVar("Message", TableWrite, WriteReply)

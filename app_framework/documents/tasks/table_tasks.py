@@ -224,6 +224,8 @@ class TableTasks(TaskSource):
         is_ours = present is not None and present.feed.table == target.table
         if not is_ours and (followed := self._tables().get(target.table)):
             return f"{name} follows {followed} already"
+        if schema._is_logged:
+            return f"{name} has `copies: all`, so only writes through its cubes change it; declare its source instead"
         if target.table in self._database.published:
             return (
                 f"{name} belongs to a data cube; declare its source in application.yml, so that other nodes check who "

@@ -21,12 +21,10 @@ from app_framework.documents.errors import DatabaseExistsError
 from app_framework.errors import ServiceUnavailableError
 from app_framework.tables.errors import EntryValueError
 from app_framework.tables.keyed_tables import KeyedTables
-from app_framework.tables.operations import REQUEST_MARK, EntryRow, encoded
+from app_framework.tables.operations import REQUEST_MARK, RESTORING, EntryRow, encoded
 from app_framework.tables.partition import FeedPosition, Row
 from app_framework.tables.record import TableSettings
 
-RESTORING = f"{REQUEST_MARK}{REQUEST_MARK}restore"
-"""The key of a row that a table has while its entries are restored. Users do not see it."""
 ROWS_AT_ONCE, CHARS_AT_ONCE = 10_000, 16 << 20
 WRITE_TIMEOUT_S = 60.0
 

@@ -29,6 +29,7 @@ from app_framework.storage.deletion import list_deleted_ids
 from app_framework.tables.available_table import database_of
 from app_framework.tables.backup.content import is_free, merge_entries, read_entries, write_entries
 from app_framework.tables.keyed_tables import KeyedTables
+from app_framework.tables.log_names import LogName, is_log
 from app_framework.tables.record import TableSettings
 
 STALL_S = 3.0
@@ -46,18 +47,18 @@ class TableBackups(BackupSource):
 
     @override
     async def list_names(self) -> Sequence[str]:
-        return [each.name for each in await self._tables.list_records() if each.settings.on_split == "consistent"]
+        return [each.name for each in await self._tables._list_with_logs() if each.settings.on_split == "consistent"]
 
     @override
     async def write(self, name: str, position: Mapping[str, Any] | None, path: Path) -> BackupContent:
         await self.list_names()  # until the node has joined its cluster, every name would look unknown
-        await self._tables.find(name)
+        await self._tables.find(name := _permit(name))
         if loss := self._tables._owned.describe_loss(name):
             raise ServiceUnavailableError(loss)
         content = await self._write_entries(name, position, path)
         if damage := await asyncio.to_thread(find_damage, path, check_pages):
             raise DamagedSourceError(f"table {name!r}", damage)
-        return content
+        return replace(content, facts={**content.facts, "isLog": True}) if is_log(name) else content
 
     async def _write_entries(self, name: str, position: Mapping[str, Any] | None, path: Path) -> BackupContent:
         try:
@@ -73,11 +74,13 @@ class TableBackups(BackupSource):
     @override
     async def can_restore(self, name: str) -> bool:
         await self.list_names()  # until the node has joined its cluster, every name would look free
-        return await is_free(self._tables, name)
+        return await is_free(self._tables, _permit(name))
 
     @override
     async def restore(self, name: str, files: Sequence[Path], facts: Mapping[str, Any]) -> None:
-        await read_entries(self._tables, name, files, facts["settings"])
+        if is_log(name) != facts.get("isLog", False):  # under another name, its rows would escape the cube rules
+            raise RestoreTargetError(name, "the log of a written table keeps its name, and no other table can get it")
+        await read_entries(self._tables, _permit(name), files, facts["settings"])
 
     @classmethod
     @override
@@ -152,6 +155,10 @@ class DocumentBackupsWithTables(DocumentBackups):
             await cls(databases, tables).restore(name, files, facts)
         finally:
             await tables.close()
+
+
+def _permit(name: str) -> str:
+    return LogName(name) if is_log(name) else name
 
 
 def _open_scratch_tables(folder: Path, databases: DocumentDatabases) -> KeyedTables:

@@ -104,7 +104,10 @@ def _placement_work(context: ApplicationContext, members: Sequence[str]) -> Iter
         for node in (node for node in members if copies.faults.get(node) in (ABSENT, LOADING, UNKNOWN)):
             yield f"waits for the parts of table {copies.table!r} on {node}"
     for name, whole in placement.copied.items():
-        for node in (node for node in members if whole.find_faults().get(node) in (ABSENT, LOADING)):
+        stuck = {node for node, table, _ in placement.list_obstacles() if table in whole.copied}
+        for node in (
+            node for node in members if node not in stuck and whole.find_faults().get(node) in (ABSENT, LOADING)
+        ):
             yield f"waits for the copy of cube {name!r} on {node}"
 
 

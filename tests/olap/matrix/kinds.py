@@ -9,9 +9,11 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
+from pathlib import Path
 from tempfile import mkdtemp
 from typing import Any
 
+import duckdb
 import httpx
 import pytest
 import yaml
@@ -344,6 +346,21 @@ def copy_of_another_node(shop):
 def restricted_copy_of_another_node(shop):
     with start_cluster(shop, add_rule(copy_orders(shop.configure(regions=WITH_SECRET), "bc")), [*"abc"]) as subject:
         yield subject.load().restrict()
+
+
+@kind()
+def written_copy(shop):
+    """The facts have no source. They are written to two nodes through a third one, which forwards the reads."""
+    settings = copy_orders(shop.configure(), "bc")
+    file = Path(settings["database"]["tables"]["orders"].pop("source")["parquet"])
+    types = {
+        name: kind for name, kind, *_ in duckdb.sql("DESCRIBE FROM read_parquet(?)", params=[str(file)]).fetchall()
+    }
+    settings["database"]["tables"]["orders"]["columns"] = types
+    with start_cluster(shop, settings, [*"abc"]) as subject:
+        sent = {"content": file.read_bytes(), "headers": {"Content-Type": "application/vnd.apache.parquet"}}
+        subject.client.post("/cubes/sales/tables/orders/rows", **sent).raise_for_status()
+        yield subject.load()
 
 
 @kind(family="query cube", marks=None)

@@ -1,0 +1,232 @@
+"""Checks writes against the newest rows, and appends them. Small inserts that are waiting share an entry."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections import deque
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass
+from hashlib import sha256
+from typing import TYPE_CHECKING, cast
+
+from app_framework.database.commits.request import CheckedRows, check_few_rows
+from app_framework.database.commits.staging import BATCH, ROW, find_unique_references, try_insert
+from app_framework.database.errors import InvalidRowsError, TooManyCommitsError
+from app_framework.database.model.changes import Delete, IncomingRow, Insert
+from app_framework.database.model.quoting import names
+from app_framework.distribution.errors import WriteRefusedError
+from app_framework.distribution.writing.table_service import is_plain_json, read_change
+from app_framework.distribution.written.checks import describe_excess
+from app_framework.distribution.written.payloads import measure_rows, pack_delete, pack_rows, unpack_change
+from app_framework.distribution.written.row_log import Outcome
+from app_framework.errors import ServiceUnavailableError
+
+if TYPE_CHECKING:
+    from app_framework.database.engine.duckdb import Cursor
+    from app_framework.distribution.writing.table_write import TableWrite
+    from app_framework.distribution.written.folder import LogFolder
+    from app_framework.distribution.written.follower import LogFollower
+    from app_framework.distribution.written.records import Columns, Head, Payload
+
+WAITING_MAX = 1_024
+GROUP_MAX = 256
+SMALL_BYTES = 16 << 10
+"""The largest body that is checked in the event loop, and can share an entry."""
+
+
+@dataclass(frozen=True, slots=True)
+class Appended:
+    """The result of a write."""
+
+    rows: int
+    versions: Mapping[str, int]  # of the nodes that have applied it
+
+
+@dataclass(frozen=True, slots=True)
+class _Request:
+    write: TableWrite
+    digest: str
+    checked: CheckedRows | None  # its rows, if they are few and valid whatever the table has
+    result: asyncio.Future[Appended]
+
+
+@dataclass(frozen=True, slots=True)
+class _Checked:
+    """Writes that fit the newest rows, as one entry."""
+
+    payload: Payload
+    counts: Sequence[int]  # the number of rows of each
+    deletes_by: Columns | None = None
+
+
+class Appender:
+    """Appends the writes to one table in their order.
+
+    Args:
+        follower: keeps the rows of this node equal to the log.
+        folder: shortens the log.
+        bytes_max: the largest size of the table.
+        spread: lets all running nodes catch up, and returns their versions.
+        may_begin: returns whether no other node is about to begin the log with its rows.
+    """
+
+    def __init__(
+        self,
+        follower: LogFollower,
+        folder: LogFolder,
+        bytes_max: int,
+        spread: Callable[[], Awaitable[Mapping[str, int]]],
+        may_begin: Callable[[], bool],
+    ) -> None:
+        self._follower, self._stored, self._log = follower, follower.stored, follower.log
+        self._folder = folder
+        self._bytes_max = bytes_max
+        self._spread = spread
+        self._may_begin = may_begin
+        self._waiting: deque[_Request] = deque()
+        self._arrived = asyncio.Event()
+
+    async def append(self, write: TableWrite) -> Appended:
+        """Carry out a write, unless one with the same `request_id` counts already.
+
+        Raises:
+            ServiceUnavailableError: the write may count, and should be repeated.
+            UserError: it is refused.
+        """
+        if not self._follower.state.is_caught_up or self._follower.obstacle:
+            raise ServiceUnavailableError(f"it has no current copy of table {write.table!r}")
+        if len(self._waiting) >= WAITING_MAX:
+            raise TooManyCommitsError(WAITING_MAX)
+        digest = sha256(f"{write.format} {write.encoding} ".encode() + write.body).hexdigest()[:16]
+        request = _Request(write, digest, self._check_alone(write), asyncio.get_running_loop().create_future())
+        self._waiting.append(request)
+        self._arrived.set()
+        return await request.result
+
+    async def run(self) -> None:
+        """Append the waiting writes, until cancelled."""
+        group: list[_Request] = []
+        try:
+            while True:
+                self._arrived.clear()
+                while group := self._take_group():
+                    await self._answer(group)
+                await self._arrived.wait()
+        finally:
+            _fail([*group, *self._waiting], ServiceUnavailableError("it is stopping"))
+
+    def _check_alone(self, write: TableWrite) -> CheckedRows | None:
+        stored, database = self._stored, self._stored.database
+        if len(write.body) > SMALL_BYTES or not is_plain_json(write, stored.schema):
+            return None
+        if find_unique_references(stored.schema, database.references):
+            return None
+        with read_change(database, write) as change:
+            (checked,) = check_few_rows(database.tables, [change])
+        return checked if isinstance(checked, CheckedRows) else None
+
+    def _take_group(self) -> list[_Request]:
+        """Take the first write, and those behind it that can share its entry."""
+        group: dict[str, _Request] = {}
+        can_share = not self._stored.has_constraints
+        while self._waiting and len(group) < GROUP_MAX:
+            request = self._waiting[0]
+            if group and not (can_share and request.checked and request.write.request_id not in group):
+                break
+            if not self._waiting.popleft().result.done():  # otherwise, its sender has given up
+                group[request.write.request_id] = request
+                can_share = can_share and request.checked is not None
+        return [*group.values()]
+
+    async def _answer(self, group: Sequence[_Request]) -> None:
+        try:
+            outcomes = await self._append_once(group)
+            if not (versions := await self._spread()):
+                raise ServiceUnavailableError("it has stored the write, but no node has applied it yet")
+        except Exception as error:
+            if len(group) > 1 and isinstance(error, InvalidRowsError | WriteRefusedError):
+                for request in group:  # each gets its own outcome
+                    await self._answer([request])
+            else:
+                _fail(group, error)
+            return
+        for request in group:
+            outcome = outcomes[request.write.request_id]
+            if outcome.digest != request.digest:
+                _fail([request], WriteRefusedError("Another write has had this Idempotency-Key.", "CONFLICT"))
+            elif not request.result.done():
+                request.result.set_result(Appended(outcome.rows, versions))
+
+    async def _append_once(self, group: Sequence[_Request]) -> Mapping[str, Outcome]:
+        """Append the writes that do not count yet, and return the outcomes of all. Begin again if the head moves."""
+        while True:
+            head, outcomes = await self._log.read_head([each.write.request_id for each in group])
+            if not (new := [each for each in group if each.write.request_id not in outcomes]):
+                return outcomes
+            if all(each.result.done() for each in new):
+                raise ServiceUnavailableError("nobody waits for the write any more")
+            if head is None:
+                await self._begin_log()
+            elif self._stored.position is None or self._stored.position.id != head.id:
+                await self._follower.catch_up()
+            elif (appended := await self._append_at(head, new)) is not None:
+                return {**outcomes, **appended}
+
+    async def _begin_log(self) -> None:
+        await self._follower.catch_up()  # it fails if this node remembers a log
+        if not self._may_begin():
+            raise ServiceUnavailableError("it waits for another node, which may have rows from before the log")
+        await self._follower.begin_log()
+
+    async def _append_at(self, head: Head, requests: Sequence[_Request]) -> Mapping[str, Outcome] | None:
+        checked = await self._stored.read(lambda cursor, rows: self._check(cursor, rows, head, requests))
+        payload = checked.payload if any(checked.counts) else None
+        if payload is not None and self._stored.has_constraints:
+            change = await asyncio.to_thread(unpack_change, self._stored.schema, payload.data, checked.deletes_by)
+            await self._stored.check_constraints(change)
+        counted = zip(requests, checked.counts, strict=True)
+        outcomes = {each.write.request_id: Outcome(each.digest, count) for each, count in counted}
+        if (new := await self._log.append(head, payload, checked.deletes_by, outcomes)) is None:
+            return None
+        self._folder.note_append(new)
+        return outcomes
+
+    def _check(self, cursor: Cursor, rows: str, head: Head, requests: Sequence[_Request]) -> _Checked:
+        if len(requests) > 1:
+            parts = [each.checked for each in requests if each.checked]
+            merged = Insert(self._stored.name, _merge_rows(parts))
+            return _Checked(self._check_insert(cursor, rows, head, merged)[0], [len(each.rows) for each in parts])
+        write = requests[0].write
+        with read_change(self._stored.database, write) as change:
+            if isinstance(change, Delete):
+                payload, count = pack_delete(cursor, self._stored.schema, rows, change, json.loads(write.body))
+                return _Checked(payload, [count], payload.columns)
+            payload, count = self._check_insert(cursor, rows, head, change)
+            return _Checked(payload, [count])
+
+    def _check_insert(self, cursor: Cursor, rows: str, head: Head, insert: Insert) -> tuple[Payload, int]:
+        table = self._stored.schema
+        with try_insert(cursor, table, self._stored.database.references, rows, insert) as count:
+            payload = pack_rows(cursor, table, BATCH, f"ORDER BY {ROW}")
+            # The log is at least as large as the table, so the table is measured only near its limit.
+            if count and head.base.size + head.size + payload.size > self._bytes_max:
+                staying = f"(FROM {rows} AS t ANTI JOIN {BATCH} USING ({names(table.key)}))" if table.key else rows
+                if (size := measure_rows(cursor, table, staying) + payload.size) > self._bytes_max:
+                    text = f"Table {table.name!r} would have {describe_excess(size, self._bytes_max)}."
+                    raise WriteRefusedError(text, "TOO_LARGE")
+            return payload, count
+
+
+def _merge_rows(inserts: Sequence[CheckedRows]) -> list[IncomingRow]:
+    """Return the rows of several inserts. A later row replaces the one with the same key."""
+    rows: dict[object, IncomingRow] = {}
+    for each in inserts:
+        rows.update(zip(each.rows, cast("list[IncomingRow]", each.insert.rows), strict=True))
+    return [*rows.values()]
+
+
+def _fail(requests: Sequence[_Request], error: Exception) -> None:
+    for request in requests:
+        if not request.result.done():
+            request.result.set_exception(error)

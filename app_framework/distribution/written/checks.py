@@ -1,0 +1,29 @@
+"""The tables that cannot have a log."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING
+
+from app_framework.distribution.placement.tables import refuse_table
+
+if TYPE_CHECKING:
+    from app_framework.database.errors import ModelProblem
+    from app_framework.distribution.written.stored_table import StoredTable
+
+
+def check_stored_table(table: StoredTable, bytes_max: int) -> Iterator[ModelProblem]:
+    """Yield the reasons why the rows of a table could not begin a log."""
+    for name, column in table.schema.columns.items():
+        if column.type.family == "other":
+            yield refuse_table(table.name, f"a log cannot keep its column {name!r} of type {column.type.name}")
+    if table.position is None and (size := table.measure()) > bytes_max:
+        yield refuse_table(table.name, f"it has {describe_excess(size, bytes_max)}")
+
+
+def describe_excess(size: int, bytes_max: int) -> str:
+    """Return the size of a table that is too large, with the limit and the alternative."""
+    return (
+        f"{size:,} bytes, and a table without a source has at most {bytes_max:,} (`distribution.limits.written-size`)."
+        " Keep larger tables in a relational database, and follow it with `source.sql`"
+    )

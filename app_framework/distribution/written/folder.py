@@ -1,0 +1,79 @@
+"""Keeps a log short: all rows become a new base, which replaces the entries before it. Writes go on meanwhile."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from typing import TYPE_CHECKING
+
+from app_framework.distribution.written.records import Base, Head, holds
+
+if TYPE_CHECKING:
+    from app_framework.distribution.written.follower import LogFollower
+
+_logger = logging.getLogger(__name__)
+
+FOLD_ENTRIES = 500
+FOLD_BYTES = 8 << 20
+"""The size by which the entries may outweigh the base."""
+RETRY_S = 10.0
+
+
+class LogFolder:
+    """Folds the log of one table."""
+
+    def __init__(self, follower: LogFollower) -> None:
+        self._follower, self._stored, self._log = follower, follower.stored, follower.log
+        self._due = asyncio.Event()
+
+    def note_append(self, head: Head) -> None:
+        """Fold soon if an append of this node has made the log long."""
+        if _is_long(head):
+            self._due.set()
+
+    def note_reading(self, head: Head) -> None:
+        """Fold soon if the log is far too long, because the appending node lacks a column."""
+        if _is_long(head, times=2) and self._has_columns(head):
+            self._due.set()
+
+    async def run(self) -> None:
+        """Fold whenever that is due, until cancelled."""
+        while True:
+            await self._due.wait()
+            self._due.clear()
+            try:
+                await self._fold()
+            except self._follower.expected as error:
+                _logger.warning("the log of table %r is folded later: %s", self._stored.name, error)
+                await asyncio.sleep(RETRY_S)
+
+    async def _fold(self) -> None:
+        began, _ = await self._log.read_head()
+        if began is None or not (_is_long(began) and self._has_columns(began)):
+            return
+        await self._follower.catch_up()
+        position, rows = await self._stored.pack()
+        if position is None or position.number < began.number:
+            return
+        base = await self._log.store_base(position.number, position.id, rows)
+        del rows
+        while (head := (await self._log.read_head())[0]) and head.base == began.base and await self._fits(base, head):
+            if await self._log.set_base(head, base, head.size - began.size):
+                await self._log.remove_before(base)
+                _logger.debug("the log of table %r was folded at entry %d", self._stored.name, base.number)
+                return
+
+    async def _fits(self, base: Base, head: Head) -> bool:
+        """Return whether a base has all values up to an entry of the log, which a restore may have replaced."""
+        if not (head.base.number < base.number <= head.number and self._has_columns(head)):
+            return False
+        (entry,) = await self._log.read_entries(base.number - 1, base.number)
+        return entry.id == base.after
+
+    def _has_columns(self, head: Head) -> bool:
+        own = self._stored.columns
+        return all(name in own and holds(own[name], kind) for name, kind in head.columns.items())
+
+
+def _is_long(head: Head, times: int = 1) -> bool:
+    return head.number - head.base.number >= times * FOLD_ENTRIES or head.size > times * (head.base.size + FOLD_BYTES)

@@ -1,0 +1,127 @@
+"""The rows in a log. They are typed values, never SQL or filters, so that every node makes the same change."""
+# ruff: noqa: S608 - names are quoted, values are bound
+
+from __future__ import annotations
+
+import json
+from typing import TYPE_CHECKING, cast
+
+import pyarrow as pa
+
+from app_framework.database.commits.staging import explain_unreadable
+from app_framework.database.errors import EngineError
+from app_framework.database.model.changes import Condition, Delete, Insert
+from app_framework.database.model.datatype import DataType
+from app_framework.database.model.keys import FEW_KEYS, with_keys
+from app_framework.database.model.quoting import quote
+from app_framework.distribution.written.records import Columns, Payload
+from app_framework.errors import UserError
+
+if TYPE_CHECKING:
+    from collections.abc import Collection
+
+    from app_framework.database.engine.duckdb import Cursor
+    from app_framework.database.model.schema import TableSchema
+
+VALUE_BYTES = 8
+_BATCH_ROWS = 65_536
+_COUNT = "#count"
+
+
+def list_columns(table: TableSchema) -> Columns:
+    """Return the columns of a table as a log names them."""
+    return {name.casefold(): column.type.sql for name, column in table.columns.items()}
+
+
+def measure_rows(cursor: Cursor, table: TableSchema, rows: str) -> int:
+    """Return the size of rows: 8 bytes for each value and each element of an array, and the bytes of texts."""
+    sums = [f"count(*) * {VALUE_BYTES * len(table.columns)}"]
+    for name, column in table.columns.items():
+        if column.type.family == "array":
+            sums.append(f"sum(len({quote(name)})) * {VALUE_BYTES}")
+        elif column.type.family == "text":
+            sums.append(f"sum(strlen(CAST({quote(name)} AS VARCHAR)))")
+    return cursor.count(f"SELECT CAST(list_sum([{', '.join(sums)}]) AS BIGINT) FROM {rows}")
+
+
+def pack_rows(cursor: Cursor, table: TableSchema, rows: str, order: str = "") -> Payload:
+    """Return the payload that inserts rows.
+
+    Raises:
+        InvalidRowsError: an integer has more than the 38 digits of Arrow.
+    """
+    values = ", ".join(
+        f"CAST({quote(name)} AS {_find_packed_type(column.type).sql}) AS {quote(name.casefold())}"
+        for name, column in table.columns.items()
+    )
+    try:
+        found = cast("pa.Table", cursor.arrow(f"SELECT {values} FROM {rows} {order}"))
+    except EngineError as error:
+        if error.kind != "value":
+            raise
+        raise explain_unreadable(table.name, error) from error
+    columns = {name: kind for name, kind in list_columns(table).items() if found[name].null_count < len(found)}
+    return Payload(_write_stream(found), columns, measure_rows(cursor, table, rows))
+
+
+def pack_delete(
+    cursor: Cursor, table: TableSchema, rows: str, delete: Delete, filtered: Collection[str]
+) -> tuple[Payload, int]:
+    """Return the payload of a delete that filters some columns, and the number of rows that it finds.
+
+    It lists their keys. Without a key, it lists their values in the filtered columns, which no other row can have.
+    """
+    by = (table.key or tuple(filtered)) if filtered else ()
+    texts = "".join(f"CAST({quote(name)} AS VARCHAR) AS {quote(name.casefold())}, " for name in by)
+    sql = f"SELECT {texts}count(*) AS {quote(_COUNT)} FROM {rows} AS {quote(table.name)} WHERE {delete.condition.sql}"
+    found = cast("pa.Table", cursor.arrow(f"{sql} GROUP BY ALL", delete.condition.parameters))
+    columns = {name.casefold(): table.columns[name].type.sql for name in by}
+    listed = found.select([*columns])
+    return Payload(_write_stream(listed), columns, listed.nbytes), sum(found[_COUNT].to_pylist())
+
+
+def unpack_change(table: TableSchema, data: bytes, deletes_by: Columns | None) -> Insert | Delete:
+    """Return the change of a payload. It leaves out the columns that the table lacks.
+
+    Raises:
+        UserError: a delete needs such a column.
+    """
+    rows, own = pa.ipc.open_stream(data).read_all(), {name.casefold(): name for name in table.columns}
+    if deletes_by is None:
+        # A column without values may have any type on this node.
+        known = {own[name]: rows[name] for name in rows.column_names if name in own}
+        filled = {name: column for name, column in known.items() if column.null_count < len(rows)}
+        return Insert(table.name, pa.table(filled) if filled else [{}] * len(rows))
+    if lacking := deletes_by.keys() - own.keys():
+        raise UserError(f"a delete compares column {min(lacking)!r}, which this node lacks")
+    types = {own[name]: DataType.of_engine(kind) for name, kind in deletes_by.items()}
+    return Delete(table.name, _match_values(table, types, [rows[name].to_pylist() for name in deletes_by]))
+
+
+def _match_values(table: TableSchema, types: dict[str, DataType], values: list[list[str | None]]) -> Condition:
+    """Return the condition for the rows with some values, which are texts of the types of the appending node."""
+    if not types:
+        return Condition("true")
+    is_key = tuple(types) == table.key and all(table.columns[name].type == kind for name, kind in types.items())
+    if is_key and len(values[0]) <= FEW_KEYS:
+        return with_keys(table, [*zip(*values, strict=True)])
+    listed = ", ".join(
+        f"CAST(unnest(CAST(CAST(? AS JSON) AS VARCHAR[])) AS {kind.sql}) AS {quote(name)}"
+        for name, kind in types.items()
+    )
+    same = " AND ".join(
+        f'"#gone".{quote(name)} IS NOT DISTINCT FROM {quote(table.name)}.{quote(name)}' for name in types
+    )
+    return Condition(f'EXISTS (SELECT 1 FROM (SELECT {listed}) AS "#gone" WHERE {same})', [*map(json.dumps, values)])
+
+
+def _find_packed_type(kind: DataType) -> DataType:
+    """Return the type of a column in Arrow. The engine would turn large integers of 128 bits into other numbers."""
+    return kind.answered if kind.name.startswith(("int128", "uint128")) else kind
+
+
+def _write_stream(rows: pa.Table) -> bytes:
+    sink, options = pa.BufferOutputStream(), pa.ipc.IpcWriteOptions(compression="zstd", use_threads=False)
+    with pa.ipc.new_stream(sink, rows.schema, options=options) as writer:
+        writer.write_table(rows, max_chunksize=_BATCH_ROWS)
+    return cast("bytes", sink.getvalue().to_pybytes())

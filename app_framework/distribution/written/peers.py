@@ -1,0 +1,114 @@
+"""The running nodes with written tables. Their heartbeats replace the polling of idle logs."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING
+
+from app_framework.distribution.errors import InvalidContributionError
+from app_framework.distribution.protocol.json_documents import read_json, write_json
+from app_framework.messaging.beacon import Beacon
+
+if TYPE_CHECKING:
+    from app_framework.distribution.limits import DistributionLimits
+    from app_framework.messaging import Messenger
+    from app_framework.messaging.bus import Message
+
+
+@dataclass(frozen=True, slots=True)
+class TableStatus:
+    """The state of one written table on a node."""
+
+    state: str  # `current`, `behind`, `loading` or `unlisted`
+    columns: str  # a digest of the columns
+    progress: str  # changes whenever the node learns of a change of the log
+    obstacle: str = ""  # see `LogFollower`
+
+
+@dataclass(frozen=True, slots=True)
+class PeerStatus:
+    """The heartbeat of a node."""
+
+    node: str
+    incarnation: str
+    tables: Mapping[str, TableStatus]  # empty when the node stops
+
+
+class Peers:
+    """Announces the tables of this node, and knows those of the others.
+
+    Args:
+        messenger: sends the heartbeats.
+        subject: their subject.
+        limits: their interval, and the time after which a node is lost.
+        read_own: returns the status of this node.
+        on_change: called with a table whose state has changed on some node.
+        on_loss: called with a node that will not answer its running requests.
+
+    Attributes:
+        statuses: those of all running nodes, also of this one. The mapping is replaced and never changed.
+    """
+
+    def __init__(
+        self,
+        messenger: Messenger,
+        subject: str,
+        limits: DistributionLimits,
+        read_own: Callable[[], PeerStatus],
+        on_change: Callable[[str], None],
+        on_loss: Callable[[str], None],
+    ) -> None:
+        self.statuses: Mapping[str, PeerStatus] = {}
+        self._subject = subject
+        self._read_own, self._on_change, self._on_loss = read_own, on_change, on_loss
+        self._beacon = Beacon[str](messenger, limits.heartbeat_s, limits.suspect_s)
+        self._node = read_own().node
+
+    def list_statuses(self, table: str) -> dict[str, TableStatus]:
+        """Return the status of a table on the running nodes that store it."""
+        found = ((node, each.tables.get(table)) for node, each in sorted(self.statuses.items()))
+        return {node: each for node, each in found if each and each.state != "unlisted"}
+
+    async def run(self) -> None:
+        """Send heartbeats until cancelled."""
+        await self._beacon.run(self._announce)
+
+    async def leave(self) -> None:
+        """Tell the other nodes that this one stops."""
+        await self._beacon.send(self._subject, write_json(replace(self._read_own(), tables={})))
+
+    async def receive(self, message: Message) -> None:
+        """Take the heartbeat of another node."""
+        with suppress(InvalidContributionError):
+            status = read_json(PeerStatus, message.data, "the status of written tables")
+            if status.node != self._node and self._note(status):
+                await self._announce()  # a node that starts need not wait for the next heartbeat
+
+    async def _announce(self) -> None:
+        self._note(status := self._read_own())
+        for node in filter(self._beacon.is_silent, [*self._beacon.heard_s]):
+            self._beacon.forget(node)
+            self._replace(node, None)
+            self._on_loss(node)
+        await self._beacon.send(self._subject, write_json(status))
+
+    def _note(self, status: PeerStatus) -> bool:
+        """Keep a status, and return whether its node has just started."""
+        known = self.statuses.get(status.node)
+        self._beacon.hear(status.node)
+        self._replace(status.node, status)
+        if known is not None and known.incarnation != status.incarnation:
+            self._on_loss(status.node)
+        return known is None or known.incarnation != status.incarnation
+
+    def _replace(self, node: str, status: PeerStatus | None) -> None:
+        if (known := self.statuses.get(node)) == status:
+            return
+        others = {name: each for name, each in self.statuses.items() if name != node}
+        self.statuses = {**others, node: status} if status else others
+        old, new = known.tables if known else {}, status.tables if status else {}
+        for table in sorted({*old, *new}):
+            if old.get(table) != new.get(table):
+                self._on_change(table)

@@ -1,0 +1,41 @@
+"""The names of the keyed tables that hold the logs of written tables.
+
+A log has rows that cube rules protect. So `KeyedTables` knows it only by a `LogName`, which no request or setting can
+produce. Its name begins with an underscore, which that of no other table can.
+"""
+
+from __future__ import annotations
+
+import re
+from hashlib import blake2b
+
+_PREFIX = "_rows-"
+_PLAIN = re.compile(r"[a-z0-9_]{1,40}")
+
+
+class LogName(str):
+    """The name of a log, with the permission to use it."""
+
+    __slots__ = ()
+
+
+def name_log(table: str) -> LogName:
+    """Return the name of a table's log. Like the database, it ignores case.
+
+    >>> name_log("Plans"), name_log("plans für 2030")
+    ('_rows-plans', '_rows-plans_f_r_2030-0000000000000000')
+    """
+    name = table.casefold()
+    if not _PLAIN.fullmatch(name):
+        name = f"{re.sub('[^a-z0-9]', '_', name)[:24]}-{blake2b(name.encode(), digest_size=8).hexdigest()}"
+    return LogName(_PREFIX + name)
+
+
+def is_log(name: str) -> bool:
+    """Return whether a keyed table is a log."""
+    return name.startswith(_PREFIX)
+
+
+def is_hidden(name: str) -> bool:
+    """Return whether a name is that of a log, without the permission to use it."""
+    return is_log(name) and not isinstance(name, LogName)

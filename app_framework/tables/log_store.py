@@ -1,0 +1,64 @@
+"""Keeps the log of each written table in a hidden keyed table."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from typing import Any
+
+from typing_extensions import override
+
+from app_framework.database.feeding.log_store import LogStore
+from app_framework.documents.errors import DatabaseExistsError
+from app_framework.errors import ServiceUnavailableError
+from app_framework.tables.access.checks import prepare_operation
+from app_framework.tables.errors import UnknownTableError
+from app_framework.tables.keyed_tables import KeyedTables
+from app_framework.tables.log_names import name_log
+from app_framework.tables.operations import RESTORING
+from app_framework.tables.record import TableSettings
+
+_SETTINGS = TableSettings(copies=3, partitions=1)
+"""With one partition, all keys can share a transaction."""
+
+
+class KeyedLogStore(LogStore):
+    """The logs in the keyed tables of a cluster. The first reading creates one."""
+
+    def __init__(self, tables: KeyedTables) -> None:
+        self._tables = tables
+
+    @property
+    @override
+    def is_alone(self) -> bool:
+        return not self._tables._nodes.is_in_cluster
+
+    @override
+    async def read(self, table: str, keys: Sequence[str]) -> list[Any]:
+        if (name := name_log(table)) not in self._tables.records:
+            with suppress(DatabaseExistsError):
+                await self._tables.create(name, _SETTINGS)
+        restoring, *found = await self._run(table, [{"do": "get", "key": key} for key in (RESTORING, *keys)])
+        if restoring["entry"] is not None:
+            raise ServiceUnavailableError("its log is being restored")
+        return [each["entry"] and json.loads(each["entry"])["value"] for each in found]
+
+    @override
+    async def change(self, table: str, operations: Sequence[Mapping[str, Any]]) -> bool:
+        return isinstance(await self._run(table, [*map(prepare_operation, operations)]), list)
+
+    @override
+    async def list_keys(self, table: str, prefix: str, limit: int) -> list[str]:
+        keys, _ = await self._tables.keys(name_log(table), prefix=prefix, limit=limit, everywhere=True)
+        return [key for key, _ in keys]
+
+    @override
+    def describe_copy(self, table: str) -> str:
+        return self._tables._owned.describe_position(name_log(table))
+
+    async def _run(self, table: str, operations: Sequence[Mapping[str, Any]]) -> Any:
+        try:
+            return await self._tables.run(name_log(table), operations)
+        except UnknownTableError:  # it had lost its only copy, and has just made way for its backup
+            raise ServiceUnavailableError("its log was deleted") from None
