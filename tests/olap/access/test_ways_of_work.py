@@ -461,6 +461,15 @@ def node(tmp_path_factory):
             yield context
 
 
+def test_a_test_reads_everything_on_a_simulated_node(distribution, tmp_path, monkeypatch):
+    """This comes first, so that no real node runs beside the simulation."""
+    prepare(tmp_path)
+    monkeypatch.chdir(tmp_path)
+    (simulated,) = distribution.cluster(Application("shop", sources=[Directory]), 1)
+    assert simulated.run(simulated[AsyncCubes]["usage"].query("spend")).value == 101
+    assert simulated.run(lambda: read_total(simulated[Manager])) == 101
+
+
 @pytest.mark.parametrize("way", sorted({*WAYS, *read_table()}))
 def test_work_reads_what_the_reference_says(node, way):
     found = []
@@ -494,11 +503,3 @@ def test_a_request_gains_no_rights_by_starting_an_application(node, monkeypatch)
 
 def test_a_test_reads_everything_in_any_task_of_the_node(node):
     assert asyncio.run_coroutine_threadsafe(node[Work].query(), node[WebApp].loop).result(WAIT_S) == 101
-
-
-def test_a_test_reads_everything_on_a_simulated_node(distribution, tmp_path, monkeypatch):
-    prepare(tmp_path)
-    monkeypatch.chdir(tmp_path)
-    (simulated,) = distribution.cluster(Application("shop", sources=[Directory]), 1)
-    assert simulated.run(simulated[AsyncCubes]["usage"].query("spend")).value == 101
-    assert simulated.run(lambda: read_total(simulated[Manager])) == 101
