@@ -17,6 +17,7 @@ from tempfile import TemporaryDirectory
 from sphinx.cmd.build import build_main
 
 from docs.exports import list_packages
+from docs.sphinx.name_links import NameLinks
 from docs.sphinx.python_pages import link_featured, write_package_pages
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -36,6 +37,8 @@ def build_site(folder: Path) -> int:
     files = {path for pattern in SOURCES for path in ROOT.glob(pattern)}
     pages = {_place(path): _convert_page(path, files) for path in files}
     packages = list_packages()
+    links = NameLinks(packages)
+    pages = {place: text if place == PYTHON else links.insert(text) for place, text in pages.items()}
     for package, text in zip(packages, write_package_pages(packages), strict=True):
         pages[f"reference/python/{package}.rst"] = text
         pages[PYTHON] = pages[PYTHON].replace(f"\n| `{package}` |", f"\n| [`{package}`](python/{package}.rst) |")

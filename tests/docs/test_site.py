@@ -113,6 +113,16 @@ def test_the_python_reference_links_the_names_that_it_recommends(site: Path) -> 
     assert [name for package, name in featured if f'#{package}.{name}"' not in page] == []
 
 
+def test_guides_link_our_names_and_no_others(site: Path) -> None:
+    def list_links(page: str) -> set[str]:
+        return {*re.findall(r'href="[./]*reference/python/[\w.]+#([\w.]+)"', (site / page).read_text(encoding="utf-8"))}
+
+    assert {"app_framework.sql.transactional"} <= list_links("how-to/use-a-relational-database.html")
+    assert {"app_framework.component", "app_framework.Application"} <= list_links("concepts/components.html")
+    guides = {name for page in site.glob("how-to/*.html") for name in list_links(f"how-to/{page.name}")}
+    assert guides.isdisjoint({"app_framework.olap.Order", "app_framework.boot.Origin"})
+
+
 def test_parts_that_users_do_not_need_are_described_apart(site: Path) -> None:
     names = list_featured(NOT_NEEDED)
     assert ("app_framework.olap", "Cube.tiles") in names
