@@ -1,27 +1,47 @@
-"""Short output for runs of thousands of tests: a dot for each hundred, failures, and each reason for skips once."""
+"""Short output for runs of thousands of tests: how far the run is, failures, and each reason for skips once."""
 
 from __future__ import annotations
 
+import time
 from collections import Counter
 
 import pytest
 
-TESTS_PER_DOT = 100
+STEPS = 20
 
 
 class BriefReport:
-    def __init__(self) -> None:
+    def __init__(self, config: pytest.Config) -> None:
+        self._config = config
+        self._session: pytest.Session | None = None
         self._finished = 0
+        self._started_s = time.monotonic()
+
+    def pytest_sessionstart(self, session: pytest.Session) -> None:
+        self._session = session
+        self._write("Collecting the tests")
 
     @pytest.hookimpl(wrapper=True)
-    def pytest_report_teststatus(self, report: pytest.TestReport):
-        category, letter, word = yield
-        if letter and not report.failed:
-            self._finished += 1
-            letter = "" if self._finished % TESTS_PER_DOT else "."
-        return category, letter, word
+    def pytest_report_teststatus(self):
+        category, _, word = yield
+        return category, "", word
+
+    def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+        if report.failed:
+            self._write(f"Failed: {report.nodeid}")
+
+    def pytest_runtest_logfinish(self) -> None:
+        assert self._session is not None
+        self._finished += 1
+        total = self._session.testscollected
+        if self._finished * STEPS // total > (self._finished - 1) * STEPS // total:
+            self._write(f"{self._finished / total:4.0%}, {self._finished:,} of {total:,} tests")
 
     def pytest_terminal_summary(self, terminalreporter: pytest.TerminalReporter) -> None:
         skipped = terminalreporter.stats.get("skipped", ())
         for reason, count in Counter(each.longrepr[2].removeprefix("Skipped: ") for each in skipped).most_common():
             terminalreporter.write_line(f"{count} skipped: {reason}")
+
+    def _write(self, text: str) -> None:
+        minutes, seconds = divmod(int(time.monotonic() - self._started_s), 60)
+        self._config.pluginmanager.get_plugin("terminalreporter").write_line(f"[{minutes}:{seconds:02}] {text}")

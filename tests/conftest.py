@@ -81,7 +81,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--impatient-seconds", type=float, default=30.0, help=text)
     text = "the mode of the planner's rewrites in cubes that set none; most pay only for large tables"
     parser.addoption("--rewrites", choices=("auto", "always", "never"), default="auto", help=text)
-    parser.addoption("--brief", action="store_true", help="print little but the result")
+    parser.addoption("--brief", action="store_true", help="print only the progress and the result")
     parser.addoption("--resume", type=Path, help="a file of passed tests, which this run leaves out and extends")
 
 
@@ -94,8 +94,8 @@ def pytest_configure(config: pytest.Config) -> None:
         signal.signal(signal.SIGINT, signal.default_int_handler)
     config.pluginmanager.register(OpenConnections(config))
     config.pluginmanager.register(DocstringExamples())
-    if config.getoption("--brief"):
-        config.pluginmanager.register(BriefReport())
+    if config.getoption("--brief") and not hasattr(config, "workerinput"):
+        config.pluginmanager.register(BriefReport(config))
     if passed := config.getoption("--resume"):
         config.pluginmanager.register(PassedTests(passed.resolve(), is_worker=hasattr(config, "workerinput")))
     if config.getoption("--hypothesis-profile") != "soak":
