@@ -22,6 +22,8 @@ BRIEF := --brief --quiet -rfE -o console_output_style=classic
 DEADLINE := -o faulthandler_timeout=600 -o faulthandler_exit_on_timeout=true --max-worker-restart 0
 # RESUME=FILE leaves out the tests that earlier runs with this file have passed.
 RESUMED := $(if $(RESUME),--resume=$(RESUME))
+# Parts that run a test with other options have files of their own.
+ACCEPTANCE := $(addprefix acceptance-,scenarios packages rewrites windows)
 # Their tables are too small for the rewrites of the planner, so `make acceptance` runs them again with all of these.
 ORACLES := oracle or measure_pairs or calendars or trees or readable_part or test_versions or split_equals_whole
 # Otherwise, every process that a test or the demo starts would compile the source again.
@@ -41,10 +43,10 @@ JAVASCRIPT := .make/javascript/.tools-$(shell cksum < tests/javascript/package-l
 NOT_FOR_PEERS := faker markdown-it-py mdurl polyfactory rich rich-click
 
 .DEFAULT_GOAL := help
-.PHONY: help demo run test test-slow test-processes test-durability test-all test-installed test-windows coverage check check-javascript acceptance soak peers bench docs lock release clean
+.PHONY: help demo run test test-slow test-processes test-durability test-all test-installed test-windows coverage check check-javascript acceptance $(ACCEPTANCE) soak peers bench docs lock release clean
 
 help: ## show this list
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' Makefile
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-21s %s\n", $$1, $$2 }' Makefile
 
 demo: $(DEMO) ## start the sample application on real data and print its URLs; press Ctrl+C to stop
 	@exec $(BIN)/python -m sample_app.demo $(ARGS)
@@ -91,14 +93,22 @@ check: $(READY) check-javascript ## check style, types, import layers and import
 check-javascript: $(READY) $(JAVASCRIPT) ## lint the scripts of the pages and check their types; needs npm
 	@$(BIN)/python -m tests.javascript.check
 
-acceptance: $(READY) .make/spark .make/jupyter ## run every scenario on real processes (more than an hour)
-	@failed=0; \
-	$(BIN)/python -m pytest tests/acceptance $(ARGS) || failed=1; \
-	$(BIN)/python -m pytest -m "(acceptance or hypothesis or $(PROCESSES)) and not soak" --hypothesis-profile acceptance \
-		--ignore tests/acceptance -n 2 --dist loadfile $(ARGS) || failed=1; \
-	$(BIN)/python -m pytest -m "$(USUAL)" --rewrites always tests/olap -k "$(ORACLES)" -n 2 --dist loadfile $(ARGS) || failed=1; \
-	$(MAKE) test-windows ARGS= || failed=1; \
-	exit $$failed
+acceptance: ## run every scenario on real processes (hours); RESUME=FILE continues a run, and each part is a target
+	@$(MAKE) --no-print-directory --keep-going --jobs 1 $(ACCEPTANCE)
+
+acceptance-scenarios: $(READY) .make/jupyter ## whole scenarios: clusters, crashes, upgrades and deployments
+	@$(BIN)/python -m pytest tests/acceptance $(RESUMED) $(ARGS)
+
+acceptance-packages: $(READY) .make/spark .make/jupyter ## the long tests of each package, and more examples in property tests
+	@$(BIN)/python -m pytest -m "(acceptance or hypothesis or $(PROCESSES)) and not soak" --hypothesis-profile acceptance \
+		--ignore tests/acceptance -n 2 --dist loadfile $(RESUMED:%=%.packages) $(ARGS)
+
+acceptance-rewrites: $(READY) ## the comparisons of cubes with SQL, with every rewrite of the planner
+	@$(BIN)/python -m pytest -m "$(USUAL)" --rewrites always tests/olap -k "$(ORACLES)" -n 2 --dist loadfile \
+		$(RESUMED:%=%.rewrites) $(ARGS)
+
+acceptance-windows: ## the same as test-windows
+	@$(MAKE) --no-print-directory test-windows ARGS=
 
 soak: $(READY) ## run the property tests and the soak tests on fresh seeds for MINUTES=30; MINUTES=all takes hours
 ifeq ($(MINUTES),all)
