@@ -4,7 +4,7 @@
 | --- | --- |
 | ```` ```yaml application.yml ```` (any language, then a file) | the file is written into the page's own folder |
 | ```` ```console ```` | each line after ``$ `` goes to one shell; what it prints must be what the page shows |
-| ```` ```python ```` | it is executed; with ``>>>`` it is compared as a doctest; all blocks share their names |
+| ```` ```python ```` | it runs, and so do its tests; with ``>>>`` it is a doctest; all blocks share their names |
 | ```` ```yaml ```` without a file | it must be a valid application.yml for what is installed and exported |
 | ```` ```text ```` | nothing: a drawing, or what this suite cannot do |
 | ``<!-- The reader kills node NAME. -->``, without a fence | that node gets SIGKILL |
@@ -43,6 +43,7 @@ FIRST_PORT = "8080"
 DEFAULT = "default of ServerProperties"
 """Where the page really means 8080."""
 
+_TEST = re.compile(r"^(?:async )?def (test_\w+)\(", re.MULTILINE)
 _FENCES = RawFencedCodeBlockLexer(re.compile(r"(?P<info>[^\n]*)$\n", re.MULTILINE))
 _TARGET = re.compile(r"make (?P<target>[a-z]+)(?: +#.*)?")
 _WARNING = re.compile(r'If this is intended, add \\?"(.+?)\\?" to app.ignore-warnings')
@@ -101,6 +102,9 @@ class Page:
 
     def close(self) -> None:
         """End the shell, and the nodes that still run."""
+        for each in vars(self._module).values():
+            if isinstance(each, ContextRunner):
+                each.discard()
         del sys.modules["page"]
         self.terminal.close()
         self._ports.close()
@@ -144,6 +148,8 @@ class Page:
         names, text = vars(self._module), self._here(block.text)
         if not text.lstrip().startswith(">>>"):
             exec(compile("\n" * block.line + text, str(self.path), "exec", dont_inherit=True), names)
+            for test in _TEST.findall(text):
+                names[test]()
             return None
         parsed = doctest.DocTestParser().get_doctest(text, {}, self.path.name, str(self.path), block.line)
         parsed.globs = names

@@ -35,7 +35,6 @@ LATER = (
     "use-documents-over-http.md",
 )
 """Further pages that `make test` leaves out. Other pages start a node with documents, and one whose rows change."""
-TEST = re.compile(r"^(?:async )?def (test_\w+)", re.MULTILINE)
 
 
 def pages() -> list[Path]:
@@ -75,17 +74,21 @@ def test_a_warning_that_a_page_does_not_show_is_found(open_page: PageFactory, tm
 
 
 def test_what_could_run_is_not_plain_text() -> None:
-    """Blocks of text are drawings, data and outputs, because nothing runs them. A test is called, or has a file."""
+    """Blocks of text are drawings, data and outputs, because nothing runs them."""
     found = [(page, block) for page in [*pages(), DOCS / "how-to" / OWN_TEST] for block in blocks(page)]
     assert [(page, block.line) for page, block in found if is_idle_code(block)] == []
 
 
 def is_idle_code(block: Block) -> bool:
-    if block.file:
-        return False
-    if block.language == "text":
-        return any(CODE.match(line) and not INSTALLS.match(line) for line in block.text.splitlines())
-    return any(f"\n{name}()\n" not in block.text for name in TEST.findall(block.text))
+    is_text = block.language == "text" and not block.file
+    return is_text and any(CODE.match(line) and not INSTALLS.match(line) for line in block.text.splitlines())
+
+
+def test_the_tests_of_a_page_are_run(open_page: PageFactory, tmp_path: Path) -> None:
+    page = tmp_path / "page.md"
+    page.write_text("```python\ndef test_a_division() -> None:\n    assert 1 / 0\n```\n")
+    with pytest.raises(ZeroDivisionError):
+        open_page(page).run()
 
 
 @pytest.mark.parametrize(
