@@ -114,6 +114,7 @@ class DatabaseCore:
         self.file_id = ""  # the id in the inventory of the node, if it is listed there
         self.is_derived = True  # whether sources hold all rows, also those of branches
         self.before_commit: Callable[[], None] | None = None  # called before commits that no source has
+        self.after_cube_write: Callable[[str], None] | None = None  # called with a table of master, in the event loop
         self._reports: list[str] = []
         self._files: FileReader | None = None
         self._catalog: Cursor | None = None
@@ -220,6 +221,11 @@ class DatabaseCore:
         self.is_derived = False
         if (notify := self.before_commit) is not None:
             notify()
+
+    def note_cube_write(self, table: str, branch: str) -> None:
+        """Take note of a commit that was made through a cube."""
+        if branch == MASTER and (notify := self.after_cube_write) is not None:
+            notify(table)
 
     def find_last_write(self, tables: Iterable[str]) -> int:
         """Return a version with all commits to some tables that no source could repeat; 0 if there were none."""

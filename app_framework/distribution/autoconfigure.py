@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
 
 from app_framework._internal.clock import Clock
@@ -26,6 +26,7 @@ from app_framework.boot import (
     bean,
     configuration_check,
     failure_analyzer,
+    on_component,
     on_condition,
     on_module,
 )
@@ -54,6 +55,7 @@ with lazy_exports(globals()):
     from app_framework.distribution.distribution import Distribution
     from app_framework.distribution.health import DistributionEndpoint, DistributionHealth
     from app_framework.distribution.placement.editions import FollowedSource
+    from app_framework.distribution.placement.unplaced import UnplacedTables
     from app_framework.distribution.query_cube import QueryCube
     from app_framework.olap.manager import Manager
     from app_framework.olap.modeler import ModelChange
@@ -181,6 +183,26 @@ class DistributedCubes(Lifecycle):
             )
 
 
+@dataclass(eq=False, repr=False)
+class UnplacedTableWarnings(Lifecycle):
+    """Warns about written tables without a placement, while the node is in a cluster."""
+
+    tables: UnplacedTables
+    manager: Manager
+
+    def __post_init__(self) -> None:
+        self.phase = PHASE_IN_CLUSTER
+
+    async def start(self) -> None:
+        """Begin to compare the tables of this node with those of the others."""
+        manager = self.manager.unrestricted()
+        self.tables.open({name for cube in manager.cubes for name in manager._tables_behind(cube)})
+
+    async def stop(self) -> None:
+        """Stop comparing."""
+        await self.tables.close()
+
+
 def is_wanted(context: ConditionContext) -> Outcome:
     """Match if data cubes or query cubes are declared, in a file or in code."""
     if context.environment.contains("distribution"):
@@ -253,6 +275,7 @@ class DistributionAutoConfiguration:
             distribution._followed = _list_followed(environment) if properties.placement else {}
             distribution._unsourced = {name for name, each in tables.items() if each.source is None}
             distribution._log_store = log_store
+            distribution._local_tables = properties.local_tables
             yield distribution
         finally:
             await store.close()
@@ -265,12 +288,15 @@ class DistributionAutoConfiguration:
         manager: Manager,
         database: Database | None,
         node: ClusterNode | None,
+        unplaced: UnplacedTableWarnings | None,
         environment: Environment,
     ) -> DistributedCubes:
         """Opens and closes the data cubes and query cubes with the node."""
         if properties.placement:
             _check_placed(properties, distribution, manager, database)
         distribution.connect(manager.unrestricted().cubes, database, _sources(environment))
+        if unplaced is not None:
+            unplaced.tables.use = distribution._describe_use()
         return DistributedCubes(
             distribution,
             manager,
@@ -317,6 +343,29 @@ class DistributionAutoConfiguration:
     def explain_distribution(self, error: ModelError, environment: Environment) -> FailureAnalysis:
         """Explain every mistake in a model. On a node without a database no other analyzer does it."""
         return explain_model(error, environment)
+
+
+@auto_configuration(
+    on_component("app_framework.cluster.node:ClusterNode"),
+    on_component("app_framework.database.database:Database"),
+    on_component("app_framework.olap:Manager"),
+    after=["cluster", "database", "olap"],
+)
+class UnplacedTablesAutoConfiguration:
+    """Warns if rows are written to a table that several nodes have without a placement."""
+
+    @bean(node_only=True)
+    def unplaced_table_warnings(
+        self, node: ClusterNode, database: Database, manager: Manager, environment: Environment
+    ) -> UnplacedTableWarnings:
+        """The warnings in the log and in the status of the cluster."""
+        from app_framework.distribution.placement.unplaced import UnplacedTables
+
+        tables = environment.bind(DatabaseProperties).tables
+        followed = {name for name, each in tables.items() if each.source and each.source._is_mirrored}
+        feeds = environment.get("feeds")
+        fed = {str(each.get("table")) for each in feeds.values()} if isinstance(feeds, Mapping) else set()
+        return UnplacedTableWarnings(UnplacedTables(node, database, followed, fed), manager)
 
 
 def _check_placed(

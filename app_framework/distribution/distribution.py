@@ -23,7 +23,7 @@ from app_framework._internal.installation import STARTER, install_command
 from app_framework.database.database import core_of
 from app_framework.database.errors import ModelError, ModelProblem
 from app_framework.database.model.parts import explain_log
-from app_framework.distribution.copies.checks import check_copied_tables
+from app_framework.distribution.copies.checks import check_copied_tables, check_local_tables
 from app_framework.distribution.copies.cluster_copies import ClusterCopies
 from app_framework.distribution.copies.cube import unwrap
 from app_framework.distribution.copies.cube_copies import CubeCopies
@@ -37,6 +37,7 @@ from app_framework.distribution.model.model_publisher import Concealment
 from app_framework.distribution.placement.cube import PlacedCube, check_model
 from app_framework.distribution.placement.state import PlacementState
 from app_framework.distribution.placement.tables import SECTION, refuse_table
+from app_framework.distribution.placement.unplaced import TableUse
 from app_framework.distribution.protocol.subjects import SubjectNames
 from app_framework.distribution.query_cube import QueryCube
 from app_framework.distribution.shared.comparison import CopyComparison
@@ -123,6 +124,7 @@ class Distribution(CubeSource):
         self._followed: Mapping[str, FollowedSource] = {}  # by table
         self._unsourced: Collection[str] = ()  # the tables that have only written rows
         self._log_store: LogStore | None = None  # None without keyed tables
+        self._local_tables: Sequence[str] = ()  # those of `distribution.local-tables`
         self._shared: SharedTables | None = None  # None without placement
         self._local: Mapping[str, Cube] = {}  # the cubes of the database in the newest model
         self._guard = WriteGuard(rules or CubeRules())
@@ -239,6 +241,7 @@ class Distribution(CubeSource):
                 " placed. It answers for all rows under its own name."
             )
             problems.append(ModelProblem(self._needs[model.name], "CONFLICTING_KEYS", text, of_key=True))
+        problems += check_local_tables(self._local_tables, models, self._query_cubes_declared.values(), database)
         return [*problems, *check_copied_tables(models, self._declared, self._query_cubes_declared.values(), database)]
 
     @override
@@ -465,10 +468,10 @@ class Distribution(CubeSource):
         return isinstance(self._query_cubes.get(name.partition("/")[0]), PlacedCube)
 
     def _share_tables(self, database: Database) -> SharedTables:
-        """Let nodes compare all tables but those of declared data cubes, whose rows the application divides itself."""
+        """Let nodes compare all tables but those in which each is meant to have its own rows."""
         assert self._messengers is not None, "the start reports it"
-        divided = {name for each in self.data_cubes.values() for name in each._tables}
-        tables = {name for name, each in database.tables.items() if each._placement or name not in divided}
+        exempt = self._describe_use().exempt
+        tables = {name for name, each in database.tables.items() if each._placement or name not in exempt}
         comparison = core_of(database).sources.copies = CopyComparison(
             self.node,
             database,
@@ -478,7 +481,8 @@ class Distribution(CubeSource):
             followed=self._followed,
             unsourced=self._unsourced,
         )
-        return SharedTables(comparison, self._messengers.get(""), self._guard, self._create_logs(database))
+        logs = self._create_logs(database)
+        return SharedTables(comparison, self._messengers.get(""), self._guard, logs, self._local_tables)
 
     def _create_logs(self, database: Database) -> ClusterLogs | None:
         if not (logged := [name for name, each in database.tables.items() if each._is_logged]):
@@ -498,6 +502,14 @@ class Distribution(CubeSource):
             for table in tables_behind(cube.model, {}):
                 if table in cube.database.tables and cube.database.tables[table]._is_logged:
                     core_of(cube.database).writer.explain_placement(table, explain_log(table, name))
+
+    def _describe_use(self) -> TableUse:
+        """Return how cubes use the tables. The application itself divides the rows of declared data cubes."""
+        return TableUse(
+            exempt={*self._local_tables, *(name for each in self.data_cubes.values() for name in each._tables)},
+            beside_parts={name for each in self._placed.values() for name in tables_behind(each.local.model, {})},
+            are_shared=self._shared is not None,
+        )
 
     def _create_placed(self, local: Cube) -> PlacedCube:
         assert self._messengers is not None, "the start reports it"

@@ -230,6 +230,9 @@ class DistributionProperties(ConfigProperties, prefix="distribution"):
     placement: dict[str, PlacementProperties] = Field(
         default={}, description="Tables that several nodes store, by name. Their cubes answer for all rows."
     )
+    local_tables: list[str] = Field(
+        default=[], description="Tables in which each node is meant to have its own rows. Writes stay on their node."
+    )
     data_cubes: dict[str, DataCubeProperties] = Field(
         default={}, description="Cubes of this node that answer for query cubes, by name."
     )

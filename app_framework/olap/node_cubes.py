@@ -213,6 +213,7 @@ class NodeCubeAccess(CubeAccess):
             return await self._write(cube, write)
 
     async def _write(self, cube: str, write: CubeWrite) -> CubeCommit:
+        from app_framework.database.database import core_of
         from app_framework.olap.execution.deletion import delete_where
         from app_framework.olap.execution.row_formats import RowFormatError, read_rows
 
@@ -231,6 +232,7 @@ class NodeCubeAccess(CubeAccess):
             commit = await local.database.submit_commit([change], branch=write.branch).wait()
         except RowFormatError as error:
             raise WriteRefusedError(f"The body {error.reason}.") from error
+        core_of(local.database).note_cube_write(write.table, write.branch)
         return CubeCommit(write.table, commit.rows[0], {local.node: commit.version})
 
     @in_node

@@ -16,6 +16,7 @@ from starlette.responses import Response
 from typing_extensions import TypedDict
 
 from app_framework.boot import ApplicationContext
+from app_framework.database.database import core_of
 from app_framework.database.http.body_formats import charset, read_format
 from app_framework.database.http.routes import (
     BODY_FORMATS,
@@ -100,7 +101,9 @@ def add_writes(router: APIRouter, find: Callable[[], Distribution | None]) -> No
         """
         if (writer := open_writer(cube)) is None:
             database = check_local_write(manager, cube, table, node).database
-            return await insert_rows(table, request, database, properties, context, on_error, branch)
+            response = await insert_rows(table, request, database, properties, context, on_error, branch)
+            core_of(database).note_cube_write(table, branch)
+            return response
         content_type, unpacked_max = request.headers.get("content-type", ""), find_unpacked_max(properties)
         row_format = read_format(content_type, request.headers.get("content-encoding", ""))
         write = TableWrite(table, branch, row_format, encoding=charset(content_type), unpacked_max=unpacked_max)
@@ -132,7 +135,9 @@ def add_writes(router: APIRouter, find: Callable[[], Distribution | None]) -> No
         """
         if (writer := open_writer(cube)) is None:
             database = check_local_write(manager, cube, table, node).database
-            return await delete_rows(table, body, request, database, context, branch)
+            response = await delete_rows(table, body, request, database, context, branch)
+            core_of(database).note_cube_write(table, branch)
+            return response
         check_deletion([manager], principal_of(request), access_of(request).may, table, body.where)
         write = replace(TableWrite.of_filters(table, body.where, branch), request_id=request_id)
         return await _forward(request, writer, write, node)

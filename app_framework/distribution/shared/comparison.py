@@ -199,15 +199,19 @@ class CopyComparison:
 
     async def release(self, branch: str, change: str, revisions: Mapping[str, int]) -> None:
         """End `hold` when this node has the records that the nodes wrote after the change."""
-        with suppress(TimeoutError):
-            async with asyncio.timeout(self.limits.suspect_s):
-                while any(self._known.get(self._name_key(node), (0,))[0] < each for node, each in revisions.items()):
-                    await self._received.wait()
+        await self.wait_for_records(revisions)
         if held := self._holds.get(branch):
             if (others := held.changes - {change}) and self._compare(branch).keys() - held.differences.keys():
                 self._holds = {**self._holds, branch: replace(held, changes=others)}
             else:
                 self._renew_hold(branch, others)
+
+    async def wait_for_records(self, revisions: Mapping[str, int]) -> None:
+        """Wait briefly until this node has at least some revision of the record of each node."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(self.limits.suspect_s):
+                while any(self._known.get(self._name_key(node), (0,))[0] < each for node, each in revisions.items()):
+                    await self._received.wait()
 
     def _renew_hold(self, branch: str, changes: frozenset[str] = frozenset()) -> None:
         holds = dict(self._holds)

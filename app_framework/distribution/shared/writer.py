@@ -61,10 +61,16 @@ class SharedTables:
     """The connection between the tables of this node and those of the others."""
 
     def __init__(
-        self, comparison: CopyComparison, messenger: Messenger, guard: WriteGuard, logs: ClusterLogs | None
+        self,
+        comparison: CopyComparison,
+        messenger: Messenger,
+        guard: WriteGuard,
+        logs: ClusterLogs | None,
+        local: Collection[str],
     ) -> None:
         self.comparison = comparison
         self.logs = logs  # None unless a table without a source has `copies: all`
+        self.local = local  # the tables in which each node has its own rows
         self._messenger = messenger
         self._guard = guard
         self._client: DataCubeClient | None = None
@@ -74,7 +80,7 @@ class SharedTables:
     async def open(self, cluster: str) -> None:
         """Begin to accept writes and to compare rows."""
         own, messenger, subjects = self.comparison, self._messenger, SubjectNames(f"{cluster}/placement")
-        tables = TableService(own.database, own.tables, messenger, self._guard, own.limits)
+        tables = TableService(own.database, {*own.tables, *self.local}, messenger, self._guard, own.limits)
         branches = BranchService(own.database, messenger, self._guard)
         own.open(subjects)
         self._running.push_async_callback(own.close)
@@ -119,6 +125,8 @@ class SharedTables:
         for node in sorted(held.keys() - {own.node}):
             watching.start(self._watch(client, node, held[node]), f"watching {node}")
         try:
+            if needs_all:  # the first record of a node that has just become ready may be on its way
+                await own.wait_for_records(dict.fromkeys(held.keys() - own.records.keys(), 1))
             for node in sorted(nodes - (held.keys() & own.records.keys())) if needs_all else ():
                 reason = "it does not answer" if node in own.records else "it has not started with release 0.6 or later"
                 raise WriteUnavailableError(node, "it is still starting" if node in held else reason)
@@ -182,6 +190,10 @@ class SharedWriter(Forwarder):
         own = self.shared.comparison
         if write.table not in self.tables:
             raise UnknownTableError(write.table, near_matches(write.table, sorted(self.tables)))
+        if write.table in self.shared.local:
+            if node not in (None, own.node):
+                raise WriteRefusedError(f"Table {write.table!r} is local. Send the request to node {node!r} itself.")
+            return await write_copies(self.shared.client, write, [DataCubeId(own.node, _NAME)])
         if write.table not in own.tables:
             text = f"Table {write.table!r} belongs to a data cube. Write through its query cube."
             raise WriteRefusedError(text, "CONFLICT")

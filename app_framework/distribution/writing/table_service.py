@@ -82,6 +82,7 @@ class TableService:
             is_long = len(write.body) > LONG_BYTES or write.format not in (None, "json", "arrow")
             change = await run_aside(lambda: stack.enter_context(read_change(self.database, write)), if_long=is_long)
             commit = await submit([change], branch=write.branch, timeout_s=timeout_s).wait()
+        core_of(self.database).note_cube_write(write.table, write.branch)
         return WriteReply(commit.rows[0], commit.version)
 
     async def _try(self, write: TableWrite, timeout_s: float) -> WriteReply:

@@ -1,0 +1,158 @@
+"""Warns about tables that several nodes of a cluster have without a placement, if their rows are written.
+
+Each node lists such tables in the consensus store. So every node can warn, also one that has never received a write.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import logging
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from app_framework._internal.concurrency.background import BackgroundTasks
+from app_framework.cluster.node_store import NodeConsensusStore
+from app_framework.cluster.store.records import RETRY_S, change_record, follow_records
+from app_framework.database.database import core_of
+from app_framework.errors import ServiceUnavailableError, UserError
+
+if TYPE_CHECKING:
+    from app_framework.cluster.node import ClusterNode
+    from app_framework.cluster.state.view import ClusterView
+    from app_framework.cluster.store.interface import Entry
+    from app_framework.database import Database
+
+_logger = logging.getLogger(__name__)
+
+PREFIX = "unplaced-tables"
+
+
+@dataclass(frozen=True, slots=True)
+class TableUse:
+    """The ways in which the cubes of a node use its tables."""
+
+    exempt: Collection[str] = ()  # those of declared data cubes, and those that are declared local
+    beside_parts: Collection[str] = ()  # those in cubes over divided rows, which cannot have whole copies
+    are_shared: bool = False  # whether writes through cubes go to all nodes, because some table has a placement
+
+
+class UnplacedTables:
+    """Finds the tables whose written rows do not survive a node.
+
+    Args:
+        node: this node.
+        database: its database.
+        followed: the tables whose rows come from a source that they follow.
+        fed: the tables of feeds.
+
+    Attributes:
+        use: set before `open` in an application with a section `distribution`.
+    """
+
+    def __init__(self, node: ClusterNode, database: Database, followed: Collection[str], fed: Collection[str]) -> None:
+        self.use = TableUse()
+        self._node, self._core, self._followed, self._fed = node, core_of(database), followed, fed
+        self._store = NodeConsensusStore(node)
+        self._tables: list[str] = []
+        self._unsourced: set[str] = set()  # those behind cubes that have only written rows
+        self._written: set[str] = set()  # those that were written through a cube
+        self._logged: set[tuple[str, bool]] = set()
+        self._members: Collection[str] = ()
+        self._seen: object = None
+        self._end_listening: Callable[[], None] = lambda: None
+        self._due = asyncio.Event()
+        self._tasks = BackgroundTasks("unplaced tables")
+        self._core.after_cube_write = self._note_write
+
+    def open(self, behind_cubes: Collection[str]) -> None:
+        """Begin to compare the tables of this node with those of the others."""
+        core, others = self._core, {*self.use.exempt, *self._followed}
+        self._tables = sorted(name for name, each in core.tables.items() if not each._placement and name not in others)
+        self._unsourced = {*self._tables}.intersection(behind_cubes).difference(core.file_sources, self._fed)
+        self._written |= self._unsourced & core.written  # in earlier runs, perhaps on a single node
+        self._end_listening = self._node.listen(self._note_view)
+        self._node.warning_sources.append(self.list_warnings)
+        self._note_view(self._node.view())
+
+    async def close(self) -> None:
+        """Stop. The record of this node stays."""
+        self._end_listening()
+        await self._tasks.stop()
+        await self._store.close()
+
+    def list_warnings(self) -> list[str]:
+        """Return a sentence for each such table that has written rows."""
+        holders, written = self._read_records()
+        return [self._describe(name, nodes) for name, nodes in holders.items() if name in written]
+
+    def _read_records(self) -> tuple[Mapping[str, list[str]], set[str]]:
+        """Return the tables that other nodes have too, each with all its nodes, and the written ones."""
+        records = [json.loads(each.value) for each in self._store.known(PREFIX)]
+        others = [each for each in records if each["node"] in self._members and each["node"] != self._node.name]
+        holders = {name: [each["node"] for each in others if name in each["tables"]] for name in self._tables}
+        written = self._written.union(*(each["written"] for each in others))
+        return {name: sorted([self._node.name, *nodes]) for name, nodes in holders.items() if nodes}, written
+
+    def _describe(self, table: str, nodes: list[str]) -> str:
+        names = f"{', '.join(nodes[:-1])} and {nodes[-1]}"
+        if self.use.are_shared:
+            state = f"a write through a cube goes to {names}, but fails while one is down, and a new node lacks it"
+        else:
+            state = f"each of the nodes {names} has its own rows, and a write reaches only one of them"
+        if table in self.use.beside_parts:
+            cure = "Beside divided rows it cannot have `copies: all`, so keep its rows in a source such as `source.sql`"
+        elif table in self._fed:
+            cure = "With a feed it cannot have `copies: all`. To accept this, list it in `distribution.local-tables`"
+        else:
+            first = "Replace its `source` by `columns`, and give" if table in self._core.file_sources else "Give"
+            cure = f"{first} it `copies: all` in `distribution.placement`, or list it in `distribution.local-tables`"
+        return f"Table {table!r} has no placement: {state}. {cure}."
+
+    def _log_warnings(self) -> None:
+        """Warn when a table without a source turns out to be on several nodes, and again when it has written rows."""
+        holders, written = self._read_records()
+        for name, nodes in holders.items():
+            if (name in written or name in self._unsourced) and (name, name in written) not in self._logged:
+                self._logged.add((name, name in written))
+                _logger.warning("%s", self._describe(name, nodes))
+
+    def _note_write(self, table: str) -> None:
+        if table not in self._written:
+            self._written.add(table)
+            self._due.set()
+            self._log_warnings()
+
+    def _note_view(self, view: ClusterView) -> None:
+        self._members = {each.id for each in view.nodes}
+        if len(self._members) < 2:  # a single node needs no record
+            return
+        if not self._tasks:
+            self._tasks.start(self._keep_published(), "record")
+            if self._tables:
+                self._tasks.start(self._follow_records(), "other records")
+        if self._seen != (seen := (self._node.cluster_uid, view.epoch)):
+            self._seen = seen
+            self._due.set()
+
+    async def _keep_published(self) -> None:
+        key = f"{PREFIX}.{self._node.name.encode().hex()}"
+        while await self._due.wait():
+            self._due.clear()
+            try:
+                await change_record(self._store, key, self._write_record)
+            except (ServiceUnavailableError, UserError):  # the cluster cannot decide now
+                await asyncio.sleep(RETRY_S)
+                self._due.set()
+            self._log_warnings()
+
+    def _write_record(self, stored: Entry | None) -> bytes | None:
+        if stored is not None:
+            self._written.update(json.loads(stored.value)["written"])
+        record = {"node": self._node.name, "tables": self._tables, "written": sorted(self._written & {*self._tables})}
+        return json.dumps(record).encode() if self._tables else None
+
+    async def _follow_records(self) -> None:
+        async for _ in follow_records(self._store, PREFIX):
+            self._log_warnings()
