@@ -218,12 +218,20 @@ class DatabaseAutoConfiguration:
                 rejects=folder / "rejects",
                 copies=folder / COPIES,
                 provisional=True,
+                discard=properties._list_given_up(),
             )
             if str(properties.path) != ":memory:":
                 from app_framework.database.stored_file import open_listed
 
                 inventory = environment.bind(AppProperties)._open_inventory()
-                open_database = partial(open_listed, open_database, Path(path), inventory, context.node_name)
+                open_database = partial(
+                    open_listed,
+                    open_database,
+                    Path(path),
+                    inventory,
+                    context.node_name,
+                    is_disposable=properties.disposable,
+                )
             database = await _opened(open_database)
         database.when_lost(lambda reason: availability.liveness.fail(reason, owner="database"))
         try:

@@ -6,9 +6,10 @@ import logging
 import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
+from dataclasses import replace
 from pathlib import Path
 from types import MappingProxyType
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, TypeVar, cast
 
 from app_framework._internal.clock import Clock
 from app_framework.database.commits.checkpoints import Checkpoints
@@ -29,6 +30,7 @@ from app_framework.database.errors import (
     DatabaseError,
     EngineLostError,
     ModelError,
+    ResultTooLargeError,
     TooManyStreamsError,
 )
 from app_framework.database.feeding.source_status import FollowedTables, SourceStatuses
@@ -43,6 +45,7 @@ from app_framework.database.model.source import Source
 from app_framework.database.versions.branches import MASTER
 from app_framework.database.versions.history import UNCHANGED, DataView
 from app_framework.database.versions.receipt import Receipt
+from app_framework.database.versions.row_origins import RowOrigins
 from app_framework.database.versions.snapshot import Snapshots
 from app_framework.database.versions.version import Branch
 
@@ -113,13 +116,15 @@ class DatabaseCore:
         self.file_sources: Mapping[str, Source] = {}  # of the tables that are loaded from files
         self.file_id = ""  # the id in the inventory of the node, if it is listed there
         self.is_derived = True  # whether sources hold all rows, also those of branches
-        self.before_commit: Callable[[], None] | None = None  # called before commits that no source has
         self.after_cube_write: Callable[[str], None] | None = None  # called with a table of master, in the event loop
+        self.record_origin: Callable[[], None] | None = None  # stores `is_derived` outside of the file
+        self._sourceless: frozenset[str] = frozenset()
         self._reports: list[str] = []
         self._files: FileReader | None = None
         self._catalog: Cursor | None = None
         self._catalog_lock = threading.Lock()
         self._reopened: list[Callable[[], None]] = []
+        self.writer.before_write = lambda: self._set_derived(is_derived=False)
         engine.reopening = self._reopening
         engine.checkpointing = self.writer.checkpointing
 
@@ -128,7 +133,7 @@ class DatabaseCore:
         self._reports, self.widenings = start.reports, start.widenings
         self.found_version, self.written = start.found_version, start.written
         self.file_sources = start.file_sources
-        self.is_derived = not (start.written or start.branches)
+        self.is_derived, self._sourceless = not (start.written or start.branches), start.sourceless
         self.writer.opened_ms = opened_ms
         self.writer.is_provisional = start.is_provisional
         for table, rows in start.loaded_rows.items():
@@ -153,6 +158,7 @@ class DatabaseCore:
         def confirm(cursor: Cursor) -> None:
             if self.writer.is_provisional:
                 self.writer.confirm_loads(cursor)
+                self.review_origin(cursor)
             self.widenings = []
 
         self.log_loads()
@@ -218,9 +224,21 @@ class DatabaseCore:
         """
         self.writer.check_writable(tables, branch)
         self.written.update({*tables} & self.tables.keys() - self.writer.read_only.keys())
-        self.is_derived = False
-        if (notify := self.before_commit) is not None:
-            notify()
+
+    def review_origin(self, cursor: Cursor) -> None:
+        """Find out whether sources hold everything that a listed file has now. Call this inside a job of the writer."""
+        if self.record_origin is None:
+            return
+        logged = [name for name, table in self.tables.items() if table._is_logged]
+        is_derived = not self.snapshots.branches and RowOrigins(cursor).is_derived(self._sourceless, logged)
+        # While a start can be undone, the file also has what that start has discarded.
+        self._set_derived(is_derived=is_derived and (self.is_derived or not self.writer.is_provisional))
+
+    def delete_branch(self, cursor: Cursor, name: str) -> Branch:
+        """Remove a branch. Call this inside a job of the writer."""
+        branch = self.writer.delete_branch(cursor, name)
+        self.review_origin(cursor)
+        return branch
 
     def note_cube_write(self, table: str, branch: str) -> None:
         """Take note of a commit that was made through a cube."""
@@ -245,10 +263,15 @@ class DatabaseCore:
         record_rejects: RejectsRecorder | None = None,
     ) -> PendingResult[Commit]:
         """Submit changes that every copy of a table gets, such as those of its source. The table may be read-only."""
-        self.writer.check(changes, on_error)
-        checked = check_few_rows(self.tables, changes)
-        request = CommitRequest(checked, on_error, branch, receipt, new_version, record_rejects)
-        return self.commits.submit_commit(request, timeout_s or self.limits.commit_timeout_s)
+        request = CommitRequest(changes, on_error, branch, receipt, new_version, record_rejects, is_copy=True)
+        return self.submit_request(request, timeout_s)
+
+    def submit_request(self, request: CommitRequest, timeout_s: float | None) -> PendingResult[Commit]:
+        """Put a commit into the writer's queue."""
+        changes = cast("Sequence[Change]", request.changes)
+        self.writer.check(changes, request.on_error)
+        checked = replace(request, changes=check_few_rows(self.tables, changes))
+        return self.commits.submit_commit(checked, timeout_s or self.limits.commit_timeout_s)
 
     def submit_commit_job(self, job: Callable[[Cursor], T], timeout_s: float | None = None) -> PendingResult[T]:
         """Put a job into the writer's queue, so that no commit is made while it runs."""
@@ -296,6 +319,9 @@ class DatabaseCore:
         """Interrupt running queries, finish writing and close the file."""
         self._background.close()
         self.commits.close()
+        if self.record_origin is not None and not self.is_derived:  # the written rows may have been deleted
+            with suppress(DatabaseError, ResultTooLargeError), closing(self.engine.cursor()) as cursor:
+                self.review_origin(cursor)
         self._guard.close()
         self._indexes.close()
         self.writer.feed.close()
@@ -312,6 +338,11 @@ class DatabaseCore:
             if self._files is not None:
                 with self._files:
                     self._files.engine.close()
+
+    def _set_derived(self, *, is_derived: bool) -> None:
+        self.is_derived = is_derived
+        if self.record_origin is not None:
+            self.record_origin()
 
     def _tell_listeners(self, news: Iterable[CommitNews]) -> None:
         self.writer.feed.tell(news)

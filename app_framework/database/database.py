@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, TypeVar
 from app_framework._internal.clock import Clock, SystemClock
 from app_framework._internal.engine_reuse import REUSES_ENGINES
 from app_framework.database.commits.commit_listener import CommitListener
+from app_framework.database.commits.request import CommitRequest
 from app_framework.database.core import DatabaseCore
 from app_framework.database.engine.absent_tables import refuse_absent_tables
 from app_framework.database.engine.inline import InlinePool
@@ -93,6 +94,7 @@ class Database:
         inline: bool = False,
         provisional: bool = False,
         copies: str | Path | None = None,
+        discard: Sequence[str] = (),
     ) -> Database:
         """Open or create a database, and load its tables from their sources in one commit.
 
@@ -106,6 +108,7 @@ class Database:
             inline: whether every job runs immediately in the calling thread, which tests in virtual time need.
             provisional: whether the next start undoes the changes of this one, unless `confirm` is called.
             copies: the folder for copies of the database; None if there are none, see `copy_to`.
+            discard: the written values that may be discarded, as a refusal names them: ``["orders.amount"]``.
 
         Raises:
             ModelError: the model has mistakes; nothing was changed.
@@ -131,8 +134,9 @@ class Database:
             try:
                 opened_ms = milliseconds(clock)
                 ledger = PostponedStatements(engine) if is_light else None
+                keep, given_up = limits.versions_kept, [discard] if isinstance(discard, str) else discard
                 start = start_tables(
-                    engine, tables, references, clock, limits.versions_kept, ledger, provisional=provisional
+                    engine, tables, references, clock, keep, ledger, provisional=provisional, given_up=given_up
                 )
                 loaded = start.tables, start.references, start.versions, start.branches
                 engine.seal()
@@ -316,7 +320,7 @@ class Database:
         Raises:
             NoSuchBranchError: raised by the result if there is no such branch.
         """
-        return self._core.submit_commit_job(lambda cursor: self._core.writer.delete_branch(cursor, name))
+        return self._core.submit_commit_job(lambda cursor: self._core.delete_branch(cursor, name))
 
     def fast_forward(self, name: str, expected: int | None = None) -> PendingResult[Branch]:
         """Apply the changes of a branch to master in one commit. Wait for the result.
@@ -416,9 +420,8 @@ class Database:
         """
         changes = tuple(changes)
         self._core.admit_write([change.table for change in changes], branch)
-        return self._core.submit_copy(
-            changes, branch=branch, on_error=on_error, timeout_s=timeout_s, receipt=receipt, new_version=new_version
-        )
+        request = CommitRequest(changes, on_error, branch, receipt, new_version)
+        return self._core.submit_request(request, timeout_s)
 
     def commit(
         self,

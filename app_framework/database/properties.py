@@ -276,6 +276,13 @@ class SourceProperties(_FilesByFormat):
         return bool(self.followed_by or self.is_elsewhere or self.every)
 
     @property
+    def _mirrored_kind(self) -> str:
+        """The kind of source that replaces the rows of the table although no `reload` says so; otherwise empty."""
+        if kind := next((each for each in ("sql", "engine", "documents", "table") if getattr(self, each)), ""):
+            return kind
+        return "lake" if self.every is not None and self.reload == "never" else ""
+
+    @property
     def every_s(self) -> float:
         """The time between two looks at a relational database."""
         return self.every.total_seconds() if self.every is not None else 1.0 if self.follows else 300.0
@@ -331,7 +338,8 @@ class TableProperties(FileProperties):
             columns = {id_column: "varchar"} | columns
             key = key or (() if self.source.rows else (id_column,))
         source, is_copy = (self.source.source(), self.source.is_elsewhere) if self.source else (None, False)
-        return Table(name, source, key, columns, settings=self.settings(), is_copy=is_copy)
+        mirrored = self.source._mirrored_kind if self.source else ""
+        return Table(name, source, key, columns, settings=self.settings(), is_copy=is_copy, _mirrored=mirrored)
 
 
 class VersionsProperties(ConfigProperties):
@@ -367,6 +375,16 @@ class DatabaseProperties(ConfigProperties, prefix="database"):
     path: Literal[":memory:"] | ConfigPath = Field(
         default=":memory:",
         description="Database file, which the first start creates. `:memory:` stores nothing on disk.",
+    )
+    disposable: bool = Field(
+        default=False,
+        description="Whether the node begins with a new file if this one is lost or damaged, even if it had written "
+        "rows or branches. For scratch disks.",
+    )
+    discard: str | tuple[str, ...] = Field(
+        default=(),
+        description="Written values that this start may discard, separated by commas: `orders` for the rows of a "
+        "table, `orders.amount` for a column, `orders@offer` for its rows in a branch. A refused start names them.",
     )
     tables: dict[str, TableProperties] = Field(default_factory=dict, description="Tables by name.")
     references: tuple[str, ...] = Field(
@@ -433,6 +451,11 @@ class DatabaseProperties(ConfigProperties, prefix="database"):
             rejects_bytes_max=self.rejects.max_size,
             rejected_rows_max=self.rejects.max_rows,
         )
+
+    def _list_given_up(self) -> list[str]:
+        """Return the names in `discard`."""
+        names = self.discard.split(",") if isinstance(self.discard, str) else self.discard
+        return [each.strip() for each in names if each.strip()]
 
     def declared(self) -> list[Table]:
         """Return the declared tables."""

@@ -26,6 +26,7 @@ from app_framework.database.model.kept_period import parse_kept_period
 from app_framework.database.model.quoting import quote
 from app_framework.database.model.schema import Reference
 from app_framework.database.versions.receipt import Receipt
+from app_framework.database.versions.row_origins import RowOrigins
 from app_framework.errors import FrameworkError, UserError, near_matches, plain_words
 
 _logger = logging.getLogger(__name__)
@@ -149,6 +150,9 @@ class RowRetention(Retention):
         delete = Delete(self._table, Condition(self._write_before(first)))
         commit = await self._core.submit_copy([delete], receipt=receipt, timeout_s=INTERVAL_S).wait()
         if count := commit.rows[0]:
+            await self._core.submit_commit_job(
+                lambda cursor: RowOrigins(cursor).record_expiry(self._table, count), INTERVAL_S
+            ).wait()
             _logger.info("%s: deleted %d rows before %s (`keep`), version %d", self._name, count, first, commit.version)
 
     def _write_before(self, day: date) -> str:

@@ -21,8 +21,10 @@ if TYPE_CHECKING:
 ROLE = "database"
 
 
-def open_listed(open_database: Callable[[], Database], path: Path, inventory: Inventory, node: str) -> Database:
-    """Open the file that the inventory expects. A lost one is made again only if sources hold all of its rows.
+def open_listed(
+    open_database: Callable[[], Database], path: Path, inventory: Inventory, node: str, *, is_disposable: bool
+) -> Database:
+    """Open the file that the inventory expects. A lost one is made again only if nothing precious was in it.
 
     Raises:
         LostFileError: the file is lost, with rows that no source has.
@@ -46,23 +48,31 @@ def open_listed(open_database: Callable[[], Database], path: Path, inventory: In
                 database.close()
                 damage = "was replaced by a new database without commits"
     if damage:
-        inventory.settle_loss(ROLE, path, damage, restore)
+        inventory.settle_loss(ROLE, path, damage, restore, section="database", is_disposable=is_disposable)
         database = _open_with_id(open_database)
     elif known is not None and known.id == core.file_id:
         core.is_derived &= known.is_derived
-    _record_writes(core_of(database), path, inventory)
+    try:
+        _record_origin(core_of(database), path, inventory)
+    except BaseException:
+        database.close()
+        raise
     return database
 
 
-def _record_writes(core: DatabaseCore, path: Path, inventory: Inventory) -> None:
-    """List the file in the inventory, and again before the first commit that no source has."""
+def _record_origin(core: DatabaseCore, path: Path, inventory: Inventory) -> None:
+    """List the file in the inventory, and again whenever it becomes precious or stops being so."""
+    recorded: bool | None = None
 
     def record() -> None:
-        if inventory.record(ROLE, path, core.file_id, is_derived=core.is_derived) and not core.is_derived:
-            core.before_commit = None
+        nonlocal recorded
+        if recorded != core.is_derived and inventory.record(ROLE, path, core.file_id, is_derived=core.is_derived):
+            recorded = core.is_derived
 
     if core.file_id:
-        core.before_commit = record
+        core.record_origin = record
+        with suppress(DiskFullError, EngineLostError):
+            core.submit_commit_job(core.review_origin).result()
         record()
 
 

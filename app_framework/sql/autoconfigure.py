@@ -341,7 +341,8 @@ def find_own_file(name: str, context: ApplicationContext, models: Iterable[MetaD
     is_source = any((each.database or MAIN) == name for each in _copied(environment).values())
     if path is None or (is_source and not _models_of(name, models) and not _folder_of(name, context).is_dir()):
         return None
-    return ListedFile(name, path, environment.bind(AppProperties)._open_inventory())
+    inventory = environment.bind(AppProperties)._open_inventory()
+    return ListedFile(name, path, inventory, environment.bind(SqlProperties).by_name[name].disposable)
 
 
 def open_database(name: str, environment: Environment, *, creates_file: bool = True) -> SqlDatabase:

@@ -28,6 +28,7 @@ from app_framework._internal.files.inventory import Inventory, create_file_id
 from app_framework.backup.errors import DamagedSourceError
 from app_framework.backup.source import SQLITE, BackupContent, BackupSource, choose_sql_kind, compare_counts
 from app_framework.errors import UserError
+from app_framework.sql.properties import section_of
 
 
 def find_sqlite_file(url: URL) -> Path | None:
@@ -49,6 +50,7 @@ class ListedFile:
     name: str  # the name of the database
     path: Path
     inventory: Inventory
+    is_disposable: bool = False
 
     @property
     def kind(self) -> str:
@@ -67,7 +69,9 @@ class ListedFile:
                 "move what is left of it away with its -wal file, and run "
                 f"'af restore ADDRESS --node {node} --database {self.name} --into {self.path}'."
             )
-            self.inventory.settle_loss(self.kind, self.path, damage, restore)
+            self.inventory.settle_loss(
+                self.kind, self.path, damage, restore, section=section_of(self.name), is_disposable=self.is_disposable
+            )
 
     def record(self, id_: str = "") -> str:
         """List the file as soon as it exists, and return its id; empty before that."""

@@ -40,6 +40,11 @@ class ConnectionProperties(ConfigProperties):
         default="10s",
         description="Time to wait for a free connection, after which a request gets 503, and for a new one.",
     )
+    disposable: bool = Field(
+        default=False,
+        description="Whether the node begins with a new SQLite file if this one is lost or damaged. For caches on "
+        "scratch disks. The loss of a database on a server never refuses a start.",
+    )
     migrate: Literal["on-start", "check", "never"] = Field(
         default="on-start",
         description="Whether pending migrations are applied at startup, or make startup fail.",

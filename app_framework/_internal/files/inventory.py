@@ -74,7 +74,17 @@ class Inventory:
                 return ""
             return id_
 
-    def settle_loss(self, role: str, path: Path, damage: str, restore: str, *, remains: Path | None = None) -> None:
+    def settle_loss(
+        self,
+        role: str,
+        path: Path,
+        damage: str,
+        restore: str,
+        *,
+        remains: Path | None = None,
+        section: str = "",
+        is_disposable: bool = False,
+    ) -> None:
         """Make way for a new file if sources hold the data of a lost one, or if the operator has given it up.
 
         Args:
@@ -83,20 +93,25 @@ class Inventory:
             damage: the finding, such as ``is missing``.
             restore: the steps that restore it.
             remains: the folder that is useless without the file, if there is one.
+            section: the section of the settings that can declare the file disposable, if there is one.
+            is_disposable: whether it does.
 
         Raises:
             LostFileError: neither is the case. Nothing was changed.
         """
         known, remains = self.find(role, path), remains or path
         id_, is_derived = (known.id, known.is_derived) if known else (role, False)
-        if not is_derived and id_ not in self._given_up:
+        if not (is_derived or is_disposable or id_ in self._given_up):
+            always = f"\nIf it is on a scratch disk, and may always be lost, set {section}.disposable: true."
             raise LostFileError(
                 f"The file {path} {damage}. It had data of this node, which does not begin empty by itself.",
                 f"If its disk is not mounted, mount it.\nTo restore it from a backup, {restore}\nTo begin empty, start "
-                f"once with --app.begin-empty={','.join([*self._given_up, id_])}. What is left of {remains} is kept.",
+                f"once with --app.begin-empty={','.join([*self._given_up, id_])}. What is left of {remains} is kept."
+                f"{always if section else ''}",
             )
         kept = set_aside(remains, remains.parent)
-        outcome = "is rebuilt from its sources" if is_derived else "begins empty, as app.begin-empty says"
+        setting = f"{section}.disposable" if is_disposable else "app.begin-empty"
+        outcome = "is rebuilt from its sources" if is_derived else f"begins empty, as {setting} says"
         _logger.warning("%s %s, and %s%s", path, damage, outcome, f". Its remains are in {kept.parent}" if kept else "")
         with _changing:
             self._write({name: each for name, each in self._read().items() if name != role})

@@ -30,6 +30,7 @@ class CommitRequest:
     receipt: Receipt | None
     new_version: bool
     record_rejects: RejectsRecorder | None = None
+    is_copy: bool = False  # whether a source could repeat it
 
 
 @dataclass(frozen=True, slots=True)

@@ -56,11 +56,13 @@ class TransactionResult:
         news: the news for listeners; empty if nothing has to be committed.
         effects: the changes of master's tables.
         of_branch: the changes of a branch's tables.
+        is_copy: whether sources could repeat all of it.
     """
 
     news: tuple[CommitNews, ...] = ()
     effects: Mapping[str, Effect] = field(default_factory=dict)
     of_branch: Mapping[str, Effect] = field(default_factory=dict)
+    is_copy: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,6 +130,8 @@ class Writer:
         self.feed = CommitFeed()
         self.on_commit: Callable[[float], None] = lambda _: None
         """Called with the seconds that each committed transaction took."""
+        self.before_write: Callable[[], None] = lambda: None
+        """Called before a transaction is committed that no source could repeat."""
         self._placed = {
             name: f"it is placed, and nodes only hold copies. Write to its source: {table._placement.source}"
             for name, table in tables.items()
@@ -179,7 +183,7 @@ class Writer:
 
         def drop(ledger: Ledger, _: set[str]) -> tuple[None, TransactionResult]:
             ledger.drop_versions(last)
-            return None, TransactionResult((CommitNews(MASTER, ledger.version()),))
+            return None, TransactionResult((CommitNews(MASTER, ledger.version()),), is_copy=True)
 
         self._transact(cursor, drop)
 
@@ -236,7 +240,8 @@ class Writer:
             check_wanted()
             self._checkpoints.count_widened(transaction.widened)
             if branch == MASTER:
-                return commits, TransactionResult(tuple(news), transaction.effects)
+                is_copy = all(each.is_copy for each in requests)
+                return commits, TransactionResult(tuple(news), transaction.effects, is_copy=is_copy)
             return commits, TransactionResult(tuple(news), of_branch=transaction.effects)
 
         try:
@@ -441,8 +446,7 @@ class Writer:
                 cursor.rollback()
                 self._state = state
                 return result
-            for each in outcome.news if self.is_provisional else ():
-                Savepoint(cursor).note_commit(each.tables)
+            self._note_outcome(cursor, outcome)
             kept, branches = ledger.kept(), ledger.branches()
             bases = frozenset(branch.base for branch in branches.values()) - {*kept}
             leaving = _versions_with_removals(state, outcome, kept[-1])
@@ -472,6 +476,16 @@ class Writer:
         self.feed.tell((*outcome.news, *passed_on))
         self.on_commit(time.perf_counter() - began_s)
         return result
+
+    def _note_outcome(self, cursor: Cursor, outcome: TransactionResult) -> None:
+        """Make sure that neither a failed start nor a lost file drops a write unnoticed."""
+        if not outcome.is_copy:
+            self.before_write()
+        for each in outcome.news if self.is_provisional else ():
+            if outcome.is_copy:
+                Savepoint(cursor).note_copy(each.tables or ())
+            else:
+                Savepoint(cursor).note_commit(each.tables)
 
     def _read_state(self, cursor: Cursor) -> WriterState:
         """Read the state from the database. Every kept version is assumed to have removed rows from every table."""

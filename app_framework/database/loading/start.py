@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Mapping, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass
@@ -23,6 +24,8 @@ if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Engine
     from app_framework.database.engine.postponed import PostponedStatements
 
+_logger = logging.getLogger("app_framework.database.table_loader")
+
 
 @dataclass(frozen=True, slots=True)
 class Start:
@@ -35,6 +38,7 @@ class Start:
     found_version: int  # the newest version before the start
     written: set[str]  # the tables with commits that no source has
     widenings: list[Widening]
+    sourceless: frozenset[str]  # the declared tables whose rows only this database has
     reports: list[str]
     is_provisional: bool  # whether it has made changes that wait for a confirmation
     loaded_rows: Mapping[str, int]  # by table, the rows that it has loaded into memory
@@ -50,6 +54,7 @@ def start_tables(
     postponed: PostponedStatements | None = None,
     *,
     provisional: bool,
+    given_up: Sequence[str] = (),
 ) -> Start:
     """Undo an unconfirmed start, and make the stored tables fit the declared ones. See `Database.open`."""
     with closing(engine.cursor()) as cursor:
@@ -60,10 +65,15 @@ def start_tables(
                     Savepoint(cursor).note_upgrade()
                 if Savepoint(cursor).roll_back(Ledger(cursor, clock)):
                     reports.append("the last start did not succeed, so its changes to the tables were undone")
-        loader = TableLoader(engine, cursor, clock, fresh=engine.is_new, keep=keep, postponed=postponed)
+        loader = TableLoader(
+            engine, cursor, clock, fresh=engine.is_new, keep=keep, postponed=postponed, given_up=given_up
+        )
         with closing(loader), cursor.transaction():
             stored = loader.find_stored()
             loaded = loader.load(tables)
+            warnings = [] if loader.problems else loader.settle_undeclared(tables)
+            if losses := loader.values.list_problems():  # other checks would find what follows from these
+                raise ModelError([*loader.problems, *losses])
             check = ReferenceCheck(loaded, [table.name for table in tables])
             checked = check.read(references)
             problems = [*loader.problems, *check.problems]
@@ -86,6 +96,9 @@ def start_tables(
         if has_changes and not provisional:
             with cursor.transaction():
                 Savepoint(cursor).release()
+    loader.values.log_outcome()
+    for warning in warnings:
+        _logger.warning("%s", warning)
     reports += loader.reports
     return Start(
         loaded,
@@ -94,6 +107,7 @@ def start_tables(
         loader.branches(),
         *stored,
         loader.widenings,
+        frozenset(table.name for table in tables if not table._has_source),
         reports,
         has_changes and provisional,
         loader.loaded_rows,

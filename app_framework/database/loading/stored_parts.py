@@ -12,7 +12,8 @@ from app_framework.database.errors import ModelProblem
 from app_framework.database.files.settings import RECOGNISED, FileSettings
 from app_framework.database.model.parts import TableParts, WholeCopy
 from app_framework.database.model.quoting import names, quote
-from app_framework.database.versions.receipt import WRITTEN_LOG, Receipt, Receipts
+from app_framework.database.versions.receipt import Receipt, Receipts
+from app_framework.database.versions.row_origins import RowOrigins
 from app_framework.errors import near_matches
 
 if TYPE_CHECKING:
@@ -50,27 +51,11 @@ class StoredParts:
         if table._is_logged != (table.name in self._logged):
             self._write(table, {"parts": _describe(table._placement), "content": ""})
 
-    def find_losses(self, table: Table, branches: Collection[str], *, has_commits: bool) -> Iterator[ModelProblem]:
-        """Yield a problem if loading a stored table again would drop something that its source does not have."""
-        text = f"the placement of table {table.name!r} has changed, so it must be loaded again. This would drop"
-        if branches:
-            yield ModelProblem(
-                table.path,
-                "PLACEMENT_DROPS_DATA",
-                f"{text} the branches {', '.join(map(repr, branches))}. Start with the previous configuration, export"
-                " their rows with a drillthrough, and delete the branches.",
-                of_key=True,
-            )
-        is_asked = table.source is not None and table.source.reload == "on-start"
-        if has_commits and not is_asked and table.name not in self._records and self._was_written(table):
-            last = "start once with `reload: on-start`" if table.source else "delete them from the table"
-            yield ModelProblem(
-                table.path,
-                "PLACEMENT_DROPS_DATA",
-                f"{text} the changes that were written to it. Start with the previous configuration, export the rows"
-                f" with a drillthrough, and add them to the source. Then {last}.",
-                of_key=True,
-            )
+    def has_original(self, table: Table, stored: str) -> bool:
+        """Return whether a stored table is a placed copy, so that its source or its log has all its rows."""
+        if table._is_logged and stored in self._logged and RowOrigins(self._cursor).is_in_log(stored):
+            return True  # this node is no longer listed
+        return stored in self._records
 
     def survey(self, table: Table, rows: str, columns: Collection[str]) -> None:
         """Compute a digest of each column over all rows of the files, for the next `record`. This needs a key."""
@@ -106,13 +91,6 @@ class StoredParts:
     def _write(self, table: Table, record: Mapping[str, object]) -> None:
         text = json.dumps({**record, "isLogged": True} if table._is_logged else record)
         self._receipts.record(Receipt(_SOURCE, table.name, text, replaces=True), [table.name], 0)
-
-    def _was_written(self, table: Table) -> bool:
-        if table._is_logged and table.name in self._logged and self._receipts.of(WRITTEN_LOG.format(table.name)):
-            return False  # this node is no longer listed, and the log has its rows
-        if table._placement and table._placement.is_followed and self._receipts.is_following(table.name):
-            return False
-        return table.source is not None or bool(self._cursor.rows(f"FROM {quote(table.name)} LIMIT 1"))
 
 
 def describe_hashing(parts: TableParts, columns: Mapping[str, Column]) -> dict[str, str]:

@@ -29,8 +29,9 @@ from app_framework.database.lakes.snapshot import LakeSnapshot, open_snapshot
 from app_framework.database.loading.column_migration import ColumnMigration
 from app_framework.database.loading.setting_checks import check_source, missing_file
 from app_framework.database.loading.stored_parts import StoredParts, check_hashed_columns, hash_files
-from app_framework.database.loading.table_reload import TableReload, list_written
+from app_framework.database.loading.table_reload import TableReload
 from app_framework.database.loading.widening import Widening
+from app_framework.database.loading.written_values import WrittenValues, write_option
 from app_framework.database.model.datatype import DataType, UnknownTypeError
 from app_framework.database.model.parts import PART
 from app_framework.database.model.quoting import quote
@@ -43,11 +44,11 @@ from app_framework.database.versions.history import (
     PREFIX,
     load_rows,
     tables_of,
-    tables_with_history,
 )
 from app_framework.database.versions.load_record import READER, LoadRecord
 from app_framework.database.versions.receipt import Receipts
-from app_framework.database.versions.savepoint import Savepoint
+from app_framework.database.versions.row_origins import RowOrigins
+from app_framework.database.versions.savepoint import Savepoint, has_values
 from app_framework.database.versions.version import META, NOTHING, Branch, Ledger, milliseconds
 from app_framework.errors import near_matches
 
@@ -76,9 +77,11 @@ class TableLoader:
         fresh: whether the database is new, so that nothing has to be looked up.
         keep: the number of versions that can be read.
         postponed: receives the statements for the ledger and the receipts of a new database.
+        given_up: the names of the written values that may be discarded.
 
     Attributes:
-        problems: all problems so far. The caller commits only if there are none.
+        problems: all problems so far. The caller commits only if there are none, and `values` has none either.
+        values: the written values, and what the loads discard of them.
         changed: whether any table was created or replaced.
         widenings: the columns whose values compare differently now.
         empty: the names of the tables that were created without rows.
@@ -94,6 +97,7 @@ class TableLoader:
         fresh: bool = False,
         keep: int,
         postponed: PostponedStatements | None = None,
+        given_up: Sequence[str] = (),
     ) -> None:
         self.problems: list[ModelProblem] = []
         self.changed = False
@@ -115,9 +119,14 @@ class TableLoader:
         self._receipts.prepare()
         self._parts = StoredParts(cursor, self._receipts, is_new=fresh)
         self._present = frozenset() if fresh else tables_of(cursor)
-        self._written = frozenset() if fresh else list_written(cursor, tables_with_history(cursor))
+        self._origins = RowOrigins(cursor, self._receipts)
+        self._written = frozenset() if fresh else self._origins.list_written()
+        self._mirrors = {} if fresh else self._origins.list_mirrors()
+        self._positions = {} if fresh else self._receipts.list_positions()
+        self.values = WrittenValues(cursor, self._written, self.branches().values(), given_up)
         self._loaded: frozenset[str] = frozenset()
         self._reloaded: set[str] = set()
+        self._converted: set[str] = set()  # the tables that keep their rows, but not all values
         self._files: FileReader | None = None
         self._progress = _LoadLog()
 
@@ -130,6 +139,8 @@ class TableLoader:
     def load(self, tables: Sequence[Table]) -> dict[str, TableSchema]:
         """Load every table whose source requires it, and return all existing tables."""
         loaded: dict[str, TableSchema] = {}
+        if self._present:
+            self._origins.record_earlier_loads(self._present)
         for table in self._named(tables):
             before = len(self.problems)
             try:
@@ -139,6 +150,7 @@ class TableLoader:
             if len(self.problems) == before and table.name in self._present and table.name not in self._reloaded:
                 self._migrate(table)
             if len(self.problems) == before:
+                self._record_mirror(table)
                 columns = _columns(self._cursor, table.name)
                 self._check_columns(table, columns)
                 loaded[table.name] = TableSchema(
@@ -153,14 +165,30 @@ class TableLoader:
         self._loaded = frozenset(loaded)
         return loaded
 
+    def settle_undeclared(self, tables: Sequence[Table]) -> list[str]:
+        """Drop the stored tables that the model lacks and that are given up. Return a warning for each written one."""
+        warnings = []
+        for name in sorted(self._present - {table.name for table in tables}):
+            values = self.values.describe_master(name) | self.values.describe_branches(name)
+            if any(map(self.values.is_given_up, (name, *values))):
+                cause = ModelProblem(("database", "tables"), "TABLE_DIFFERS", f"table {name!r} is no longer declared")
+                self.values.discard(values, cause)
+                self._drop(name, f"table {name} is dropped")
+            elif values and tables:  # without a model, the caller only looks at the file
+                warnings.append(
+                    f"table {name} is no longer declared, so no cube reads {', and '.join(values.values())}. They stay"
+                    f" in the file, and return with its name. To drop them, start once with {write_option(values)}"
+                )
+        return warnings
+
     def find_stored(self) -> tuple[int, set[str]]:
         """Return the newest version before any load, and the tables with commits that no source has."""
-        return self._ledger.version(), {name for name in self._written if not self._receipts.is_following(name)}
+        return self._ledger.version(), {*self._written}
 
     @property
     def unchanged(self) -> frozenset[str]:
         """The tables that still have the rows of the last run."""
-        return self._present - self._reloaded
+        return self._present - self._reloaded - self._converted
 
     def held(self) -> frozenset[str]:
         """Return the tables that can be queried. A failed load has rolled back the tables loaded before it."""
@@ -218,18 +246,10 @@ class TableLoader:
         if types is None:
             return
         if table.name in self._present and self._parts.has_moved(table):
-            has_commits = table.name in self._written
-            if losses := [*self._parts.find_losses(table, self.branches(), has_commits=has_commits)]:
-                self.problems += losses
-                return
-            self._drop(table.name, "placement")
+            self._start_over(table, table.name, "placement", "PLACEMENT_DROPS_DATA")
         elif table.name not in self._present and not self._fresh:
             if stored := next((name for name in self._present if name.lower() == table.name.lower()), None):
-                if stored in self._written or self.branches():
-                    text = f"the database holds this table as {stored!r}, and it cannot be renamed. Spell it that way."
-                    self._add(table.path, "TABLE_DIFFERS", text, of_key=True)
-                    return
-                self._drop(stored, "spelling")
+                self._start_over(table, stored, "spelling", "TABLE_DIFFERS")
             self._savepoint.note_new_table(table.name)
         elif table.name in self._present:
             self._parts.note_log(table)
@@ -241,21 +261,52 @@ class TableLoader:
         else:
             self._reload(table, table.source, types)
 
-    def _drop(self, name: str, changed: str) -> None:
+    def _start_over(self, table: Table, stored: str, changed: str, code: str) -> None:
         """Remove a stored table, so that it is loaded like a new one."""
+        is_replaceable = _asks_for_reloads(table) or self._parts.has_original(table, stored)
+        values = ({} if is_replaceable else self.values.describe_master(stored)) | self.values.describe_branches(stored)
+        cause = f"the {changed} of table {stored!r} has changed, so it must be loaded again"
+        self.values.discard(values, ModelProblem(table.path, code, cause, of_key=True))
+        self._drop(stored, f"table {stored} is loaded again, because its {changed} has changed")
+        self._drop_versions(self._ledger.version(), f"the {changed} of table {stored} has changed")
+
+    def _drop(self, name: str, report: str) -> None:
         self._savepoint.save_records(name)
-        self._savepoint.save_rows(name)
+        self._savepoint.save_rows(name, is_dropped=True)
         self._receipts.forget(name)
+        self._ledger.forget_load(name)
         self._present -= {name}
-        self._drop_versions(self._ledger.version(), f"the {changed} of table {name} has changed")
-        self.reports.append(f"table {name} is loaded again, because its {changed} has changed")
+        self.reports.append(report)
+
+    def _discard_for_source(self, table: Table) -> None:
+        """Report the written rows that a source is about to replace."""
+        cause = ModelProblem((*table.path, "source"), "TABLE_DIFFERS", f"table {table.name!r} gets a source")
+        cure = "To keep them, start without it, export them with a drillthrough, and add them to the source."
+        self.values.discard(self.values.describe_master(table.name), cause, cure)
+
+    def _becomes_mirror(self, table: Table) -> bool:
+        """Return whether a stored table has other rows than those of the kind of source that it mirrors from now on."""
+        # Earlier releases have recorded only the positions of mirrors.
+        kind, _ = self._positions.get(table.name, ("", 0))
+        is_same = self._mirrors.get(table.name, kind) == table._mirrored and table.name not in self._written
+        return bool(table._mirrored) and table.name in self._present and not is_same
+
+    def _record_mirror(self, table: Table) -> None:
+        """Record whether only a source changes a table. Lake tables need no record, since each copy has a position."""
+        is_kept = table.name in self._present - self._reloaded and table.name in self._mirrors
+        if table._mirrored and table.source is None:
+            if not is_kept:
+                self._origins.begin_mirror(table.name, table._mirrored)
+        elif is_kept:
+            self._savepoint.save_records(table.name)
+            self._origins.end_mirror(table.name, self._ledger.version())
 
     def _migrate(self, table: Table) -> None:
         """Give the declared columns to a table that keeps its rows."""
         if not (types := self._types(table)):
             return
-        migration = ColumnMigration(self._cursor, table, types, has_commits=table.name in self._written)
-        if problems := list(migration.find_problems()):
+        migration = ColumnMigration(self._cursor, table, types, self.values, has_commits=table.name in self._written)
+        if problems := migration.check():
             self.problems += problems
             return
         try:
@@ -266,6 +317,10 @@ class TableLoader:
             self._add((*table.path, "columns"), "TABLE_DIFFERS", f"{text} The table is unchanged.", of_key=True)
             self._restart_transaction()
             return
+        if migration.lossy:
+            self.changed = True
+            self._converted.add(table.name)
+            self._drop_versions(self._ledger.version(), f"table {table.name} has lost values")
         if changes:
             self._receipts.forget_followed_fields(table.name)
             self.reports.append(f"table {table.name}: {', '.join(changes)}")
@@ -288,7 +343,11 @@ class TableLoader:
 
     def _create_empty(self, table: Table, types: Mapping[str, DataType]) -> None:
         if table.name in self._present:
-            if table.is_copy and types:
+            held = {name: column.type for name, column in _columns(self._cursor, table.name).items()}
+            if self._becomes_mirror(table):
+                self._discard_for_source(table)
+                self._begin_anew(table, types or held)
+            elif table.is_copy and types and [*held.items()] != [*types.items()]:
                 self._begin_anew(table, types)
             return
         if not types and table.is_copy:
@@ -311,17 +370,22 @@ class TableLoader:
         self.empty.add(table.name)
 
     def _begin_anew(self, table: Table, types: Mapping[str, DataType]) -> None:
-        """Create an empty table if its rows are copied from something that has other columns now."""
-        held = [(name, column.type) for name, column in _columns(self._cursor, table.name).items()]
-        if held != [*types.items()]:
-            columns = ", ".join(f"CAST(NULL AS {kind.sql}) AS {quote(name)}" for name, kind in types.items())
-            self._replace(table, f"(SELECT {columns} LIMIT 0)")
-            self._parts.record(table)
+        """Empty a table that is about to be copied. A failed start undoes that, together with the copy."""
+        columns = ", ".join(f"CAST(NULL AS {kind.sql}) AS {quote(name)}" for name, kind in types.items())
+        self._replace(table, f"(SELECT {columns} LIMIT 0)", even_if_equal=True)
+        self._ledger.forget_load(table.name)
+        self._parts.record(table)
 
     def _reload(self, table: Table, source: Source, types: Mapping[str, DataType]) -> None:
         """Load a table if it is new, or if its source requires it."""
         last = self._ledger.load(table.name) if table.name in self._present else None
         is_due = table.name not in self._present or source.reload != "never" or (last and not last.is_confirmed)
+        if self._becomes_mirror(table) or (not is_due and last is None and self.values.is_given_up(table.name)):
+            self._discard_for_source(table)
+            last, is_due = None, True
+        elif not is_due and last is None:
+            text = "table %s keeps the rows that it had before it got a source. Start once with %s to replace them"
+            _logger.warning(text, table.name, _write_reload_option(table))
         if (source.is_remote or source.catalog is not None) and not is_due:
             return
         if source.format in LAKES:
@@ -387,7 +451,7 @@ class TableLoader:
 
     def _warn_if_outdated(self, table: Table, source: Source, last: LoadRecord, *, is_same: bool) -> None:
         """Log a warning if a table keeps its rows although a user may expect a new load."""
-        again = f"--{'.'.join(map(str, table.path))}.source.reload=on-start"
+        again = _write_reload_option(table)
         if last.reader == 0 and source.format != "parquet":
             _logger.warning(
                 "table %s was loaded by an earlier version, which guessed types and formats."
@@ -448,44 +512,65 @@ class TableLoader:
                 self._replace(table, f"({select})")
         return select is not None
 
-    def _replace(self, table: Table, rows: str) -> int:
+    def _replace(self, table: Table, rows: str, *, even_if_equal: bool = False) -> int:
         """Replace the rows of a table, and return their number."""
         self._reloaded.add(table.name)
-        self.changed |= table.name not in self._present
-        if self._fresh:  # in memory, hidden columns would take 16 bytes for each row of a table that may never change
-            create = f"CREATE OR REPLACE TABLE {quote(table.name)} AS FROM {rows}"
-            self.loaded_rows[table.name] = self._cursor.count(create)
-            return self.loaded_rows[table.name]
         if table.name not in self._present:
-            self._receipts.forget(table.name)
-            return load_rows(self._cursor, table.name, rows)
+            return self._load_first(table, rows)
         self._savepoint.save_records(table.name)
         self._receipts.forget(table.name)
         reload, version = TableReload(self._cursor, table, rows), self._ledger.version()
-        if not reload.changes_nothing():
+        if even_if_equal or not reload.changes_nothing():
             self.changed, version = True, self._ledger.next_version()
+            if _asks_for_reloads(table) and table.name in self._written:
+                self.reports.append(f"table {table.name}: its source replaces what was written, as `reload` says")
             self._commit_reload(table, reload, version)
         reload.close(version)
         return reload.count
 
+    def _load_first(self, table: Table, rows: str) -> int:
+        self.changed = True
+        if self._fresh:  # in memory, hidden columns would take 16 bytes for each row of a table that may never change
+            create = f"CREATE OR REPLACE TABLE {quote(table.name)} AS FROM {rows}"
+            count = self.loaded_rows[table.name] = self._cursor.count(create)
+            return count
+        self._receipts.forget(table.name)
+        count = load_rows(self._cursor, table.name, rows)
+        self._origins.record_load(table.name, 0, count)
+        return count
+
     def _commit_reload(self, table: Table, reload: TableReload, version: int) -> None:
-        branches, newest = self.branches().values(), self._ledger.version()
-        if not (misfit := reload.explain_misfit()):
-            oldest = (*self._ledger.kept(), version)[-self._keep :][0]
-            if oldest < newest and reload.has_long_history(oldest):
-                self._drop_versions(newest - 1, f"they need too many rows of table {table.name}")
-                oldest = newest
-            reload.commit(version, oldest, {branch.base for branch in branches if not branch.follows})
-        elif dependent := reload.list_dependent(branches):
-            text = (
-                f"table {table.name!r} cannot be loaded again: {misfit}, which does not fit the rows of the branches"
-                f" {', '.join(map(repr, dependent))}. Declare the old type in `columns`. Or start once"
-                f" {'with `reload: never`' if table.source else 'without this table'}, and delete these branches."
-            )
-            self._add(table.path, "TABLE_DIFFERS", text, of_key=True)
-        else:
+        branches, newest, misfits = self.branches().values(), self._ledger.version(), reload.list_misfits()
+        self._discard_columns(table, reload, misfits)
+        oldest = (*self._ledger.kept(), version)[-self._keep :][0]
+        if misfits:
+            self._drop_versions(newest, f"in table {table.name}, {next(iter(misfits.values()))}")
+            oldest = version
+        elif oldest < newest and reload.has_long_history(oldest):
+            self._drop_versions(newest - 1, f"they need too many rows of table {table.name}")
+            oldest = newest
+        if misfits and not branches:
             reload.replace()
-            self._drop_versions(newest, f"in table {table.name}, {misfit}")
+        else:
+            reload.commit(version, oldest, {branch.base for branch in branches if not branch.follows})
+
+    def _discard_columns(self, table: Table, reload: TableReload, misfits: Mapping[str, str]) -> None:
+        """Report the values of branches that do not fit the new columns of a table."""
+        for name in reload.list_dropped():
+            is_lost, is_key = partial(has_values, self._cursor, column=name), not reload.can_match_rows()
+            cause = f"the source of table {table.name!r} no longer has a column {name!r}"
+            self.values.discard(
+                self.values.describe_column(table.name, name, is_lost, is_key=is_key),
+                ModelProblem(table.path, "TABLE_DIFFERS", cause, of_key=True),
+                "To keep them, let the source have this column again.",
+            )
+        for name, change in misfits.items():
+            is_key = name in table.key or not table.key
+            self.values.discard(
+                self.values.describe_column(table.name, name, partial(reload.has_misfits, name), is_key=is_key),
+                ModelProblem(table.path, "TABLE_DIFFERS", f"in table {table.name!r}, {change}", of_key=True),
+                "To keep them, declare the old type in `columns`.",
+            )
 
     def _unknown(self, table: Table, found: Sequence[str]) -> bool:
         """Report declared columns that the files do not have, and return whether there are any."""
@@ -612,6 +697,15 @@ def push_down_condition(
             snapshot.restrict(predicate)
         except Exception as error:  # the errors of the libraries have no common class
             _logger.info("table %s reads all files: its library cannot apply `where` (%s)", table, type(error).__name__)
+
+
+def _asks_for_reloads(table: Table) -> bool:
+    """Return whether `reload` says that the source replaces the rows of master on purpose."""
+    return table.source is not None and table.source.reload != "never" and not table._mirrored
+
+
+def _write_reload_option(table: Table) -> str:
+    return f"--{'.'.join(map(str, table.path))}.source.reload=on-start"
 
 
 def _warn(table: str, warning: str) -> None:

@@ -8,7 +8,7 @@ only touched makes no version, and one that has grown adds only its new rows to 
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING
 
 from app_framework.database.loading.widening import explain_new_meaning
@@ -25,16 +25,15 @@ from app_framework.database.versions.history import (
     present_rows,
     removed_rows,
 )
-from app_framework.database.versions.receipt import Receipt, Receipts
+from app_framework.database.versions.row_origins import RowOrigins
 from app_framework.database.versions.savepoint import Savepoint, converts_exactly, list_row_tables, replace_view
-from app_framework.database.versions.version import META, Branch
+from app_framework.database.versions.version import META
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
 
 HISTORY_ROWS_MAX = 1_000_000
 """The most rows that a reload copies for the versions before the last one. Each reload may add a whole table."""
-_SOURCE = "#reload"
 _STAGED = f"{PREFIX}(reloaded)"
 _FROM, _TO, _ID, _EXISTS = map(quote, (FROM, TO, ID, "#(exists)"))
 
@@ -66,22 +65,34 @@ class TableReload:
             f"SELECT 1 FROM {self._write_pairs(self._row_tables[0])} WHERE NOT ({self._same}) LIMIT 1"
         )
 
-    def explain_misfit(self) -> str:
-        """Return why the stored rows cannot have the new columns, "" if they can."""
-        cursor, stored = self._cursor, self._row_tables
-        for name, new in self._table.columns.items():
-            old = self._old.get(name.casefold(), new).type
-            if old != new.type and (
-                not converts_exactly(cursor, stored, name, old.sql, new.type.sql)
-                or explain_new_meaning(cursor, stored, name, old, new.type)
-                or explain_new_meaning(cursor, stored, name, new.type, old)
-            ):
-                return f"column {name!r} changes from {old.sql.lower()} to {new.type.sql.lower()}"
-        return ""
+    def list_dropped(self) -> list[str]:
+        """Return the stored columns that the new rows lack."""
+        new = {name.casefold() for name in self._table.columns}
+        return [column.name for name, column in self._old.items() if name not in new]
 
-    def list_dependent(self, branches: Iterable[Branch]) -> list[str]:
-        """Return the names of the branches that may need stored rows of the table."""
-        return [branch.name for branch in branches if not branch.follows or self._row_tables[2:]]
+    def list_misfits(self) -> dict[str, str]:
+        """Return the columns whose stored values do not fit their new types, each with the change."""
+        changes = {}
+        for name, new in self._table.columns.items():
+            if self.has_misfits(name, self._row_tables):
+                old = self._old[name.casefold()]
+                changes[name] = f"column {name!r} changes from {old.type.sql.lower()} to {new.type.sql.lower()}"
+        return changes
+
+    def has_misfits(self, name: str, stored: Sequence[str]) -> bool:
+        """Return whether the new type of a column loses or changes a value of some stored rows."""
+        cursor, new = self._cursor, self._table.columns[name]
+        old = self._old.get(name.casefold(), new).type
+        return old != new.type and bool(
+            not converts_exactly(cursor, stored, name, old.sql, new.type.sql)
+            or explain_new_meaning(cursor, stored, name, old, new.type)
+            or explain_new_meaning(cursor, stored, name, new.type, old)
+        )
+
+    def can_match_rows(self) -> bool:
+        """Return whether stored rows have the columns by which following branches recognise new ones."""
+        shared = [name for name in self._table.columns if name.casefold() in self._old]
+        return bool(shared) and {*self._table.key} <= {*shared}
 
     def has_long_history(self, oldest: int) -> bool:
         """Return whether the versions from `oldest` on need too many removed rows."""
@@ -122,8 +133,7 @@ class TableReload:
 
     def close(self, version: int) -> None:
         """Record that the table equals its source in a version, and drop the copy of the new rows."""
-        name = self._table.name
-        Receipts(self._cursor).record(Receipt(_SOURCE, name, str(version), self.count, replaces=True), [name], 0)
+        RowOrigins(self._cursor).record_load(self._table.name, version, self.count)
         self._cursor.execute(f"DROP TABLE {quote(_STAGED)}")
 
     def _hide_moved_rows(self, hidden: str, version: int) -> None:
@@ -154,18 +164,6 @@ class TableReload:
             for name, each in self._table.columns.items()
         ]
         return f"SELECT {', '.join([*columns, *further])} FROM {rows}"
-
-
-def list_written(cursor: Cursor, with_history: frozenset[str]) -> frozenset[str]:
-    """Return those tables with a history that commits have changed since their last load."""
-
-    def is_as_loaded(load: Receipt) -> bool:
-        rows = present_rows(TableSchema(load.item, {}))
-        is_complete = cursor.count(f"SELECT count(*) FROM {rows}") == load.size
-        return is_complete and not cursor.rows(f"SELECT 1 FROM {rows} WHERE {_FROM} > {int(load.digest)} LIMIT 1")
-
-    loads = Receipts(cursor).of(_SOURCE) if with_history else ()
-    return with_history - {load.item for load in loads if load.item in with_history and is_as_loaded(load)}
 
 
 def _write_same(columns: Sequence[str]) -> str:

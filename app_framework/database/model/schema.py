@@ -56,6 +56,8 @@ class Table:
     # The columns that only the source has, with their types there.
     _unsupported: Mapping[str, str] = field(default_factory=dict, kw_only=True, repr=False, compare=False)
     _copy: WholeCopy | None = field(default=None, kw_only=True, repr=False, compare=False)  # set by `copies: all`
+    # The kind of source that replaces its rows although no `reload` says so: sql, engine, documents, table or lake.
+    _mirrored: str = field(default="", kw_only=True, repr=False, compare=False)
 
     @property
     def _placement(self) -> TableParts | WholeCopy | None:
@@ -65,7 +67,13 @@ class Table:
     def _is_logged(self) -> bool:
         return self._copy is not None and self._copy.is_logged
 
+    @property
+    def _has_source(self) -> bool:
+        return bool(self.source or self._mirrored or (self._placement and not self._is_logged))
+
     def __post_init__(self) -> None:
+        if self.is_copy and not self._mirrored:
+            object.__setattr__(self, "_mirrored", "sql")
         if isinstance(self.key, str):
             object.__setattr__(self, "key", (self.key,))
         if not self.path:

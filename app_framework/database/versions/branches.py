@@ -77,6 +77,14 @@ class BranchView:
     own: Mapping[str, OwnRows]  # for each table to which the branch has written
 
 
+@dataclass(frozen=True, slots=True)
+class StoredRows:
+    """The rows of one table that only a branch has, as SQL."""
+
+    shown: Sequence[str]  # its own rows and, unless it follows master, those of its base version
+    hidden: Sequence[str]  # the rows of master that a following branch leaves out
+
+
 class Overlay:
     """The rows of one branch: those of its base version, without the removed ones, and the added ones.
 
@@ -135,6 +143,14 @@ class Overlay:
     def has_own_rows(self, table: TableSchema) -> bool:
         """Return whether the branch has added rows to a table."""
         return table.name in self._written and bool(self._cursor.rows(f"SELECT 1 FROM {self._added(table)} LIMIT 1"))
+
+    def list_stored_rows(self, table: TableSchema) -> StoredRows:
+        """Return the rows of a table that the branch keeps, whatever a source gives to master."""
+        if not self.branch.follows:
+            return StoredRows([self.source(table) if table.name in self._with_history else quote(table.name)], [])
+        if table.name not in self._written:
+            return StoredRows([], [])
+        return StoredRows([self._added(table)], [self._left_out(table)])
 
     def prepare(self, table: TableSchema) -> int:
         """Create the history of a table and the branch's own tables for it, unless they exist. See `create_history`."""
@@ -335,6 +351,13 @@ def list_branch_rows(cursor: Cursor, table: TableSchema) -> list[str]:
         [META, table.name, table.name],
     )
     return [f"{META}.{quote(str(row[0]))}" for row in rows]
+
+
+def list_hidden_ids(cursor: Cursor, table: str) -> list[str]:
+    """Return the tables in which frozen branches store the ids of the rows that they have removed, as SQL."""
+    stored = list_meta_tables(cursor)
+    rows = cursor.rows(f"SELECT '{_LEFT_OUT}' || name || '{_LEFT_OUT}' || ? FROM {META}.branches", [table])
+    return [f"{META}.{quote(str(name))}" for (name,) in rows if name in stored]
 
 
 def is_branch_name(name: str) -> bool:

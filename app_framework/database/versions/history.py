@@ -167,9 +167,9 @@ def _number_new_rows(cursor: Cursor, present: str) -> None:
     cursor.execute(f"ALTER TABLE {present} ALTER COLUMN {quote(ID)} SET DEFAULT nextval('{META}.rows')")
 
 
-def rewrite_rows(cursor: Cursor, stored: str) -> None:
-    """Replace a stored table with a copy. `stored` is its SQL, with the schema."""
-    cursor.execute(f"CREATE OR REPLACE TABLE {stored} AS FROM {stored}")
+def rewrite_rows(cursor: Cursor, stored: str, original: str = "") -> None:
+    """Replace a stored table with a copy of itself, or of an `original`. `stored` is its SQL, with the schema."""
+    cursor.execute(f"CREATE OR REPLACE TABLE {stored} AS FROM {original or stored}")
     if not stored.startswith(META):
         _number_new_rows(cursor, stored)
 

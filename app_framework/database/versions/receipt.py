@@ -15,6 +15,8 @@ if TYPE_CHECKING:
 
 WRITTEN_LOG = "log of {}"
 """The source of the receipt with the position of a written table in its log."""
+_IS_POSITION = "item = 'position' AND regexp_matches(source, '^((documents|table) .+ into|sql into|lake of) ')"
+"""Selects the positions of tables in a query, a collection, a keyed table or a lake table."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,15 +98,17 @@ class Receipts:
             [table],
         )
 
-    def is_following(self, table: str) -> bool:
-        """Return whether a table has a position in a query, a collection, a keyed table or a lake table."""
-        return bool(
-            self._cursor.rows(
-                f"SELECT 1 FROM {META}.receipts WHERE list_contains(tables, ?) AND item = 'position'"  # noqa: S608
-                " AND regexp_matches(source, '^((documents|table) .+ into|sql into|lake of) ')",
-                [table],
-            )
+    def list_positions(self) -> dict[str, tuple[str, int]]:
+        """Return the tables with a position in a source, each with its kind and the version of the last copy."""
+        rows = self._cursor.rows(
+            f"SELECT unnest(tables), split_part(source, ' ', 1), version FROM {META}.receipts"  # noqa: S608
+            f" WHERE {_IS_POSITION} ORDER BY version"
         )
+        return {str(table): (str(kind), whole(version)) for table, kind, version in rows}
+
+    def forget_positions(self, table: str) -> None:
+        """Make a table copy all rows when it follows a source again."""
+        self._write(f"DELETE FROM {META}.receipts WHERE list_contains(tables, ?) AND {_IS_POSITION}", [table])  # noqa: S608
 
     def forget(self, table: str) -> None:
         """Remove the receipts of a table whose rows were removed."""

@@ -14,14 +14,16 @@ from typing import TYPE_CHECKING, Any
 
 from app_framework.database.model.quoting import literal, names, quote
 from app_framework.database.model.schema import TableSchema
-from app_framework.database.versions.branches import list_branch_rows
+from app_framework.database.versions.branches import list_branch_rows, list_hidden_ids
 from app_framework.database.versions.file_format import PROVED_KEYS, SAVEPOINT
 from app_framework.database.versions.history import (
     PREFIX,
+    create_history,
     drop_table,
     has_hidden_columns,
     present_rows,
     removed_rows,
+    rewrite_rows,
     tables_with_history,
 )
 from app_framework.database.versions.version import META, Ledger
@@ -56,15 +58,21 @@ class Savepoint:
         self._add("new", table, None)
 
     def save_records(self, table: str) -> None:
-        """Copy the receipts of a table and the record of its load."""
+        """Copy the receipts of a table and the record of its load, before they are changed for the first time."""
+        if ("records", table, None) in self._read():
+            return
         for records, condition in _RECORDS.items():
             rows = f"{META}.{records} WHERE {condition.format(literal(table))}"
             self._cursor.execute(f"CREATE TABLE {_name_records(records, table)} AS FROM {rows}")
         self._add("records", table, None)
 
-    def save_rows(self, table: str) -> dict[str, str]:
-        """Move a table out of the way, and return the new name of each of its `list_row_tables`."""
-        saved, view = {rows: _name_saved(rows) for rows in list_row_tables(self._cursor, table)}, []
+    def save_rows(self, table: str, *, is_dropped: bool = False) -> dict[str, str]:
+        """Move a table out of the way, and return the new name of each of its `list_row_tables`.
+
+        If it `is_dropped`, frozen branches also forget which of its rows they have removed.
+        """
+        stored = [*list_row_tables(self._cursor, table), *(list_hidden_ids(self._cursor, table) if is_dropped else ())]
+        saved, view = {rows: _name_saved(rows) for rows in stored}, []
         if has_hidden_columns(self._cursor, table):
             view = [column.name for column in self._cursor.columns_of(table)]
             self._cursor.execute(f"DROP VIEW {quote(table)}")
@@ -72,6 +80,15 @@ class Savepoint:
             self._rename(rows, name)
         self._add("rows", table, {"saved": saved, "view": view})
         return saved
+
+    def save_copy(self, table: TableSchema) -> None:
+        """Set the rows and records of a table aside, and leave a copy that may lose values."""
+        if table.name not in tables_with_history(self._cursor):
+            create_history(self._cursor, table)
+        self.save_records(table.name)
+        for rows, saved in self.save_rows(table.name).items():
+            rewrite_rows(self._cursor, rows, saved)
+        replace_view(self._cursor, table.name, [*table.columns])
 
     def save_columns(self, table: TableSchema) -> None:
         """Record the columns of a table before they are migrated."""
@@ -83,6 +100,11 @@ class Savepoint:
             return
         rows = self._cursor.rows(f"SELECT version, CAST(committed_at AS VARCHAR) FROM {META}.versions")
         self._add("versions", "", rows)
+
+    def note_copy(self, tables: Collection[str]) -> None:
+        """Prepare for a commit that a source could repeat. It is undone with the tables that the start has replaced."""
+        replaced = {table for kind, table, _ in self._read() if kind in ("new", "rows")}
+        self.note_commit({*tables} - replaced)  # the records of the others must go on matching their rows
 
     def note_commit(self, tables: Collection[str] | None) -> None:
         """Keep the rows of some tables, or of all, whatever becomes of the start. A commit has built on them."""

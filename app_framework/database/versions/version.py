@@ -223,8 +223,12 @@ class Ledger:
     def set_load(self, table: str, load: LoadRecord, *, is_first: bool = False) -> None:
         """Store the record of a table's last load."""
         if not is_first:
-            self._write(f"DELETE FROM {META}.sources WHERE table_name = {literal(table)}")
+            self.forget_load(table)
         self._write(f"INSERT INTO {META}.sources (table_name, fingerprint) VALUES (?, ?)", [table, str(load)])
+
+    def forget_load(self, table: str) -> None:
+        """Remove the record of a table that no longer has the rows of its last load."""
+        self._write(f"DELETE FROM {META}.sources WHERE table_name = {literal(table)}")
 
     def confirm_loads(self) -> None:
         """Remove the marks that a failed start of an earlier release has left on its loads."""

@@ -91,7 +91,7 @@ def test_branches_go_on_hiding_rows_without_a_key_that_a_reload_has_moved(start,
             database.create_branch(name, follow=name == "following").result()
             database.commit([Delete("t", Condition("n = 1")), Insert("t", [{"n": 9}])], branch=name)
     for lines in ("n,m 3,0 1,0 2,0 1,0 1,0", "n,m 1,0 1,0 1,0 2,0 3,0"):
-        with start(file(lines)) as database:
+        with start(file(lines), discard=["t.gone"]) as database:
             assert read(database, branch="frozen") == [(2, None), (9, None)]
             assert read(database, branch="following") == [(1, 0), (2, 0), (3, 0), (9, None)]
     with pytest.raises(ModelError, match="reload: on-start"):  # a reload does not count as a written row

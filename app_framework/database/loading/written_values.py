@@ -1,0 +1,132 @@
+"""The rule that protects written values: a start discards only those that `database.discard` names.
+
+Each step of a start reports what it is about to discard, and then goes on. If anything was not given up, the start is
+refused at its end, with all names at once, and its transaction is rolled back.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from app_framework.database.errors import ModelProblem
+from app_framework.database.model.schema import TableSchema
+from app_framework.database.versions.branches import MASTER, Overlay, StoredRows
+from app_framework.database.versions.row_origins import RowOrigins
+from app_framework.database.versions.savepoint import has_rows
+from app_framework.database.versions.version import Branch
+
+if TYPE_CHECKING:
+    from app_framework.database.engine.duckdb import Cursor
+
+_logger = logging.getLogger("app_framework.database.table_loader")
+
+SETTING = "database.discard"
+EXPORT = "To keep them, start with the previous configuration, export them with a drillthrough, and write them again."
+
+
+class WrittenValues:
+    """The values of a database that no source has, and what one start would discard of them.
+
+    Their names are ``orders`` for the written rows of a table in master, ``orders@offer`` for its rows in a branch, and
+    ``orders.amount`` for the values of a column.
+
+    Args:
+        cursor: the cursor of the transaction that opens the database.
+        written: the tables that commits have changed in master since their last load.
+        branches: the branches.
+        given_up: the names of the values that may be discarded.
+    """
+
+    def __init__(
+        self, cursor: Cursor, written: Collection[str], branches: Iterable[Branch], given_up: Sequence[str]
+    ) -> None:
+        self._cursor = cursor
+        self._written = written
+        self._branches = tuple(branches)
+        self._given_up = given_up
+        self._found: dict[str, str] = {}  # the description of everything that the start discards, by name
+        self._problems: list[ModelProblem] = []
+
+    def is_given_up(self, name: str) -> bool:
+        """Return whether the user has named some values."""
+        return name.casefold() in map(str.casefold, self._given_up)
+
+    def describe_master(self, table: str) -> dict[str, str]:
+        """Return the written rows of a table in master by their name; nothing if it has none."""
+        count = RowOrigins(self._cursor).count_rows(table) if table in self._written else 0
+        return {table: f"the written rows of table {table!r} ({count:,} in master)"} if count else {}
+
+    def describe_branches(self, table: str) -> dict[str, str]:
+        """Return the same for the branches that have rows of a table, or hide some."""
+        return {
+            f"{table}@{branch}": f"the rows of table {table!r} in branch {branch!r}"
+            for branch, stored in self._list_branch_rows(table).items()
+            if has_rows(self._cursor, [*stored.shown, *stored.hidden], "true")
+        }
+
+    def describe_column(
+        self,
+        table: str,
+        column: str,
+        is_lost: Callable[[Sequence[str]], object],
+        *,
+        master: Sequence[str] = (),
+        is_key: bool = False,
+    ) -> dict[str, str]:
+        """Return the same for the values of a column.
+
+        Args:
+            table: the table.
+            column: the column.
+            is_lost: tells whether some stored rows have a value that the start discards.
+            master: the stored rows of master, unless a source replaces them.
+            is_key: whether following branches need the column to hide the rows that they have deleted.
+        """
+        branches = [
+            repr(branch)
+            for branch, stored in self._list_branch_rows(table).items()
+            if is_lost([*stored.shown, *(stored.hidden if is_key else ())])
+        ]
+        places = [MASTER] if master and is_lost(master) else []
+        places += [f"the branches {', '.join(branches)}"] if branches else []
+        return {f"{table}.{column}": f"values of column {column!r} in {' and '.join(places)}"} if places else {}
+
+    def discard(self, values: Mapping[str, str], cause: ModelProblem, cure: str = EXPORT) -> None:
+        """Note that a change of the model discards values, which refuses the start unless they are given up."""
+        self._found |= values
+        if kept := [text for name, text in values.items() if not self.is_given_up(name)]:
+            text = f"{cause.message}. This start would drop {', and '.join(kept)}. {cure}"
+            self._problems.append(replace(cause, message=text))
+
+    def list_problems(self) -> list[ModelProblem]:
+        """Return the refusals, each with the option that gives up everything that this start would discard."""
+        way = f" To discard them on purpose, start once with {write_option(self._found)}"
+        return [replace(each, message=each.message + way) for each in self._problems]
+
+    def log_outcome(self) -> None:
+        """Log what a start discards, and the names that could let a later one discard values unnoticed."""
+        for text in self._found.values():
+            _logger.warning("this start discards %s, as %s says", text, SETTING)
+        found = {name.casefold() for name in self._found}
+        if idle := [name for name in self._given_up if name.casefold() not in found]:
+            text = "%s names %s, where this start discards no written values. Remove that, or a later start may"
+            _logger.warning(text, SETTING, ", ".join(map(repr, idle)))
+
+    def _list_branch_rows(self, table: str) -> dict[str, StoredRows]:
+        if not self._branches:
+            return {}
+        schema = TableSchema(table, {each.name: each for each in self._cursor.columns_of(table)})
+        return {each.name: Overlay(self._cursor, each, {}).list_stored_rows(schema) for each in self._branches}
+
+
+def write_option(names: Iterable[str]) -> str:
+    """Return the option of the command line that gives up some values.
+
+    >>> write_option(["plan.amount", "plan@offer"]), write_option(["plan.net amount"])
+    ('--database.discard=plan.amount,plan@offer', '"--database.discard=plan.net amount"')
+    """
+    option = f"--{SETTING}={','.join(names)}"
+    return option if all(each.isalnum() or each in "-_.,=@" for each in option) else f'"{option}"'
