@@ -208,7 +208,9 @@ class ApplicationContext:
         self._core.options._units.add(self)
         try:
             await self._start(self._core.runner)
-        except BaseException:
+        except BaseException as error:
+            for sentence in self._core.lasting_changes:
+                error.add_note(sentence)
             await self._close()
             with contextlib.suppress(OSError):
                 reserve.take()

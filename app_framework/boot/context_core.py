@@ -44,6 +44,7 @@ class ContextCore:
         loop: the event loop on which it has been started.
         runner: stops and closes the components; None before the start and after the stop.
         variables: returns the context variables of the application itself, which are not those of a request.
+        lasting_changes: sentences about what the start has done and cannot undo. A failure shows them.
     """
 
     def __init__(self, options: RunOptions) -> None:
@@ -55,6 +56,7 @@ class ContextCore:
         self.loop: asyncio.AbstractEventLoop | None = None
         self.runner: LifecycleRunner | None = None
         self.variables: Callable[[], contextvars.Context] = contextvars.Context
+        self.lasting_changes: list[str] = []
         self.late = LateComponents(self)
         self.methods = MarkedMethods(self)
 

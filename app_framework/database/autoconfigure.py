@@ -15,6 +15,7 @@ from pathlib import Path
 from app_framework._internal.clock import Clock
 from app_framework._internal.files.disk import advise_on_disk
 from app_framework._internal.files.recovery import PendingRestore
+from app_framework._internal.lazy_exports import lazy_exports
 from app_framework.backup.autoconfigure import COPIES, UNSCHEDULED
 from app_framework.backup.source import BackupSource
 from app_framework.boot import (
@@ -61,9 +62,12 @@ from app_framework.database.loading.setting_checks import check_files, check_set
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.parts import TablePlacer
 from app_framework.database.model.schema import Reference, ReferenceSyntaxError, Table
-from app_framework.database.model.table_queries import TableQueries
+from app_framework.database.model.table_queries import MigrationDue, TableQueries
 from app_framework.database.properties import DatabaseProperties
 from app_framework.database.retention import Retention, RowRetention, check_kept_column
+
+with lazy_exports(globals()):
+    from app_framework.database.loading.rehearsal import Rehearsal
 
 _logger = logging.getLogger(__name__)
 
@@ -86,6 +90,15 @@ def has_rows(context: ConditionContext) -> Outcome:
         return Outcome(True, f"found the table {tables[0].name!r}", tables[0].origin)
     origin = environment.origin("distribution.query-cubes")
     return Outcome(False, "found query cubes only, which hold no rows", origin, "add a section database")
+
+
+def copies_own_tables(context: ConditionContext) -> Outcome:
+    """Match if a table copies a query, and the database is the one that the section `database` describes."""
+    tables = context.environment.bind(DatabaseProperties).tables
+    if not any(table.source is not None and table.source.sql for table in tables.values()):
+        return Outcome(False, "found no table with `source: {sql: …}`")
+    is_ours = all(each.owner == "database" for each in context.find(Database))
+    return Outcome(is_ours, "found a table that copies a query" if is_ours else "found the application's own Database")
 
 
 class LoadedTables(Lifecycle):
@@ -187,7 +200,6 @@ class DatabaseAutoConfiguration:
         self,
         properties: DatabaseProperties,
         clock: Clock,
-        environment: Environment,
         availability: Availability,
         context: ApplicationContext,
         queries: list[TableQueries],
@@ -205,39 +217,35 @@ class DatabaseAutoConfiguration:
             _logger.warning("the bean of the table %r is not used, because database.tables.%s replaces it", name, name)
         tables = await _with_columns(list_tables(properties, table_beans), queries)
         tables = placer.place(tables) if placer else tables
-        folder = environment.bind(AppProperties).data_dir
-        with uncounted_time():  # large files take long, and the log says how long
+        with uncounted_time():
             path = await restore.restore_database(properties.path) if restore else properties.path
-            open_database = partial(
-                Database.open,
-                path,
-                tables=tables,
-                references=[*properties.references, *reference_beans],
-                limits=properties.limits(),
-                clock=clock,
-                rejects=folder / "rejects",
-                copies=folder / COPIES,
-                provisional=True,
-                discard=properties._list_given_up(),
-            )
-            if str(properties.path) != ":memory:":
-                from app_framework.database.stored_file import open_listed
-
-                inventory = environment.bind(AppProperties)._open_inventory()
-                open_database = partial(
-                    open_listed,
-                    open_database,
-                    Path(path),
-                    inventory,
-                    context.node_name,
-                    is_disposable=properties.disposable,
-                )
-            database = await _opened(open_database)
+        database = await _open_provisionally(path, [*properties.references, *reference_beans], clock, context, tables)
         database.when_lost(lambda reason: availability.liveness.fail(reason, owner="database"))
         try:
             yield database
         finally:
             await asyncio.to_thread(database.close)
+
+    @bean(on_condition(copies_own_tables), node_only=True)
+    def table_rehearsal(
+        self,
+        properties: DatabaseProperties,
+        clock: Clock,
+        context: ApplicationContext,
+        table_beans: list[Table],
+        reference_beans: list[Reference],
+        placer: TablePlacer | None = None,
+    ) -> Rehearsal:
+        """The check of the model before a migration. Otherwise the database would only be opened after it."""
+        from app_framework.database.loading.rehearsal import Rehearsal
+
+        if problems := _source_problems(properties):
+            raise ModelError(problems)
+        tables, references = list_tables(properties, table_beans), [*properties.references, *reference_beans]
+        open_database = partial(_open_provisionally, properties.path, references, clock, context)
+        rehearsal = Rehearsal(placer.place(tables) if placer else tables, references, open_database)
+        context.events.listen(MigrationDue, lambda _: rehearsal.run())
+        return rehearsal
 
     @bean(on_component(Database), late=UNSCHEDULED)
     def database_backups(self, database: Database) -> BackupSource:
@@ -432,6 +440,36 @@ def _cure(error: DatabaseError, *, configured: bool) -> str:
     if not configured:
         return f"Correct that, or use another file than {Path(error.path).name}."
     return "Correct database.path. It names a database file, which the first start creates."
+
+
+async def _open_provisionally(
+    path: str | Path,
+    references: Sequence[str | Reference],
+    clock: Clock,
+    context: ApplicationContext,
+    tables: Sequence[Table],
+) -> Database:
+    """Open the configured database. Its changes are undone unless the start confirms them."""
+    app, properties = context.environment.bind(AppProperties), context.environment.bind(DatabaseProperties)
+    open_database = partial(
+        Database.open,
+        path,
+        tables=tables,
+        references=references,
+        limits=properties.limits(),
+        clock=clock,
+        rejects=app.data_dir / "rejects",
+        copies=app.data_dir / COPIES,
+        provisional=True,
+        discard=properties._list_given_up(),
+    )
+    if str(properties.path) != ":memory:":
+        from app_framework.database.stored_file import open_listed
+
+        listed = Path(path), app._open_inventory(), context.node_name
+        open_database = partial(open_listed, open_database, *listed, is_disposable=properties.disposable)
+    with uncounted_time():  # large files take long, and the log says how long
+        return await _opened(open_database)
 
 
 async def _opened(open_database: Callable[[], Database]) -> Database:

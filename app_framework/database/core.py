@@ -46,8 +46,9 @@ from app_framework.database.versions.branches import MASTER
 from app_framework.database.versions.history import UNCHANGED, DataView
 from app_framework.database.versions.receipt import Receipt
 from app_framework.database.versions.row_origins import RowOrigins
+from app_framework.database.versions.savepoint import Savepoint
 from app_framework.database.versions.snapshot import Snapshots
-from app_framework.database.versions.version import Branch
+from app_framework.database.versions.version import Branch, Ledger
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor, Engine
@@ -164,6 +165,16 @@ class DatabaseCore:
         self.log_loads()
         self.begin_compression()
         return self.submit_commit_job(confirm, BACKGROUND_TIMEOUT_S)  # a feed may be committing a large file
+
+    def undo_start(self) -> PendingResult[None]:
+        """Undo the changes of a provisional start now, and not at the next one. Close the database afterwards."""
+
+        def undo(cursor: Cursor) -> None:
+            if self.writer.is_provisional:
+                with cursor.transaction():
+                    Savepoint(cursor).roll_back(Ledger(cursor, self.clock))
+
+        return self.submit_commit_job(undo, BACKGROUND_TIMEOUT_S)
 
     @property
     def is_inline(self) -> bool:

@@ -50,6 +50,8 @@ from app_framework.security.properties import SecurityProperties
 with lazy_exports(globals()):
     from app_framework.client.async_cubes import AsyncCubes
     from app_framework.client.cubes import Cubes
+    from app_framework.database.loading.rehearsal import Rehearsal
+    from app_framework.olap.builder.partial_check import PartialCheck
     from app_framework.olap.node_cubes import NodeCubeAccess
 
 _log = logging.getLogger(__name__)
@@ -261,6 +263,23 @@ class OlapAutoConfiguration:
         )
         _apply_component_queries(manager, context)  # before any component can keep one of its cubes
         return manager
+
+    @bean(on_component("app_framework.database.loading.rehearsal:Rehearsal"), node_only=True)
+    def cube_rehearsal(
+        self,
+        rehearsal: Rehearsal,
+        properties: OlapProperties,
+        contributed: list[CubeDefinition],
+        context: ApplicationContext,
+    ) -> PartialCheck:
+        """The check of the cubes before a migration. The application's own manager may build them in another way."""
+        from app_framework.olap.builder.partial_check import PartialCheck
+        from app_framework.olap.model.reader import read_model
+
+        check = PartialCheck([*read_model(properties.schemas, properties.catalogs).cubes, *contributed])
+        if all(is_ours(each) for each in context.definitions.values() if each.satisfies(Manager)):
+            rehearsal.checks.append(check.run)
+        return check
 
     @bean(on_component(Manager))
     async def node_cube_access(

@@ -61,11 +61,11 @@ class OutboxAutoConfiguration:
         databases: dict[str, SqlDatabase],
         request: Lazy[RequestTransaction],  # so that a request which can publish has a transaction
     ) -> AsyncIterator[Outbox | None]:
-        """The stored events, whose tables are created or upgraded now."""
+        """The stored events, whose tables are created or upgraded now. Listeners subscribe later."""
         from app_framework.outbox.publisher import Outbox
         from app_framework.outbox.sessions import Sessions
         from app_framework.outbox.subscriptions import Subscriptions
-        from app_framework.outbox.tables import check_writable, is_forbidden
+        from app_framework.outbox.tables import check_writable, explain_forbidden, is_forbidden
         from app_framework.sql.errors import ReadOnlyDatabaseError
         from app_framework.sql.properties import MAIN
 
@@ -81,16 +81,12 @@ class OutboxAutoConfiguration:
             await sessions.prepare()
             if core_of(context).is_node:
                 await sessions.run(check_writable)
-            await sessions.run(subscriptions.record if core_of(context).is_node else subscriptions.read)
+            await sessions.run(subscriptions.check if core_of(context).is_node else subscriptions.read)
         except Exception as error:
             if not is_forbidden(error):
                 raise
             awaits_primary = isinstance(error, ReadOnlyDatabaseError) and sessions.options  # it has the tables
-            cure = "Run `af migrate` as the owner of the database, and let this user write to the tables af_*"
-            problem = (
-                f"durable events cannot be stored in sql.url: {str(getattr(error, 'orig', error)).splitlines()[0]}. "
-                f"{'Let sql.url lead to the primary' if awaits_primary else cure}"
-            )
+            problem = explain_forbidden(error, awaits_primary=bool(awaits_primary))
             if subscriptions.active or properties.forward or properties.durable.deliver is not None:
                 raise FrameworkError(problem) from None
             _logger.warning("%s", problem)  # all listeners are switched off, and it may never publish for them

@@ -7,6 +7,7 @@ import logging
 import time
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import suppress
+from functools import partial
 
 from sqlalchemy import Connection
 from typing_extensions import override
@@ -17,6 +18,7 @@ from app_framework._internal.private_state import PrivateState
 from app_framework.boot import ApplicationContext, Lifecycle
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.boot.events import Started, Stopping
+from app_framework.errors import FrameworkError
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.properties import MessagingProperties
 from app_framework.messaging.typed.listeners import PHASE, Listener, bind_listeners
@@ -30,7 +32,9 @@ from app_framework.outbox.processes import ProcessRecord
 from app_framework.outbox.publisher import FORWARD, Outbox
 from app_framework.outbox.queue import Queue, forget_ids
 from app_framework.outbox.retirement import find_users, restore_events
+from app_framework.outbox.tables import explain_forbidden, is_forbidden
 from app_framework.outbox.targets import ListenerTarget, ReceiverTarget, Target
+from app_framework.sql.errors import ReadOnlyDatabaseError
 
 _logger = logging.getLogger(__name__)
 
@@ -75,6 +79,7 @@ class DurableEvents(Lifecycle):
     @override
     async def start(self) -> None:
         properties, subscriptions = self._properties, self.outbox.subscriptions
+        await self._subscribe()
         targets = self._bind_listeners()
         has_listeners = bool(targets)
         places = properties.durable.connections or max(1, self._sessions.database.settings.pool_size // 2)
@@ -124,6 +129,8 @@ class DurableEvents(Lifecycle):
                             await each.release_claims()
             finally:
                 await self._heartbeat.stop()
+                if self._context.is_starting and self.outbox.subscriptions.has_added:
+                    await self._withdraw()
 
     def wake(self, *names: str) -> None:
         """Let some targets look for ready deliveries."""
@@ -155,6 +162,26 @@ class DurableEvents(Lifecycle):
             dispatcher.revivable = found
             dispatcher.wake()
         return bool(found)
+
+    async def _subscribe(self) -> None:
+        subscriptions, properties = self.outbox.subscriptions, self._properties
+        try:
+            await self._sessions.run(subscriptions.record)
+        except Exception as error:
+            if not is_forbidden(error):
+                raise
+            is_standby = isinstance(error, ReadOnlyDatabaseError)
+            if subscriptions.active or properties.forward or properties.durable.deliver is not None:
+                raise FrameworkError(explain_forbidden(error, awaits_primary=is_standby)) from None
+            if not is_standby:  # of which the outbox has warned
+                _logger.warning("%s", explain_forbidden(error, awaits_primary=False))
+
+    async def _withdraw(self) -> None:
+        """Take back the subscriptions of a failed start, whose events would hold back those of the previous code."""
+        await self.outbox.count_backlogs()
+        types = (item for each in self.outbox.running for item in (*each.types.items(), *each.expected.items()))
+        used = {(target, subject) for target, subjects in types for subject in subjects}
+        await self._sessions.run(partial(self.outbox.subscriptions.withdraw, used=used))
 
     def _bind_listeners(self) -> list[Target]:
         durable, subscriptions = self._properties.durable, self.outbox.subscriptions

@@ -2,6 +2,7 @@
 
 Events are stored under a listener's *target*, which is its first name. Later names are aliases, so a rename keeps the
 order of events, and can be rolled back. A start only adds, because it cannot know what other processes have.
+If it fails, it takes back its own additions.
 """
 
 from __future__ import annotations
@@ -90,6 +91,9 @@ class Subscriptions:
         self._former_names = {each.durable: each.formerly for each in marks if each.formerly}
         self._rows: Sequence[sa.Row[Any]] = ()
         self._targets: dict[str, str] = {}  # by name; the current name of a target comes last
+        self._is_checked = False
+        self._replaced: dict[tuple[str, str], sa.Row[Any] | None] = {}  # what `record` has found, by name and type
+        self._recorded_s = 0.0
 
     @classmethod
     def of(cls, context: ApplicationContext) -> Subscriptions:
@@ -181,14 +185,23 @@ class Subscriptions:
         self._rows, self._targets, self.by_subject, self._read_s = rows, targets, found, began_s
         self.expired = {row.target for row in rows if row.until != RETIRED} - set(self.targets)
 
-    def record(self, connection: sa.Connection) -> None:
-        """Store the listeners of this process. If they are stored already, this only reads.
+    def check(self, connection: sa.Connection) -> None:
+        """Renew the copy, and compare it with the listeners of this process. This stores nothing.
 
         Raises:
             ListenerError: when two of them would share their events.
         """
         self.read(connection)
         self._check_names()
+        self._is_checked = True
+
+    def record(self, connection: sa.Connection) -> None:
+        """Store the listeners of this process. If they are stored already, this only reads.
+
+        Raises:
+            ListenerError: when two of them would share their events.
+        """
+        self.check(connection)
         self.is_first = not self._rows
         now_s, stored = self.clock.now_s(), {(row.name, row.type): row for row in self._rows}
         newest_s = max((row.since for row in self._rows), default=0.0)
@@ -206,10 +219,28 @@ class Subscriptions:
                 names = {"application": self._application, "name": name, "target": self.find_target(name)}
                 statement = add_schema(connection, _SUBSCRIBE if is_active else _EXPECT)
                 connection.execute(statement, {**values, **names, "type": kind.subject, "since": now_s})
-                newest_s = now_s
+                self._replaced[name, kind.subject] = row
+                self._recorded_s = newest_s = now_s
         connection.commit()
         self.known_at_s = time.monotonic() + FRESH_S - max(now_s - newest_s, 0)
         self.read(connection)
+
+    @property
+    def has_added(self) -> bool:
+        """Whether `record` has stored anything."""
+        return bool(self._replaced)
+
+    def withdraw(self, connection: sa.Connection, used: Collection[tuple[str, str]]) -> None:
+        """Undo `record` after a failed start, except for the targets and types that other processes use.
+
+        New types are retired, not deleted. So their events are kept, and a process that has them subscribes again.
+        """
+        own = subscriptions.update().where(_row.application == self._application, _row.since == self._recorded_s)
+        for (name, subject), row in self._replaced.items():
+            if (self.find_target(name), subject) not in used:
+                values = {"until": RETIRED} if row is None else {str(key): each for key, each in row._mapping.items()}
+                connection.execute(own.where(_row.name == name, _row.type == subject).values(values))
+        connection.commit()
 
     def retire(
         self, connection: sa.Connection, target: str, subjects: Collection[str], unwanted: Collection[str]
@@ -238,7 +269,8 @@ class Subscriptions:
                 mistake = f"has durable={name!r}, but {name!r} and {other!r} are names of one renamed listener"
                 cure = "Give the new listener a name that was not used before"
                 raise ListenerError([describe_mistake(each.component.provided_class, each.method, mistake, cure)])
-            if former and self.find_target(former) != target and self.find_target(former) in self.targets:
+            is_apart = former and self.find_target(former) != target and self.find_target(former) in self.targets
+            if is_apart and not self._is_checked:
                 _logger.warning(
                     "%r has started without formerly=%r before, so these stay two listeners with events of their own",
                     *(name, former),

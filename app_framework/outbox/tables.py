@@ -218,6 +218,15 @@ def is_forbidden(error: Exception) -> bool:
     return (getattr(cause, "sqlstate", None) or getattr(cause, "pgcode", None)) in ("25006", "42501", "3F000")
 
 
+def explain_forbidden(error: Exception, *, awaits_primary: bool) -> str:
+    """Return the reason and the cure for such an error."""
+    cure = "Run `af migrate` as the owner of the database, and let this user write to the tables af_*"
+    return (
+        f"durable events cannot be stored in sql.url: {str(getattr(error, 'orig', error)).splitlines()[0]}. "
+        f"{'Let sql.url lead to the primary' if awaits_primary else cure}"
+    )
+
+
 def make_digest(*texts: str) -> str:
     """Return a short value for an index, which stands for texts of any length and with any characters."""
     return hashlib.blake2b(json.dumps(texts).encode(), digest_size=16).hexdigest()

@@ -31,6 +31,7 @@ from app_framework.boot.context import core_of
 from app_framework.boot.failure import raised_at
 from app_framework.boot.graph.container import CURRENT_REQUEST
 from app_framework.boot.lifecycle import uncounted_time
+from app_framework.database.model.table_queries import MigrationDue
 from app_framework.database.properties import DatabaseProperties, SourceProperties
 from app_framework.errors import ServiceUnavailableError
 from app_framework.sql.properties import MAIN, SECTION, SqlProperties, section_of
@@ -165,7 +166,10 @@ class SqlAutoConfiguration:
         if migrate == "on-start" and not is_node:  # a script must not change the tables below a running node
             migrate = "check"
         try:
-            if migrate != "never" or (models and database.settings.url.get_backend_name() == "sqlite"):
+            if migrate == "on-start":
+                migrations = migrations_of(name, database, context, models)
+                await _check_and_migrate(name, migrations, context, is_restored=restore is not None)
+            elif migrate == "check" or (models and database.settings.url.get_backend_name() == "sqlite"):
                 await migrations_of(name, database, context, models)._prepare(migrate)
             if file is not None and is_node and not file.record():
                 database._after_use = file.record  # SQLite creates the file when it is first used
@@ -330,6 +334,20 @@ class SqlAutoConfiguration:
             f"A relational database of `{SECTION}` ({origin}) could not be used: {reason}.",
             f"Check that the server runs, and that {SECTION}.url and {SECTION}.password are right.",
         )
+
+
+async def _check_and_migrate(
+    name: str, migrations: Migrations, context: ApplicationContext, *, is_restored: bool
+) -> None:
+    """Run the missing migrations, after the checks of those components that can only be created afterwards."""
+    missing = await migrations.missing()
+    if missing and not is_restored:  # the other files of a restore are not there yet
+        context.check()
+        await context.events.publish(MigrationDue())
+    await migrations._prepare("on-start")
+    if missing and not await migrations.missing():  # `af run --reload` runs none
+        text = f"Before that, the start has migrated the database of `{section_of(name)}`, and this stays"
+        core_of(context).lasting_changes.append(f"{text}: {', '.join(missing)}.")
 
 
 def find_own_file(name: str, context: ApplicationContext, models: Iterable[MetaData]) -> ListedFile | None:

@@ -120,6 +120,8 @@ class SqlDatabase:
         session: the same for functions without `async`.
     """
 
+    _af_changes_data = True  # its component runs the migrations, so a start creates it as late as it can
+
     def __init__(self, settings: DatabaseSettings) -> None:
         self.settings = settings
         self.async_session = cast(

@@ -20,7 +20,7 @@ from app_framework.boot.autowiring.selection import ComponentChoice, select
 from app_framework.boot.decorators import ListenerMark, marked_attributes
 from app_framework.boot.events import Events
 from app_framework.boot.graph.assembly import Assembly, Requirement
-from app_framework.boot.graph.definition import Definition, Definitions, ProviderDefinition, type_name
+from app_framework.boot.graph.definition import Definition, Definitions, ProviderDefinition, is_ours, type_name
 from app_framework.boot.graph.report import ConditionReport, ReportEntry
 from app_framework.boot.graph.wiring_problems import (
     Ambiguous,
@@ -58,6 +58,7 @@ class Wiring:
     bindings: Mapping[str, tuple[Binding, ...]]  # the bindings of each component's parameters, by component
     # The names in the order of creation, dependencies first, without request-scoped components. Components that are
     # created in the background come as early as possible, and those that need them as late as possible.
+    # Those that change stored data for good come after all that do not need them.
     order: tuple[str, ...]
     # By component, the request-scoped ones that it may look up with `Lazy`, directly or through others. Those that look
     # up fewer come first, so that a transaction exists before the components that use it while they are created.
@@ -106,11 +107,12 @@ def _connect(assembly: Assembly) -> tuple[Wiring, list[WiringProblem]]:
             break
     problems: list[WiringProblem] = [*assembly.problems, *matcher.problems, *_wider_scopes(wiring), *cycles]
     short_lived = [each for each in definitions.values() if each.scope != "application"]
+    order = _without_idle_providers(wiring, order, [each for _, each in required])
     listeners = tuple(each.name for each in short_lived if marked_attributes(each.provided_class, ListenerMark))
     return Wiring(
         definitions,
         bindings,
-        _background_early(wiring, _without_idle_providers(wiring, order, [each for _, each in required])),
+        _changes_last(wiring, _background_early(wiring, order)),
         _looked_up(wiring, has_request_listeners=bool(listeners)),
         listeners,
         tuple(dict.fromkeys((*assembly.warnings, *matcher.warnings()))),
@@ -360,6 +362,28 @@ def _without_idle_providers(wiring: Wiring, order: tuple[str, ...], required: Se
     needed = {name for bindings in (*wiring.bindings.values(), required) for each in bindings for name in each.names}
     idle = {each.name for each in providers if not (each.is_shared and (each.name in needed or each.is_active))}
     return tuple(name for name in order if name not in idle)
+
+
+def _changes_last(wiring: Wiring, order: tuple[str, ...]) -> tuple[str, ...]:
+    """Let a start create, and thereby check, all that it can before the components that change stored data for good.
+
+    The class of these has `_af_changes_data`. The application's own components also count as their users if they could
+    look them up.
+    """
+    late = {name for name in order if hasattr(wiring.definitions[name].provided_class, "_af_changes_data")}
+    if not late:
+        return order
+    contexts = {name for name in order if wiring.definitions[name].satisfies(_CONTEXT)}
+    own = [name for name in order if not is_ours(wiring.definitions[name])]
+    late.update(
+        name
+        for name in own
+        if any(each.parameter.is_deferred or contexts.intersection(each.names) for each in wiring.bindings[name])
+    )
+    for name in order:
+        if not late.isdisjoint(wiring.dependencies(name)):
+            late.add(name)
+    return tuple(sorted(order, key=late.__contains__))
 
 
 def _background_early(wiring: Wiring, order: tuple[str, ...]) -> tuple[str, ...]:

@@ -96,9 +96,10 @@ def start_tables(
         if has_changes and not provisional:
             with cursor.transaction():
                 Savepoint(cursor).release()
-    loader.values.log_outcome()
-    for warning in warnings:
-        _logger.warning("%s", warning)
+    if not any(table._is_pending for table in tables):  # otherwise the real start follows
+        loader.values.log_outcome()
+        for warning in warnings:
+            _logger.warning("%s", warning)
     reports += loader.reports
     return Start(
         loaded,

@@ -142,6 +142,10 @@ class TableLoader:
         if self._present:
             self._origins.record_earlier_loads(self._present)
         for table in self._named(tables):
+            if table._is_pending:
+                if self._becomes_mirror(table):
+                    self._discard_for_source(table)
+                continue
             before = len(self.problems)
             try:
                 self._load_table(table)

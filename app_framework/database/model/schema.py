@@ -58,6 +58,7 @@ class Table:
     _copy: WholeCopy | None = field(default=None, kw_only=True, repr=False, compare=False)  # set by `copies: all`
     # The kind of source that replaces its rows although no `reload` says so: sql, engine, documents, table or lake.
     _mirrored: str = field(default="", kw_only=True, repr=False, compare=False)
+    _is_pending: bool = field(default=False, kw_only=True, repr=False, compare=False)  # set by a `Rehearsal`
 
     @property
     def _placement(self) -> TableParts | WholeCopy | None:

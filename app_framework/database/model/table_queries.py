@@ -8,6 +8,10 @@ from collections.abc import Collection, Mapping, Sequence
 from app_framework.database.model.schema import Table
 
 
+class MigrationDue:
+    """Published before a start migrates a database that tables may copy. A listener can refuse the start."""
+
+
 class TableQueries(ABC):
     """The tables with rows of one kind of database. It tells the columns before the tables are created.
 

@@ -1,0 +1,65 @@
+"""The check of a model before a relational database is migrated from which some of its tables are copied.
+
+The columns of these tables are not known until then. So the start first opens the database without them, checks all
+that does not depend on them, and undoes that again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Collection, Sequence
+from contextlib import suppress
+from dataclasses import replace
+
+from app_framework.database.database import Database, core_of
+from app_framework.database.errors import ResultTooLargeError
+from app_framework.database.model.schema import Reference, ReferenceSyntaxError, Table
+
+
+class Rehearsal:
+    """Opens a database on trial.
+
+    Args:
+        tables: the declared tables.
+        references: the references between them.
+        open_database: opens the database provisionally, with some tables.
+
+    Attributes:
+        checks: each receives the database, and the tables that it lacks or that lead to one of these by references.
+    """
+
+    def __init__(
+        self,
+        tables: Sequence[Table],
+        references: Sequence[str | Reference],
+        open_database: Callable[[Sequence[Table]], Awaitable[Database]],
+    ) -> None:
+        self.checks: list[Callable[[Database, Collection[str]], None]] = []
+        self._tables = tables
+        self._references = references
+        self._open_database = open_database
+
+    async def run(self) -> None:
+        """Check the model, and leave the stored tables as they were.
+
+        Raises:
+            ModelError: it has mistakes, whatever the columns of the copied tables will be.
+        """
+        with suppress(ResultTooLargeError):  # the start reports it with its remedy
+            database = await self._open_database([replace(each, _is_pending=each.is_copy) for each in self._tables])
+            try:
+                for check in self.checks:
+                    await asyncio.to_thread(check, database, self._list_uncertain())
+                await core_of(database).undo_start().wait()
+            finally:
+                await asyncio.to_thread(database.close)
+
+    def _list_uncertain(self) -> set[str]:
+        references = []
+        for each in self._references:
+            with suppress(ReferenceSyntaxError):  # opening the database has reported it
+                references.append(Reference.parse(each) if isinstance(each, str) else each)
+        uncertain = {table.name for table in self._tables if table.is_copy}
+        while more := {each.source for each in references if each.target in uncertain} - uncertain:
+            uncertain |= more
+        return uncertain
