@@ -57,14 +57,14 @@ class WrittenValues:
     def describe_master(self, table: str) -> dict[str, str]:
         """Return the written rows of a table in master by their name; nothing if it has none."""
         count = RowOrigins(self._cursor).count_rows(table) if table in self._written else 0
-        return {table: f"the written rows of table {table!r} ({count:,} in master)"} if count else {}
+        return {table: f"the written rows of table {table!r} (rows in master: {count:,})"} if count else {}
 
     def describe_branches(self, table: str) -> dict[str, str]:
         """Return the same for the branches that have rows of a table, or hide some."""
         return {
             f"{table}@{branch}": f"the rows of table {table!r} in branch {branch!r}"
             for branch, stored in self._list_branch_rows(table).items()
-            if has_rows(self._cursor, [*stored.shown, *stored.hidden], "true")
+            if has_rows(self._cursor, [*stored.shown, *stored.hidden, *stored.hidden_ids], "true")
         }
 
     def describe_column(

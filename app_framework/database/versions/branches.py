@@ -82,7 +82,8 @@ class StoredRows:
     """The rows of one table that only a branch has, as SQL."""
 
     shown: Sequence[str]  # its own rows and, unless it follows master, those of its base version
-    hidden: Sequence[str]  # the rows of master that a following branch leaves out
+    hidden: Sequence[str] = ()  # the rows of master that a following branch leaves out
+    hidden_ids: Sequence[str] = ()  # a frozen branch has only their ids
 
 
 class Overlay:
@@ -146,11 +147,11 @@ class Overlay:
 
     def list_stored_rows(self, table: TableSchema) -> StoredRows:
         """Return the rows of a table that the branch keeps, whatever a source gives to master."""
-        if not self.branch.follows:
-            return StoredRows([self.source(table) if table.name in self._with_history else quote(table.name)], [])
-        if table.name not in self._written:
-            return StoredRows([], [])
-        return StoredRows([self._added(table)], [self._left_out(table)])
+        left_out = [self._left_out(table)] if table.name in self._written else []
+        if self.branch.follows:
+            return StoredRows([self._added(table)] if left_out else [], hidden=left_out)
+        rows = self.source(table) if table.name in self._with_history else quote(table.name)
+        return StoredRows([rows], hidden_ids=left_out)
 
     def prepare(self, table: TableSchema) -> int:
         """Create the history of a table and the branch's own tables for it, unless they exist. See `create_history`."""

@@ -65,14 +65,14 @@ def test_placing_a_table_never_drops_written_rows(orders, tmp_path, branch):
             database.create_branch(branch).result()
         database.commit([Insert("orders", [{"id": 99}])], branch=branch)
         version = database.version
-    with pytest.raises(ModelError, match="were written to it" if branch == "master" else "branches 'plan'"):
+    with pytest.raises(ModelError, match="written rows" if branch == "master" else "branch 'plan'"):
         Database.open(tmp_path / "db", tables=[replace(orders, parts=place("a"))])
     with Database.open(tmp_path / "db", tables=[orders]) as database:
         assert database.version == version
 
     reloaded = replace(orders, source=replace(orders.source, reload="on-start"), parts=place("a"))
     if branch != "master":
-        with pytest.raises(ModelError, match="the branches 'plan'"):
+        with pytest.raises(ModelError, match=r"discard=orders@plan$"):
             Database.open(tmp_path / "db", tables=[reloaded])
         with Database.open(tmp_path / "db") as database:
             database.delete_branch(branch).result()
