@@ -100,7 +100,7 @@ class StoredTable:
                 reached.append(Position(head.origin, head.number, head.id, self.columns, version, rows))
                 return [Receipt(self.source, POSITION, write_json(reached[0]).decode(), replaces=True)]
 
-            request = CommitRequest(changes, "refuse", MASTER, None, False, record_position)
+            request = CommitRequest(changes, "refuse", MASTER, None, False, record_position, is_copy=True)
             (made,) = self._core.writer.commit(cursor, [request])
             self.position = self._stored = reached[0]
             return made

@@ -150,7 +150,7 @@ def test_rows_stay_when_the_placement_is_added_or_removed(tmp_path):
     with run_node(tmp_path, settings) as (_, http):
         write(http, [{"id": 3, "amount": 300}])
         assert read_total(http) == 321
-    assert "would drop the changes that were written" in refuse_start(tmp_path, from_file)
+    assert "would drop the written rows" in refuse_start(tmp_path, from_file)
 
 
 @pytest.mark.parametrize("change", [[{"id": 1, "amount": 9}], {"where": {"id": 1}}])
