@@ -8,7 +8,7 @@ import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 
@@ -200,6 +200,7 @@ class DatabaseAutoConfiguration:
         self,
         properties: DatabaseProperties,
         clock: Clock,
+        environment: Environment,
         availability: Availability,
         context: ApplicationContext,
         queries: list[TableQueries],
@@ -219,7 +220,8 @@ class DatabaseAutoConfiguration:
         tables = placer.place(tables) if placer else tables
         with uncounted_time():
             path = await restore.restore_database(properties.path) if restore else properties.path
-        database = await _open_provisionally(path, [*properties.references, *reference_beans], clock, context, tables)
+        opener = _Opener(properties, environment.bind(AppProperties), clock, context.node_name, reference_beans)
+        database = await opener.open(tables, path)
         database.when_lost(lambda reason: availability.liveness.fail(reason, owner="database"))
         try:
             yield database
@@ -241,9 +243,9 @@ class DatabaseAutoConfiguration:
 
         if problems := _source_problems(properties):
             raise ModelError(problems)
-        tables, references = list_tables(properties, table_beans), [*properties.references, *reference_beans]
-        open_database = partial(_open_provisionally, properties.path, references, clock, context)
-        rehearsal = Rehearsal(placer.place(tables) if placer else tables, references, open_database)
+        opener = _Opener(properties, context.environment.bind(AppProperties), clock, context.node_name, reference_beans)
+        tables, open_database = list_tables(properties, table_beans), partial(opener.open, path=properties.path)
+        rehearsal = Rehearsal(placer.place(tables) if placer else tables, opener.references, open_database)
         context.events.listen(MigrationDue, lambda _: rehearsal.run())
         return rehearsal
 
@@ -442,34 +444,40 @@ def _cure(error: DatabaseError, *, configured: bool) -> str:
     return "Correct database.path. It names a database file, which the first start creates."
 
 
-async def _open_provisionally(
-    path: str | Path,
-    references: Sequence[str | Reference],
-    clock: Clock,
-    context: ApplicationContext,
-    tables: Sequence[Table],
-) -> Database:
-    """Open the configured database. Its changes are undone unless the start confirms them."""
-    app, properties = context.environment.bind(AppProperties), context.environment.bind(DatabaseProperties)
-    open_database = partial(
-        Database.open,
-        path,
-        tables=tables,
-        references=references,
-        limits=properties.limits(),
-        clock=clock,
-        rejects=app.data_dir / "rejects",
-        copies=app.data_dir / COPIES,
-        provisional=True,
-        discard=properties._list_given_up(),
-    )
-    if str(properties.path) != ":memory:":
-        from app_framework.database.stored_file import open_listed
+@dataclass(frozen=True, slots=True)
+class _Opener:
+    """Opens the configured database. Its changes are undone unless the start confirms them."""
 
-        listed = Path(path), app._open_inventory(), context.node_name
-        open_database = partial(open_listed, open_database, *listed, is_disposable=properties.disposable)
-    with uncounted_time():  # large files take long, and the log says how long
-        return await _opened(open_database)
+    properties: DatabaseProperties
+    app: AppProperties
+    clock: Clock
+    node: str
+    reference_beans: Sequence[Reference]
+
+    @property
+    def references(self) -> list[str | Reference]:
+        return [*self.properties.references, *self.reference_beans]
+
+    async def open(self, tables: Sequence[Table], path: str | Path) -> Database:
+        open_database = partial(
+            Database.open,
+            path,
+            tables=tables,
+            references=self.references,
+            limits=self.properties.limits(),
+            clock=self.clock,
+            rejects=self.app.data_dir / "rejects",
+            copies=self.app.data_dir / COPIES,
+            provisional=True,
+            discard=self.properties._list_given_up(),
+        )
+        if str(self.properties.path) != ":memory:":
+            from app_framework.database.stored_file import open_listed
+
+            listed = Path(path), self.app._open_inventory(), self.node
+            open_database = partial(open_listed, open_database, *listed, is_disposable=self.properties.disposable)
+        with uncounted_time():  # large files take long, and the log says how long
+            return await _opened(open_database)
 
 
 async def _opened(open_database: Callable[[], Database]) -> Database:

@@ -219,7 +219,7 @@ class Subscriptions:
                 names = {"application": self._application, "name": name, "target": self.find_target(name)}
                 statement = add_schema(connection, _SUBSCRIBE if is_active else _EXPECT)
                 connection.execute(statement, {**values, **names, "type": kind.subject, "since": now_s})
-                self._replaced[name, kind.subject] = row
+                self._replaced[str(name), kind.subject] = row
                 self._recorded_s = newest_s = now_s
         connection.commit()
         self.known_at_s = time.monotonic() + FRESH_S - max(now_s - newest_s, 0)

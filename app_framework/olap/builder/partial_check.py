@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Sequence
-from dataclasses import astuple, dataclass
+from dataclasses import dataclass
 
 from app_framework.database import Database
 from app_framework.database.errors import ModelError
@@ -34,4 +34,4 @@ class PartialCheck:
 
 
 def _spell_out(cube: CubeDefinition) -> str:
-    return repr((cube.base, cube.calendars, *map(astuple, (*cube.dimensions, *cube.measures))))
+    return repr((cube.base, cube.calendars, cube.dimensions, cube.measures))
