@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 def read_state(cube: Queryable) -> str:
-    """Return a text that changes with the model, and whenever the same versions may give other rows or marks."""
+    """Return a text that changes with the model, and whenever the same versions may give other values or marks."""
     return cube.fingerprint + as_base(cube)._condition
 
 

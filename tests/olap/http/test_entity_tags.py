@@ -104,21 +104,34 @@ def test_discovery_and_members_have_tags_too(client: Client, request: pytest.Fix
         assert client.get(path, headers={"If-None-Match": tag}).status_code == 304
 
 
+RATES = {"tax": 1}
+
+
+def add_tax(amounts: Any) -> list[int]:
+    return [RATES["tax"]] * len(amounts)
+
+
 @pytest.mark.slow
-def test_a_tag_does_not_outlive_the_files_of_its_start(tmp_path: Path) -> None:
-    """A database in memory numbers its versions from 1 again."""
-    cube = {"dimensions": {"City": ["city"]}, "measures": {"amount": {"sum": "amount"}}}
+def test_a_tag_ends_with_a_restart(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Model and version stay the same, but a Python measure may read another setting."""
+    taxed = {"python": f"{__name__}:add_tax", "of": ["amount"], "type": "bigint"}
+    cube = {"dimensions": {"City": ["city"]}, "measures": {"amount": {"sum": "amount"}, "taxed": taxed}}
+    (tmp_path / "sales.csv").write_text("city,amount\nOslo,1\n")
     properties = {
-        "database": {"tables": {"sales": {"source": {"csv": str(tmp_path / "sales.csv")}}}},
+        "database": {
+            "path": str(tmp_path / "shop.duckdb"),
+            "tables": {"sales": {"source": {"csv": str(tmp_path / "sales.csv")}}},
+        },
         "schemas": {"Shop": {"base": "sales", "cubes": {"sales": cube}}},
     }
     auto = [WebAutoConfiguration, OlapAutoConfiguration, DatabaseAutoConfiguration]
     runner, tag = ContextRunner(auto).directory(tmp_path).properties({**properties, "server.enabled": False}), '"none"'
-    for amount in (1, 2):
-        (tmp_path / "sales.csv").write_text(f"city,amount\nOslo,{amount}\n")
+    for rate in (1, 2):
+        monkeypatch.setitem(RATES, "tax", rate)
         with runner.run() as started, Client(started) as asking:
-            answer = asking.get("/cubes/sales/query?measures=amount", headers={"If-None-Match": tag})
-            assert (answer.status_code, answer.json()["rows"]) == (200, [[amount]])
+            answer = asking.get("/cubes/sales/query?measures=taxed", headers={"If-None-Match": tag})
+            assert answer.status_code == 200
+            assert answer.json()["rows"] == [[rate]]
             tag = answer.headers["etag"]
 
 
