@@ -139,24 +139,32 @@ def _listed(items: list[str]) -> str:
 
 
 def _unused_tables(application: InferredApplication, *, for_python: bool) -> Iterator[str]:
-    """Yield a warning about the tables that the cube does not reach."""
+    """Yield a warning for each table that the cube does not reach, with the reason."""
     reached = reach_tables(application.references, application.cube.name)
-    unused = [each for each in application.profiles.values() if each.name not in reached]
-    if unused := [each for each in unused if each.rows != 1 or not for_python]:  # a single row has parameters
-        keys = (
-            f"{table.name}.{name}"
-            for table in unused
-            for name, each in table.columns.items()
-            if each.is_unique and name.isidentifier()
-        )
-        example = f"{application.cube.name if len(reached) == 1 else 'TABLE'}.COLUMN -> {next(keys, 'OTHER.KEY')}"
-        advice = f'--reference "{example}", or open their files separately'
-        if for_python:
-            advice = f'references="{example}", or read them with a `lookup`'
-        yield (
-            f"the rows of {_listed([each.name for each in unused])} are not in the cube, because no column clearly"
-            f" refers to them. Two tables' own ids are joined only if you declare it. Join them with {advice}"
-        )
+    option = 'references="{}"' if for_python else '--reference "{}"'
+    otherwise = "read them with a `lookup`" if for_python else "open their files separately"
+    for table in application.profiles.values():
+        if table.name in reached or (table.rows == 1 and for_python):  # a single row has parameters
+            continue
+        opening = f"the rows of {table.name} are not in the cube"
+        ends = ((each, each.reference) for each in application._rejected)
+        rejected = next((each for each, way in ends if table.name in (way.source, way.target)), None)
+        joins = [each.reference for each in application.references]
+        if referring := [each.source for each in joins if each.target == table.name]:
+            yield f"{opening}, because those of {_listed(referring)} are not, which refer to them"
+        elif rejected and rejected.can_be_declared:
+            cure = f"Join them anyway with {option.format(rejected.reference)}, or {otherwise}"
+            yield f"{opening}. {rejected.reference} is not joined, because {rejected.reason}. {cure}"
+        elif rejected:
+            yield f"{opening}. {rejected.reference} cannot be joined, because {rejected.reason}"
+        elif targets := [each.target for each in joins if each.source == table.name]:
+            reason = f"they refer to {_listed(targets)}, and no column refers to them"
+            yield f"{opening}, because {reason}. To see them, {otherwise}"
+        else:
+            keys = (name for name, each in table.columns.items() if each.is_unique and name.isidentifier())
+            example = f"{application.cube.name if len(reached) == 1 else 'TABLE'}.COLUMN -> {table.name}."
+            cure = f"Join them with {option.format(example + next(keys, 'KEY'))}, or {otherwise}"
+            yield f"{opening}, because no column has the name or the texts of their key. {cure}"
 
 
 def _size(table: Table, profile: TableProfile) -> str:

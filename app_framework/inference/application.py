@@ -16,8 +16,10 @@ from app_framework.inference.references import (
     PATH_LENGTH_MAX,
     REFERRED_TABLES_MAX,
     FoundReference,
+    RejectedReference,
     base_table,
     find_references,
+    list_rejected,
     reach_tables,
     referred_tables,
 )
@@ -39,6 +41,7 @@ class InferredApplication:
     cube: InferredCube
     _times: Mapping[str, str] = field(default_factory=dict)  # for columns of times, their zone or their notation
     _warnings: Sequence[str] = ()
+    _rejected: Sequence[RejectedReference] = ()
 
 
 async def infer_application(
@@ -93,7 +96,8 @@ async def infer_with_declarations(
         source = next(each.source for each in tables if each.name == cube.name)
         if source and "skip_totals" not in FORMATS[format_of_files(source.format)].settings:
             warnings += describe_totals(reader, base.profile)
-        return InferredApplication(tables, profiles, references, cube, times, warnings)
+        rejected = list_rejected(reader, roles, references, {each.name: each.key for each in tables}, cube.name)
+        return InferredApplication(tables, profiles, references, cube, times, warnings, rejected)
 
     application = await database.submit_job(infer, INFERENCE_S_MAX).wait()
     if found := [each.reference for each in application.references if each.reference not in declared]:

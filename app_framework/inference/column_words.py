@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Sequence
+from functools import lru_cache
 
 CAPTION_CHARS_MAX = 80
 SHORT_ENDINGS = frozenset({"qty", "amt", "pct", "bal", "cost"})
@@ -76,6 +77,7 @@ _WRITTEN_OUT = {"qty": "quantity", "amt": "amount", "pct": "percentage", "nr": "
 _UNITS = {"mm": "mm", "cm": "cm", "km": "km", "kg": "kg", "lbs": "lb", "pct": "%", "percent": "%"}
 
 
+@lru_cache(4_096)
 def split_name(name: str) -> tuple[str, ...]:
     """Return the words of a name in lower case.
 

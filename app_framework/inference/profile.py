@@ -149,7 +149,7 @@ def _with_counts(reader: Reader, table: str, columns: Sequence[ColumnProfile]) -
             replace(column, filled=int(str(filled)), distinct=int(str(different)), low=_bound(low), high=_bound(high))
         )
     # An estimate cannot tell whether values are unique.
-    if unclear := [column for column in counted if rows > COUNTED_ROWS_MAX and column.distinct > 0.8 * rows]:
+    if unclear := [column for column in counted if rows > COUNTED_ROWS_MAX and column.distinct > 0.8 * column.filled]:
         exact = ", ".join(f"count(DISTINCT {quote(column.name)})" for column in unclear)
         numbers = reader.rows(f"SELECT {exact} FROM {quote(table)}")[0]
         known = {column.name: int(str(number)) for column, number in zip(unclear, numbers, strict=True)}

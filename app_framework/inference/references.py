@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import IntEnum
 from itertools import combinations, product
-from math import prod
+from math import floor, prod
 
 from app_framework.database.model.quoting import names, quote
 from app_framework.database.model.schema import Reference
@@ -25,6 +25,8 @@ TEXTS_FOUND_MIN = 0.9
 """The smallest share of texts that it finds if the names differ."""
 OWN_ID_MIN = 0.9
 """The share of different values from which a column identifies the rows of its table, despite a few duplicates."""
+FEW_SHARE, FEW_ROWS = 0.1, 2
+"""The share of a table's rows that may lack a key or be unused, and their number in a short table."""
 KEY_COLUMNS_MAX = 3
 REFERRED_TABLES_MAX = 12
 PATH_LENGTH_MAX = 4
@@ -46,6 +48,15 @@ class FoundReference:
         return "declared" if self.found is None else f"{self.found:.0%} of the values are found"
 
 
+@dataclass(frozen=True, slots=True)
+class RejectedReference:
+    """A reference that names or values suggest, and that the cube does not have."""
+
+    reference: Reference
+    reason: str
+    can_be_declared: bool  # false if the database would refuse it
+
+
 class _Evidence(IntEnum):
     """The reason to suspect a reference, the strongest first."""
 
@@ -56,13 +67,20 @@ class _Evidence(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class _Candidate:
-    """A column that may refer to a unique column of another table."""
+    """A column that may refer to a column of another table."""
 
     source: TableRoles
     column: ColumnProfile
     target: TableRoles
     key: ColumnProfile
     evidence: _Evidence
+    obstacle: str  # the reason why the database would refuse the reference, if there is one
+    doubt: str  # the reason not to guess it, if there is one
+
+    @property
+    def found_min(self) -> float:
+        """The smallest share of the column's values that the key must have."""
+        return TEXTS_FOUND_MIN if self.evidence is _Evidence.TEXTS else FOUND_MIN
 
 
 def find_references(
@@ -80,15 +98,62 @@ def find_references(
     candidates = [each for pair in pairs.values() for each in _list_candidates(*pair, nouns, keys)]
     found: list[FoundReference] = []
     for each in sorted(candidates, key=lambda each: each.evidence):
-        if _is_open(each, [*given, *found]) and (share := _share(reader, each)) is not None:
+        is_plausible = not (each.obstacle or each.doubt or _find_rival(each, [*given, *found]))
+        if is_plausible and (share := _share(reader, each)) >= each.found_min:
             found.append(_reference(each.source, (each.column,), each.target, (each.key,), share))
     for (start, goal), (source, target) in pairs.items():
-        is_possible = source.profile.rows > target.profile.rows and not any(key.is_unique for key in _keys(target))
+        is_possible = source.profile.rows > target.profile.rows and not any(map(_is_key, _keys(target)))
         if is_possible and start not in reach_tables([*given, *found], goal):
-            found += _together(reader, source, target)
+            found += (each for each in _together(reader, source, target) if (each.found or 0) >= FOUND_MIN)
     order = [*pairs]
     found.sort(key=lambda each: order.index((each.reference.source, each.reference.target)))
     return [*given, *_named(found)]
+
+
+def list_rejected(
+    reader: Reader,
+    tables: Sequence[TableRoles],
+    references: Sequence[FoundReference],
+    keys: Mapping[str, Sequence[str]],
+    base: str,
+) -> list[RejectedReference]:
+    """Return the likeliest reference between each two tables that have none, with the reason against it."""
+    nouns, in_cube = _name_rows([table.profile.name for table in tables]), reach_tables(references, base)
+    rejected = []
+    for pair in combinations(sorted(tables, key=lambda table: -table.profile.rows), 2):
+        one, other = (table.profile.name for table in pair)
+        if one in reach_tables(references, other) or other in reach_tables(references, one):
+            continue
+        candidates = [*_list_candidates(*pair, nouns, keys), *_list_candidates(*pair[::-1], nouns, keys)]
+        if {one, other} <= in_cube:  # equal names and texts are common, and nobody misses a table
+            candidates = [each for each in candidates if each.evidence is _Evidence.TABLE_NAME]
+        candidates.sort(key=lambda each: (each.evidence, bool(each.obstacle), not _is_id(each.key)))
+        found = next(filter(None, (_reject(reader, each, references) for each in candidates)), None)
+        if (found is None or not found.can_be_declared) and other not in in_cube:
+            for each in _together(reader, *pair):
+                if (each.found or 0) < FOUND_MIN:
+                    found = RejectedReference(each.reference, _describe_share(each.found or 0), True)
+        rejected += [found] if found else []
+    return sorted(rejected, key=lambda each: each.reference.source not in in_cube)
+
+
+def _reject(reader: Reader, candidate: _Candidate, references: Sequence[FoundReference]) -> RejectedReference | None:
+    """Return a candidate with the reason against it; None if nobody would expect it."""
+    rival, is_named = _find_rival(candidate, references), candidate.evidence is _Evidence.TABLE_NAME
+    if rival and not is_named:
+        return None
+    reference = _reference(candidate.source, (candidate.column,), candidate.target, (candidate.key,), 0).reference
+    if candidate.obstacle:
+        return RejectedReference(reference, candidate.obstacle, False)
+    share = _share(reader, candidate)
+    if candidate.evidence is _Evidence.TEXTS and share < FOUND_MIN:
+        return None
+    reason = _describe_share(share) if share < candidate.found_min else candidate.doubt or rival
+    return RejectedReference(reference, reason, True) if reason else None
+
+
+def _describe_share(share: float) -> str:
+    return f"only {max(1, floor(100 * share))}% of the values are found" if share else "none of the values is found"
 
 
 def base_table(tables: Sequence[TableRoles], references: Iterable[FoundReference]) -> TableRoles:
@@ -143,26 +208,71 @@ def _name_rows(tables: Sequence[str]) -> dict[str, set[str]]:
 def _list_candidates(
     source: TableRoles, target: TableRoles, nouns: Mapping[str, set[str]], keys: Mapping[str, Sequence[str]]
 ) -> Iterator[_Candidate]:
-    """Yield the pairs of columns whose names and types allow a reference."""
+    """Yield the pairs of columns whose names or texts suggest a reference, with all that speaks against it."""
     start, goal = source.profile.name, target.profile.name
-    unique = [key for key in _keys(target) if key.is_unique]
+    unique = [*filter(_is_key, _keys(target))]
+    ids = [
+        key
+        for key in _list_columns(target)
+        if key.name in keys[goal] or _is_id(key) or _names_table(key, key, nouns[goal])
+    ]
     # In a short table, a city or a name is unique by chance. Only its ids count, if it has some.
-    ids = [key for key in unique if key.name in keys[goal] or _is_id(key) or _names_table(key, key, nouns[goal])]
-    for key, column in product(unique, _keys(source)):
-        if column.kind == "date" or not column.type.comparable_to(key.type):
-            continue
-        if column.is_unique and source.profile.rows < target.profile.rows:
-            continue  # the smaller table is not the one that refers
+    likely = [key for key in unique if key in ids or key is unique[0]] if any(key in ids for key in unique) else unique
+    possible = {key.name: key for key in (*unique, *ids, *_list_columns(target)[:1])}
+    for key, column in product(possible.values(), _list_columns(source)):
         if _names_table(column, key, nouns[goal]):
-            yield _Candidate(source, column, target, key, _Evidence.TABLE_NAME)
-        elif _is_own_id(column, source, nouns[start]) or not (key in ids or key is unique[0] or not ids):
+            evidence = _Evidence.TABLE_NAME
+        elif _spell(column) & _spell(key) and (key in likely or key not in unique):
+            evidence = _Evidence.KEY_NAME
+        elif column.kind == key.kind == "text" and key in likely:
+            if not 2 < column.distinct <= key.distinct / TEXTS_FOUND_MIN:
+                continue
+            evidence = _Evidence.TEXTS
+        else:
             continue
-        elif _spell(column) & _spell(key):
-            # Among three tables, a repeated `id` may belong to either of the others.
-            if split_name(column.name) != ("id",) or (len(nouns) == 2 and 2 * column.distinct <= column.filled):
-                yield _Candidate(source, column, target, key, _Evidence.KEY_NAME)
-        elif column.kind == key.kind == "text" and 2 < column.distinct <= key.distinct / TEXTS_FOUND_MIN:
-            yield _Candidate(source, column, target, key, _Evidence.TEXTS)
+        candidate = _Candidate(source, column, target, key, evidence, "", "")
+        doubt = _find_doubt(candidate, nouns[start], len(nouns))
+        yield replace(candidate, obstacle=_find_obstacle(candidate), doubt=doubt)
+
+
+def _find_obstacle(candidate: _Candidate) -> str:
+    column, key = candidate.column, candidate.key
+    if not column.type.comparable_to(key.type):
+        return f"their types differ: {column.type.name} and {key.type.name}"
+    if key.distinct != key.filled:
+        return f"{candidate.target.profile.name} has several rows with the same {key.name}"
+    return ""
+
+
+def _find_doubt(candidate: _Candidate, nouns: set[str], tables: int) -> str:
+    """Return the reason not to guess a reference, whatever it finds. `nouns` are those of the referring table."""
+    column, key, evidence = candidate.column, candidate.key, candidate.evidence
+    start, goal = candidate.source.profile.name, candidate.target.profile.name
+    if not _are_few(key.rows - key.filled, key.rows):
+        return f"{key.rows - key.filled:,} of the {key.rows:,} rows of {goal} have no {key.name}"
+    if column.kind == "date":
+        return "dates are equal in many tables that have nothing else in common"
+    if evidence is not _Evidence.TABLE_NAME and _is_own_id(column, candidate.source, nouns):
+        return f"{column.name} looks like the id of {start} itself"
+    for table, each in ((candidate.source, column), (candidate.target, key)):
+        if (role := table.roles[each.name]).role in _NO_KEYS:
+            return f"{table.profile.name}.{each.name} does not look like a key ({role.reason})"
+    unused = key.rows - column.rows
+    if column.is_unique and unused > 0 and (evidence is _Evidence.TEXTS or not _are_few(unused, key.rows)):
+        return f"{start} has rows for at most {column.rows:,} of the {key.rows:,} rows of {goal}"
+    is_bare = evidence is _Evidence.KEY_NAME and split_name(column.name) == ("id",)
+    if is_bare and (tables > 2 or 2 * column.distinct > column.filled):
+        return f"the name {column.name} does not say which table it belongs to"
+    return ""
+
+
+def _is_key(column: ColumnProfile) -> bool:
+    """Return whether no value is repeated, and only a few are missing."""
+    return column.distinct == column.filled and _are_few(column.rows - column.filled, column.rows)
+
+
+def _are_few(count: int, rows: int) -> bool:
+    return count <= max(FEW_SHARE * rows, min(FEW_ROWS, rows // 4))
 
 
 def _spell(column: ColumnProfile) -> set[str]:
@@ -191,53 +301,56 @@ def _names_table(column: ColumnProfile, key: ColumnProfile, nouns: set[str]) -> 
     return any(name.removeprefix(noun) in CODES - {name} for name in _spell(column) & _spell(key) for noun in nouns)
 
 
-def _is_open(candidate: _Candidate, found: Sequence[FoundReference]) -> bool:
-    """Return whether the references with better evidence leave room for another one."""
+def _find_rival(candidate: _Candidate, found: Sequence[FoundReference]) -> str:
+    """Return the reason why the references with better evidence leave no room for another one, if they do not."""
     start, goal = candidate.source.profile.name, candidate.target.profile.name
     column, key = (candidate.column.name,), (candidate.key.name,)
     for each in (one.reference for one in found):
         is_same_pair = (each.source, each.target) == (start, goal)
         if is_same_pair and (each.target_columns != key or candidate.column.words == ("id",)):
-            return False
+            return f"the tables are joined by {each}"
         if (each.source, each.source_columns) == (start, column):
             # A second table that begins with the same key describes the same things, such as the budgets of shops.
             is_first = candidate.key.name == next(iter(candidate.target.roles))
             if not is_first or candidate.evidence is _Evidence.TEXTS:
-                return False
-    return start not in reach_tables(found, goal)
+                return f"{candidate.column.name} refers to {each.target} already"
+    return f"{goal} leads to {start}" if start in reach_tables(found, goal) else ""
+
+
+def _list_columns(table: TableRoles) -> list[ColumnProfile]:
+    """Return the columns with plain values whose names a reference can write, which excludes quotation marks."""
+    return [each for each in table.profile.columns.values() if each.kind != "other" and '"' not in each.name]
 
 
 def _keys(table: TableRoles) -> list[ColumnProfile]:
-    """Return the columns that can be on a side of a reference, which cannot write names with quotation marks."""
-    return [each.column for each in table.roles.values() if each.role not in _NO_KEYS and '"' not in each.column.name]
+    """Return the columns that may be on a side of a guessed reference."""
+    return [each for each in _list_columns(table) if table.roles[each.name].role not in _NO_KEYS]
 
 
-def _share(reader: Reader, candidate: _Candidate) -> float | None:
-    """Return the share of a column's values that a key has, None if these are too few for a reference."""
+def _share(reader: Reader, candidate: _Candidate) -> float:
+    """Return the share of a column's values that a key has."""
     source, column, target, key = candidate.source, candidate.column, candidate.target, candidate.key
-    least = TEXTS_FOUND_MIN if candidate.evidence is _Evidence.TEXTS else FOUND_MIN
     values = f"SELECT DISTINCT {quote(column.name)} AS v FROM {quote(source.profile.name)}"
-    known = f"SELECT {quote(key.name)} FROM {quote(target.profile.name)}"
+    known = f"SELECT {quote(key.name)} FROM {quote(target.profile.name)} WHERE {quote(key.name)} IS NOT NULL"
     share = reader.rows(f"SELECT avg(CAST(v IN ({known}) AS INTEGER)) FROM ({values}) WHERE v IS NOT NULL")[0][0]
-    return share if isinstance(share, float) and share >= least else None
+    return share if isinstance(share, float) else 0.0
 
 
 def _together(reader: Reader, source: TableRoles, target: TableRoles) -> Iterator[FoundReference]:
     """Yield the reference by the fewest columns with equal names that are unique together in the target."""
     partners = {"".join(column.words): column for column in _keys(source)}
-    shared = [key for key in _keys(target) if "".join(key.words) in partners and key.filled == key.rows]
+    shared = [key for key in _keys(target) if "".join(key.words) in partners]
+    shared = [key for key in shared if _are_few(key.rows - key.filled, key.rows)]
     shared = [key for key in shared if key.type.comparable_to(partners["".join(key.words)].type)]
     for size in range(2, KEY_COLUMNS_MAX + 1):
         for keys in combinations(shared, size):
-            if prod(key.distinct for key in keys) < target.profile.rows:
+            if prod(key.distinct for key in keys) < min(key.filled for key in keys):
                 continue
-            chosen = names([key.name for key in keys])
-            distinct = f"SELECT count(*) FROM (SELECT DISTINCT {chosen} FROM {quote(target.profile.name)})"
-            if reader.rows(distinct)[0][0] == target.profile.rows:
+            complete = " AND ".join(f"{quote(key.name)} IS NOT NULL" for key in keys)
+            groups = f"FROM {quote(target.profile.name)} WHERE {complete} GROUP BY {names([key.name for key in keys])}"
+            if not reader.rows(f"SELECT 1 {groups} HAVING count(*) > 1 LIMIT 1"):
                 columns = tuple(partners["".join(key.words)] for key in keys)
-                share = _share_together(reader, source, columns, target, keys)
-                if share >= FOUND_MIN:
-                    yield _reference(source, columns, target, keys, share)
+                yield _reference(source, columns, target, keys, _share_together(reader, source, columns, target, keys))
                 return
 
 

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from app_framework.cli.opened_files import summary
 from app_framework.database.files.errors import FileRefusedError
 from app_framework.inference import InferredApplication, tables_of_files
 from tests.inference.conftest import Infer, open_files, write
@@ -107,3 +108,43 @@ def test_a_table_that_is_reached_in_two_ways_has_two_names(infer: Infer) -> None
     sellers = {**people, "rating": [row % 5 for row in range(40)]}
     cube = infer(sales=sales, buyers=people, sellers=sellers, countries=countries).cube
     assert {"Buyer country", "Seller country"} <= set(cube.dimensions)
+
+
+@pytest.mark.slow
+def test_a_few_empty_keys_and_unused_rows_prevent_no_join(infer: Infer) -> None:
+    application = infer(
+        sales={"customer_id": [1 + row % 38 for row in range(200)], "amount": range(200)},
+        customers={"customer_id": [*range(1, 39), None, None], "address_id": range(3, 43)},
+        addresses={"address_id": range(1, 44), "city": [f"c{row % 5}" for row in range(43)]},
+    )
+    assert references(application) == {
+        "sales.customer_id -> customers.customer_id",
+        "customers.address_id -> addresses.address_id",
+    }
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("ids", "reason"),
+    [
+        ([1, *range(1, 20)], "cannot be joined, because shops has several rows with the same shop_id"),
+        ([f"S{row}" for row in range(20)], "cannot be joined, because their types differ"),
+        (range(16, 36), "is not joined, because only 25% of the values are found. Join them anyway"),
+        ([*range(1, 13), *[None] * 8], "is not joined, because 8 of the 20 rows of shops have no shop_id"),
+    ],
+)
+def test_a_rejected_join_is_named_with_its_reason(infer: Infer, ids: list[object], reason: str) -> None:
+    application = infer(
+        sales={"shop_id": [1 + row % 20 for row in range(100)], "amount": range(100)},
+        shops={"shop_id": ids, "city": ["Ulm", "Hof"] * 10},
+    )
+    assert f"sales.shop_id -> shops.shop_id {reason}" in summary(application)
+
+
+@pytest.mark.slow
+def test_a_short_table_about_some_rows_does_not_become_the_main_table(infer: Infer) -> None:
+    application = infer(
+        orders={"order_id": range(100), "amount": range(100)}, returns={"order_id": range(9), "why": ["late"] * 9}
+    )
+    assert application.cube.name == "orders"
+    assert "returns has rows for at most 9 of the 100 rows of orders" in summary(application)
