@@ -10,6 +10,7 @@ from app_framework.database.files.formats import FORMATS, format_of_files
 from app_framework.database.model.schema import Table
 from app_framework.inference.column_fields import add_columns
 from app_framework.inference.declarations import Declarations, find_percentages, read_file_declarations
+from app_framework.inference.main_date import guess_main_date
 from app_framework.inference.model import InferredCube, ReferredTable, TableRoles, infer_cube
 from app_framework.inference.profile import Reader, TableProfile, profile_table
 from app_framework.inference.references import (
@@ -42,6 +43,16 @@ class InferredApplication:
     _times: Mapping[str, str] = field(default_factory=dict)  # for columns of times, their zone or their notation
     _warnings: Sequence[str] = ()
     _rejected: Sequence[RejectedReference] = ()
+    _study: TableStudy | None = field(default=None, kw_only=True, repr=False, compare=False)
+
+
+@dataclass(frozen=True, slots=True)
+class TableStudy:
+    """The facts about tables that stay the same with other references, or with another main table."""
+
+    tables: Sequence[Table]
+    roles: Sequence[TableRoles]
+    declarations: Mapping[str, Declarations]
 
 
 async def infer_application(
@@ -78,31 +89,41 @@ async def infer_with_declarations(
         known = {each.name: given.get(each.name) or read_file_declarations(each) for each in tables}
         roles = [find_roles(reader, table, known[table.name]) for table in tables]
         references = find_references(reader, roles, declared, {each.name: each.key for each in tables})
-        base = base_table(roles, references)
-        profiles = {each.profile.name: each.profile for each in roles}
-        referred = referred_tables(base, roles, references)
-        times = dict(_describe_times([ReferredTable(base, (), ()), *referred]))
-        zone = next((each for each in times.values() if each != SPREADSHEET_DATE), "UTC")
-        base, referred = _drop_zone(base, zone), [replace(e, table=_drop_zone(e.table, zone)) for e in referred]
-        cube = replace(infer_cube(reader, base, referred), _time_zone="" if zone == "UTC" else zone)
-        add_trees(reader, cube, referred)
-        add_columns(cube, base, referred, known)
-        used = {cube.name, *(each.table.profile.name for each in referred)}
-        for name in sorted(reach_tables(references, cube.name) - used):
-            cube.omitted[f"{name}.*"] = f"beyond {REFERRED_TABLES_MAX} tables or {PATH_LENGTH_MAX} joins in a row"
-        for name in sorted(used):
-            cube.omitted.update({f"{name}.{each}": "unsupported type" for each in database.tables[name]._unsupported})
-        warnings = [remark for each in known.values() for remark in each.remarks]
-        source = next(each.source for each in tables if each.name == cube.name)
-        if source and "skip_totals" not in FORMATS[format_of_files(source.format)].settings:
-            warnings += describe_totals(reader, base.profile)
-        rejected = list_rejected(reader, roles, references, {each.name: each.key for each in tables}, cube.name)
-        return InferredApplication(tables, profiles, references, cube, times, warnings, rejected)
+        study = TableStudy(tables, roles, known)
+        return build_application(reader, database, study, references, base_table(roles, references).profile.name)
 
     application = await database.submit_job(infer, INFERENCE_S_MAX).wait()
     if found := [each.reference for each in application.references if each.reference not in declared]:
         await database.add_references(found).wait()
     return application
+
+
+def build_application(
+    reader: Reader, database: Database, study: TableStudy, references: Sequence[FoundReference], main_table: str
+) -> InferredApplication:
+    """Return the application with some references, whose cube counts the rows of a table."""
+    tables, roles, known = study.tables, study.roles, study.declarations
+    base = next(each for each in roles if each.profile.name == main_table)
+    profiles = {each.profile.name: each.profile for each in roles}
+    referred = referred_tables(base, roles, references)
+    times = dict(_describe_times([ReferredTable(base, (), ()), *referred]))
+    zone = next((each for each in times.values() if each != SPREADSHEET_DATE), "UTC")
+    base, referred = _drop_zone(base, zone), [replace(e, table=_drop_zone(e.table, zone)) for e in referred]
+    cube = replace(infer_cube(reader, base, referred), _time_zone="" if zone == "UTC" else zone)
+    add_trees(reader, cube, referred)
+    add_columns(cube, base, referred, known)
+    cube = guess_main_date(cube, base, referred)
+    used = {cube.name, *(each.table.profile.name for each in referred)}
+    for name in sorted(reach_tables(references, cube.name) - used):
+        cube.omitted[f"{name}.*"] = f"beyond {REFERRED_TABLES_MAX} tables or {PATH_LENGTH_MAX} joins in a row"
+    for name in sorted(used):
+        cube.omitted.update({f"{name}.{each}": "unsupported type" for each in database.tables[name]._unsupported})
+    warnings = [remark for each in known.values() for remark in each.remarks]
+    source = next(each.source for each in tables if each.name == cube.name)
+    if source and "skip_totals" not in FORMATS[format_of_files(source.format)].settings:
+        warnings += describe_totals(reader, base.profile)
+    rejected = list_rejected(reader, roles, references, {each.name: each.key for each in tables}, cube.name)
+    return InferredApplication(tables, profiles, references, cube, times, warnings, rejected, _study=study)
 
 
 def _describe_times(tables: Sequence[ReferredTable]) -> Iterator[tuple[str, str]]:

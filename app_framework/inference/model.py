@@ -47,7 +47,7 @@ class InferredCube:
     The first level with several members and the first measures are what a user sees first.
     """
 
-    name: str  # its name, which is that of its base table
+    name: str  # its name, which is that of the base table with which it was inferred
     caption: str
     dimensions: dict[str, dict[str, Any]] = field(default_factory=dict)
     measures: dict[str, dict[str, Any]] = field(default_factory=dict)
@@ -55,11 +55,12 @@ class InferredCube:
     omitted: dict[str, str] = field(default_factory=dict)  # the columns without a field, each with the reason
     _aliases: dict[str, list[str]] = field(default_factory=dict)  # the fields for which each further name stands
     _time_zone: str = ""
+    _base: str = ""  # its base table, if the user has chosen another one
 
     @property
     def definition(self) -> CubeDefinition:
         """The declaration of the cube."""
-        return read_cube(self.name, self.name, self.document)
+        return read_cube(self.name, self._base or self.name, self.document)
 
     @property
     def document(self) -> dict[str, Any]:

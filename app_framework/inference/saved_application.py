@@ -95,7 +95,7 @@ def application_text(application: InferredApplication, folder: Path) -> str:
     document: dict[str, object] = {
         "app": {"name": cube.name},
         "database": {"tables": tables} | ({"references": list(references)} if references else {}),
-        "schemas": {SCHEMA: {"base": cube.name, "cubes": {cube.name: cube.document}}},
+        "schemas": {SCHEMA: {"base": cube.definition.base, "cubes": {cube.name: cube.document}}},
     }
     place: KeyPath = ("schemas", SCHEMA, "cubes", cube.name)
     reasons = {(*place, *path): reason for path, reason in cube.reasons.items()}
