@@ -3,11 +3,13 @@
 import copy
 import itertools
 import json
+import os
 import random
 import re
 import sqlite3
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, field
+from zlib import crc32
 
 import pytest
 
@@ -113,8 +115,8 @@ class Shop:
     def configure(self, model, step=None, given_up=""):
         for name, table in model.tables.items():
             lines = "".join(",".join(row) + "\n" for row in (table.columns, *(n * len(table.columns) for n in "27")))
-            if not (file := self.folder / f"{name}.csv").exists() or file.read_text() != lines:
-                file.write_text(lines)
+            (file := self.folder / f"{name}.csv").write_text(lines)
+            os.utime(file, (0, crc32(lines.encode()) // 4))  # going back restores the file
         base, table = next(iter(model.tables.items()))
         measures = {"total": {"sum": "misspelt" if step == "model" else [*table.columns][-1]}}
         tables = {name: each.describe(name) for name, each in model.tables.items()}
@@ -178,7 +180,9 @@ class Shop:
         context[Messages].publish(OrderPlaced(number=self.placed[-1]))
 
 
-EXPECTED = re.compile("does not answer|misspelt|prot|--database.discard|without column|same key|is null|not unique")
+EXPECTED = re.compile(
+    "does not answer|misspelt|prot|--database.discard|without column|the key of|same key|is null|not unique"
+)
 
 
 def read_values(database):
@@ -198,23 +202,26 @@ def test_edits_lose_nothing_that_was_not_given_up_by_name(tmp_path, monkeypatch,
     monkeypatch.setattr(subscriptions, "FRESH_S", 0.0)  # no other process has to learn of new listeners
     shop = Shop(tmp_path, seed)
     chance, before = shop.chance, None
-    for step in chance.sample([*STEPS, *[None] * 4], 9):
-        with shop.run(shop.model, gives_up=before is None) as context:
+    for step in [*chance.sample([*STEPS, *[None] * 4], 9), "end"]:
+        with shop.run(shop.model) as context:
             assert context is not None, shop.refusal
-            assert before in (None, read_values(context[Database]))
+            if before is not None:  # the last start has failed
+                assert before ^ read_values(context[Database]) == set()
             shop.write(context)
             is_reloaded = any(each.source == "on-start" for each in shop.model.tables.values())
             before = None if is_reloaded else read_values(context[Database])
+        if step == "end":
+            break
         edited = copy.deepcopy(shop.model)
         for _ in range(chance.randint(1, 2)):
             edit(edited, chance, f"name{next(shop.numbers)}")
         with shop.run(edited, step, gives_up=chance.random() < 0.5) as context:
             assert context is None or step is None
         if context is not None:
-            before = None
-            shop.model = chance.choice([shop.model, edited])
-    with shop.run(shop.model, gives_up=before is None) as context:
-        assert context is not None, shop.refusal
+            before, former, shop.model = None, shop.model, edited
+            if chance.random() < 0.5:  # going back is an edit, too
+                with shop.run(former, gives_up=chance.random() < 0.5) as context:
+                    shop.model = edited if context is None else former
     with shop.configure(shop.model).run():
         wait_until(lambda: len(shop.heard) == len(shop.placed), 60)
     assert shop.heard == shop.placed
