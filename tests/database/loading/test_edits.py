@@ -166,9 +166,9 @@ class Shop:
 
     def write(self, context):
         database = context[Database]
-        for _ in range(self.chance.randint(1, 3)):
-            name, table = self.chance.choice([*self.model.tables.items()])
+        for name, table in self.model.tables.items():
             branch = self.chance.choice(["following", "frozen", *["master"] * 3 * (table.source != "sql")])
+            branch = branch if self.values else "master"
             if branch != "master" and branch not in database.branches:
                 database.create_branch(branch, follow=branch == "following").result()
             row = {each: next(self.numbers) * (1000 if kind == "bigint" else 1) for each, kind in table.columns.items()}
@@ -202,7 +202,7 @@ def test_edits_lose_nothing_that_was_not_given_up_by_name(tmp_path, monkeypatch,
     monkeypatch.setattr(subscriptions, "FRESH_S", 0.0)  # no other process has to learn of new listeners
     shop = Shop(tmp_path, seed)
     chance, before = shop.chance, None
-    for step in [*chance.sample([*STEPS, *[None] * 4], 9), "end"]:
+    for number, step in enumerate(["runner", None, *chance.sample([*STEPS, *[None] * 3], 8), "end"]):
         with shop.run(shop.model) as context:
             assert context is not None, shop.refusal
             if before is not None:  # the last start has failed
@@ -213,9 +213,13 @@ def test_edits_lose_nothing_that_was_not_given_up_by_name(tmp_path, monkeypatch,
         if step == "end":
             break
         edited = copy.deepcopy(shop.model)
-        for _ in range(chance.randint(1, 2)):
-            edit(edited, chance, f"name{next(shop.numbers)}")
-        with shop.run(edited, step, gives_up=chance.random() < 0.5) as context:
+        if number < 2:  # every history has the worst edit: first given up in a start that fails, and then not
+            edited.tables["orders"].source, gives_up = "sql", number == 0
+        else:
+            gives_up = chance.random() < 0.5
+            for _ in range(chance.randint(1, 2)):
+                edit(edited, chance, f"name{next(shop.numbers)}")
+        with shop.run(edited, step, gives_up=gives_up) as context:
             assert context is None or step is None
         if context is not None:
             before, former, shop.model = None, shop.model, edited
