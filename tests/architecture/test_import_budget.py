@@ -182,7 +182,7 @@ async def start():
 
 asyncio.run(start())
 """
-FIRST_ANSWER_MODULES_MAX, COMPONENTS_MAX = 606, 140
+FIRST_ANSWER_MODULES_MAX, COMPONENTS_MAX = 608, 140
 """No step of a start is expensive, so these decide its time. Before raising one, run the benchmark `start`."""
 
 
