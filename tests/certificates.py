@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import shutil
+import socketserver
+import ssl
 import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
+
+from app_framework._internal.system import authorities
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,6 +42,18 @@ class Certificates:
             "server.ssl.certificate-private-key": str(self.folder / "node.key"),
             "server.ssl.trust-certificate": str(self.authority),
         }
+
+    def install(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        """Let this process take the authority for one that is installed in Linux."""
+        monkeypatch.setattr(authorities, "BUNDLES", (self.authority,))
+        for variable in ("SSL_CERT_FILE", "SSL_CERT_DIR", "REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE"):
+            monkeypatch.delenv(variable, raising=False)
+
+    def encrypt(self, server: socketserver.TCPServer) -> None:
+        """Let a server that has not started yet speak TLS with the certificate."""
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.load_cert_chain(self.folder / "node.crt", self.folder / "node.key")
+        server.socket = context.wrap_socket(server.socket, server_side=True)
 
     def sign(self, name: str) -> None:
         """Make `NAME.crt` and `NAME.key` for this machine, or replace them."""

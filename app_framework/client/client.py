@@ -16,6 +16,7 @@ from weakref import finalize
 
 import httpx
 
+from app_framework._internal.system.authorities import create_web_context
 from app_framework._internal.text.json_values import exact_number
 from app_framework.client.access.http_cubes import HttpCubeAccess
 from app_framework.client.access.http_tables import HttpTableAccess
@@ -71,7 +72,8 @@ def connect(
         failover: whether to continue with another node when one fails.
         cache: stores the known clusters; by default in the user's cache folder.
         ca: a file with the certificates of the authorities that sign those of the nodes, for ``https``; or an
-            `ssl.SSLContext`, which can also have a certificate of the client. By default, well-known authorities.
+            `ssl.SSLContext`, which can also have a certificate of the client. By default, the public authorities
+            and those of the operating system.
 
     Raises:
         AddressError: if the URL is invalid.
@@ -139,7 +141,7 @@ class Client:
             authorization=authorization_of(auth, token),
             timeout_s=timeout_s,
             failover=failover,
-            verify=self.tls or httpx.create_ssl_context(trust_env=False),
+            verify=self.tls or create_web_context(),
             transport=None if transport is None else _ThreadTransport(transport),
         )
         self._transport = transport

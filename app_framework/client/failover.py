@@ -18,6 +18,7 @@ from typing import Any, Self, TypeAlias, TypeVar
 import httpx
 
 from app_framework._internal.concurrency.background import BackgroundTasks, loop_time_s
+from app_framework._internal.system.authorities import create_web_context, describe_certificate_error
 from app_framework._internal.text.json_text import parse
 from app_framework.client.address import Credentials, header_of, is_same_node, may_follow
 from app_framework.client.errors import AnswerLostError, ProblemError, UnreachableError, problem_error
@@ -140,7 +141,7 @@ class FailoverClient:
         self._http = httpx.AsyncClient(
             auth=settings.authorize,
             transport=settings.transport,
-            verify=settings.verify,
+            verify=create_web_context() if settings.verify is True else settings.verify,
             trust_env=False,
             limits=httpx.Limits(max_connections=None, max_keepalive_connections=32),
         )
@@ -495,8 +496,8 @@ def reason_of(error: httpx.HTTPError) -> str:
     if isinstance(error, httpx.TimeoutException):
         return "it does not answer in time"
     if isinstance(error, httpx.ConnectError):
-        if "CERTIFICATE_VERIFY_FAILED" in text:
-            return f"its certificate is not trusted: {text.partition('verify failed: ')[2].partition(' (_ssl')[0]}"
+        if refusal := describe_certificate_error(error):
+            return refusal
         is_refused = "refused" in text.lower() or "all connection attempts failed" in text.lower()
         return "nothing is listening there" if is_refused else text or "no connection"
     if isinstance(error, httpx.RemoteProtocolError) and str(error.request.url).startswith("http:"):

@@ -22,6 +22,7 @@ from urllib.parse import urlencode
 
 import httpx
 
+from app_framework._internal.system.authorities import create_web_context, describe_certificate_error
 from app_framework.client.address import is_same_node
 from app_framework.client.errors import UnreachableError, problem_error
 from app_framework.client.failover import error_of
@@ -104,11 +105,11 @@ def _post(url: str, form: Mapping[str, str], headers: Mapping[str, str], tls: ss
 def _send(
     method: str, url: str, form: Mapping[str, str], headers: Mapping[str, str], tls: ssl.SSLContext | None
 ) -> httpx.Response:
-    verify = tls if tls is not None else True
+    verify = tls or create_web_context()
     try:
         return httpx.request(method, url, data=form, headers=headers, timeout=TIMEOUT_S, verify=verify, trust_env=False)
     except httpx.HTTPError as error:
-        raise UnreachableError([(url.partition("?")[0], str(error))]) from None
+        raise UnreachableError([(url.partition("?")[0], describe_certificate_error(error) or str(error))]) from None
 
 
 def _file() -> Path:

@@ -453,8 +453,10 @@ class DocumentsAutoConfiguration:
         from app_framework.documents.tasks.runner import DatabaseTasks
 
         def verify() -> SSLContext:
-            context = environment.bind(SslProperties).files().client_context()
-            context.load_default_certs()  # webhooks may have a public certificate
+            files = environment.bind(SslProperties).files()
+            context = replace(files, authorities=None).client_context()  # webhooks may have a public certificate
+            if files.authorities is not None:
+                context.load_verify_locations(files.authorities)
             return context
 
         tasks = DatabaseTasks(databases, OutgoingHttp(verify), clock)

@@ -10,12 +10,15 @@ from contextlib import contextmanager
 from dataclasses import replace
 from threading import Lock
 from typing import Any
+from urllib.parse import parse_qs, urlsplit
 
 import clickhouse_connect
 import pyarrow as pa
 from clickhouse_connect.driver.exceptions import ClickHouseError, OperationalError
+from clickhouse_connect.driver.httputil import check_env_proxy, get_pool_manager
 from sqlglot import exp
 
+from app_framework._internal.system.authorities import create_web_context, describe_certificate_error
 from app_framework._internal.text.time_zones import is_offset
 from app_framework.database.errors import EngineError, QueryTimeoutError
 from app_framework.engines.clickhouse_sql import TRANSLATOR
@@ -184,6 +187,7 @@ class ClickHouse(CellEngine):
                     "form_encode_query_params": True,  # long lists in filters do not fit into an address
                     "send_receive_timeout": SILENCE_S,
                 }
+                options |= _trust_system(self.settings.url)
                 is_server = self.settings.url.startswith("clickhouse")
                 client = clickhouse_connect.get_client(dsn=self.settings.url, **options if is_server else {})
                 known = client.server_settings
@@ -195,6 +199,16 @@ class ClickHouse(CellEngine):
                 self._fixed |= {name: "throw" for name in known if "overflow_mode" in name}
                 self._client = client
             return self._client
+
+
+def _trust_system(url: str) -> dict[str, Any]:
+    """Return the options with which a client trusts the operating system, unless its address has options for TLS."""
+    parts = urlsplit(url)
+    own = {"ca_cert", "verify", "client_cert", "server_host_name", "https_proxy"} & parse_qs(parts.query).keys()
+    if parts.scheme != "clickhouses" or own:
+        return {}
+    proxy = check_env_proxy("https", parts.hostname or "", parts.port or 8443)
+    return {"pool_mgr": get_pool_manager(https_proxy=proxy, ssl_context=create_web_context())}
 
 
 def _quote_table(name: str) -> str:
@@ -250,7 +264,9 @@ def duckdb_type(kind: str) -> str:
 
 def _reason(error: Exception) -> str:
     """Return the cause without the query, the values and the address of the server, which may have credentials."""
-    found = re.search(r"\[Errno [^]]*\] ([^'\")]+)|Read timed out|certificate verify failed[^(]*", str(error))
+    if refusal := describe_certificate_error(error):
+        return refusal
+    found = re.search(r"\[Errno [^]]*\] ([^'\")]+)|Read timed out", str(error))
     if found and isinstance(error, OperationalError):
         return (found[1] or found[0]).strip()
     return re.split(r"\n|\(for url|: In scope |: while executing ", str(error), maxsplit=1)[0].strip()[:500]

@@ -6,6 +6,7 @@ import logging
 from collections.abc import Mapping
 from typing import Any
 
+from app_framework._internal.system.authorities import describe_certificate_error
 from app_framework.errors import ServiceUnavailableError
 from app_framework.security import UnauthenticatedError
 
@@ -22,11 +23,16 @@ class LoginRefusedError(UnauthenticatedError):
 
 
 class ProviderAwayError(ServiceUnavailableError):
-    """Raised when the identity provider does not answer. The log has the reason."""
+    """Raised when the identity provider does not answer, or its certificate is refused. The log has the reason."""
 
     def __init__(self, issuer: str, reason: Exception) -> None:
-        super().__init__("The identity provider is not responding. Try again later.")
-        _logger.warning("the identity provider %s does not answer: %r", issuer, reason)
+        if refusal := describe_certificate_error(reason):
+            super().__init__(f"The identity provider cannot be used, because {refusal}. Contact an administrator.")
+            advice = "It must be valid for that name, and its authority be in the operating system or in SSL_CERT_FILE"
+            _logger.warning("the identity provider %s cannot be used, because %s. %s", issuer, refusal, advice)
+        else:
+            super().__init__("The identity provider is not responding. Try again later.")
+            _logger.warning("the identity provider %s does not answer: %r", issuer, reason)
 
 
 def describe_refusal(answer: Mapping[str, Any]) -> str:

@@ -19,6 +19,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Literal
 
+from app_framework._internal.system.authorities import create_system_context
 from app_framework.security.errors import TlsFileError
 
 _logger = logging.getLogger(__name__)
@@ -72,7 +73,7 @@ class TlsFiles:
         Raises:
             TlsFileError: if a file cannot be used.
         """
-        context = ssl.create_default_context() if self.authorities is None else ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context = create_system_context() if self.authorities is None else ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname = self.checks_names
         with self._naming_section():
             if self.authorities is not None:

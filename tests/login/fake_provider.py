@@ -20,6 +20,7 @@ from joserfc import jws
 from joserfc.jwk import ECKey
 
 from app_framework.login.session import encoded
+from tests.certificates import Certificates
 
 SECRET = "a+b %41/é:="
 API = "shop-api"
@@ -77,8 +78,11 @@ class FakeProvider(ThreadingHTTPServer):
 
 
 @contextmanager
-def fake_provider() -> Iterator[FakeProvider]:
+def fake_provider(certificates: Certificates | None = None) -> Iterator[FakeProvider]:
     with FakeProvider() as provider:
+        if certificates is not None:
+            certificates.encrypt(provider)
+            provider.issuer = provider.issuer.replace("http:", "https:")
         threading.Thread(target=provider.serve_forever, args=(0.02,), daemon=True).start()
         try:
             yield provider

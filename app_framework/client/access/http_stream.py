@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 import httpx
 
+from app_framework._internal.system.authorities import create_web_context, describe_certificate_error
 from app_framework.client.answer import Answer
 from app_framework.client.continued_stream import continued
 from app_framework.client.errors import AnswerLostError, MissingLibraryError, problem_error
@@ -91,7 +92,7 @@ class AnswerStream:
                 open_timeout=OPEN_S,
                 max_size=None,
                 proxy=None,
-                ssl=self._client.tls if url.startswith("https") else None,
+                ssl=(self._client.tls or create_web_context()) if url.startswith("https") else None,
             )
         except InvalidStatus as error:
             found = error.response
@@ -104,7 +105,9 @@ class AnswerStream:
                 raise NodeFailedError(problem.detail) from None
             raise problem from None
         except (OSError, WebSocketException) as error:  # a timeout is an OSError
-            raise NodeFailedError(str(error) or "it does not answer in time") from None
+            raise NodeFailedError(
+                describe_certificate_error(error) or str(error) or "it does not answer in time"
+            ) from None
 
 
 def changed(document: Mapping[str, Any], message: Mapping[str, Any]) -> dict[str, Any]:

@@ -68,7 +68,8 @@ class DocumentStore:
             raised, and the change may be stored.
         timeout_s: the time limit for a request, including all attempts.
         cache_folder: the folder for known nodes; by default one in the user's cache folder.
-        verify: an `ssl.SSLContext` with the certificates that nodes may have; by default the public ones.
+        verify: an `ssl.SSLContext` with the certificates that nodes may have; by default those of public
+            authorities and of the operating system.
         transport: replaces the network in tests.
 
     Raises:

@@ -13,6 +13,7 @@ import secrets
 from collections.abc import Mapping
 from typing import Any, Protocol
 
+from app_framework._internal.system.authorities import describe_certificate_error
 from app_framework.cluster.errors import (
     ConflictError,
     NodeNameInUseError,
@@ -96,7 +97,7 @@ class HttpPeers:
                 if content is None:  # perhaps a proxy, which finds the node by its name
                     status, content = await self._send(url, path, body, timeout_s, {})
         except (httpx.HTTPError, httpx.InvalidURL, ValueError, OSError) as error:
-            if refused := self._refusal_of_tls(url, str(error), str((body or {}).get("node", url))):
+            if refused := self._refusal_of_tls(url, error, str((body or {}).get("node", url))):
                 raise refused from error
             raise UnreachableNodeError(url, *_failure_of(error)) from error
         if content is None:
@@ -132,12 +133,11 @@ class HttpPeers:
             content = None
         return answer.status_code, content if isinstance(content, dict) else None
 
-    def _refusal_of_tls(self, url: str, text: str, node: str) -> Exception | None:
+    def _refusal_of_tls(self, url: str, error: Exception, node: str) -> Exception | None:
         """Return the error for a failed encryption, or None if a call failed for another reason."""
         files = self._tls if url.startswith("https:") or self._certificate is None else self._certificate.files
-        section = files.section
-        if "CERTIFICATE_VERIFY_FAILED" in text:
-            reason = text.partition("verify failed: ")[2].partition(" (_ssl")[0]
+        section, text = files.section, str(error)
+        if reason := describe_certificate_error(error).partition(": ")[2]:
             if "expired" in reason or "not yet valid" in reason:
                 advice = "Renew it, and check the clocks of both machines"
             elif section == "cluster.ssl" and not files.checks_names:

@@ -17,6 +17,7 @@ from typing import IO, TYPE_CHECKING, Any, cast
 from urllib.parse import parse_qsl, unquote, urlsplit
 from urllib.request import getproxies, proxy_bypass
 
+from app_framework._internal.system.authorities import describe_certificate_error
 from app_framework.database.files.compression import DISK_SHARE, PIECE_BYTES
 from app_framework.database.files.errors import FileRefusedError
 from app_framework.database.files.source_file import (
@@ -85,7 +86,8 @@ def find_remote(address: str) -> list[RemoteFile]:
     except (OSError, HTTPException, UnicodeError) as error:
         if isinstance(error, urllib.error.HTTPError):
             error.close()  # it is also the open answer
-        raise FileRefusedError(f"it cannot be found: {error}", file=shown_address(address)) from None
+        reason = describe_certificate_error(error) or f"it cannot be found: {error}"
+        raise FileRefusedError(reason, file=shown_address(address)) from None
 
 
 def _check_password(address: str) -> None:

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import base64
 import string
-from http.client import HTTPResponse
+from http.client import HTTPResponse, HTTPSConnection
 from typing import Any
 from urllib.parse import quote, unquote_to_bytes, urlsplit
-from urllib.request import HTTPRedirectHandler, Request, build_opener
+from urllib.request import HTTPRedirectHandler, HTTPSHandler, Request, build_opener
+
+from app_framework._internal.system.authorities import create_web_context
 
 _AUTHORIZATION = "Authorization"
 
@@ -28,8 +30,16 @@ def open_address(address: str, timeout_s: float) -> HTTPResponse:
         user, _, password = account.partition(":")
         token = base64.b64encode(unquote_to_bytes(f"{user}:{password}")).decode()
         request.add_unredirected_header(_AUTHORIZATION, f"Basic {token}")
-    answer: HTTPResponse = build_opener(_Redirects).open(request, timeout=timeout_s)
+    answer: HTTPResponse = build_opener(_Redirects, _SystemTrust).open(request, timeout=timeout_s)
     return answer
+
+
+class _SystemTrust(HTTPSHandler):
+    """Trusts the authorities of the operating system, and loads them only for an encrypted request."""
+
+    def https_open(self, req: Request) -> HTTPResponse:
+        """Return the answer to a request."""
+        return self.do_open(HTTPSConnection, req, context=create_web_context())
 
 
 class _Redirects(HTTPRedirectHandler):

@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import ssl
+import weakref
 from collections.abc import Callable, Iterator, Mapping, Set
 from functools import cached_property
+from pathlib import Path
+from tempfile import NamedTemporaryFile
 from typing import Any
 
 import pyarrow as pa
@@ -13,8 +17,10 @@ from pyiceberg.catalog.noop import NoopCatalog
 from pyiceberg.io.pyarrow import ArrowScan, PyArrowFileIO, _read_all_delete_files, schema_to_pyarrow
 from pyiceberg.serializers import FromInputFile
 from pyiceberg.table import FileScanTask, ManifestGroupPlanner, StaticTable, Table
+from pyiceberg.utils.config import Config
 from typing_extensions import override
 
+from app_framework._internal.system.authorities import create_web_context
 from app_framework.database.lakes.folder import ICEBERG_LOG, Folder
 from app_framework.database.lakes.logs import find_metadata
 from app_framework.database.lakes.predicates import Junction, Predicate
@@ -36,11 +42,25 @@ class IcebergSnapshot(LakeSnapshot):
             self._table = _open_folder(Folder.at(unescape(source.files[0])))
         else:
             properties = dict(source.catalog)
-            with load_catalog(properties.pop("name", None), **properties) as catalog:
+            name = properties.pop("name", None)
+            with load_catalog(name, **properties, **self._trust_system(name, properties)) as catalog:
                 self._table = catalog.load_table(source.files[0])
         metadata = self._table.metadata
         self.label = str(metadata.current_snapshot_id or "none")
         self.identity = f"{metadata.table_uuid} {metadata.current_schema_id}"
+
+    def _trust_system(self, name: str | None, properties: Mapping[str, str]) -> dict[str, Any]:
+        """Return the properties with which a catalog trusts the operating system. PyIceberg takes only a file."""
+        config = Config()
+        known = {**(config.get_catalog_config(name or config.get_default_catalog_name()) or {}), **properties}
+        if "ssl" in known or not str(known.get("uri")).startswith("https:"):
+            return {}
+        if not (authorities := create_web_context().get_ca_certs(binary_form=True)):
+            return {}
+        with NamedTemporaryFile("w", encoding="ascii", prefix="app-framework-", suffix=".pem", delete=False) as file:
+            file.writelines(map(ssl.DER_cert_to_PEM_cert, authorities))
+        weakref.finalize(self, Path(file.name).unlink, missing_ok=True)  # a scan may call the catalog again
+        return {"ssl": {"cabundle": file.name}}
 
     @cached_property
     @override

@@ -13,6 +13,7 @@ from pkgutil import resolve_name
 from typing import TYPE_CHECKING
 
 from app_framework._internal.installation import FRAMEWORK, install_command
+from app_framework._internal.system.authorities import describe_certificate_error
 from app_framework.database.files.errors import FileRefusedError
 from app_framework.database.files.source_file import shown_address
 from app_framework.database.versions.receipt import Receipt
@@ -98,6 +99,7 @@ def library_errors(source: Source) -> Iterator[None]:
     except FileRefusedError:
         raise
     except Exception as error:
-        reason = " ".join(re.sub(r"\x1b\[[0-9;]*m", "", str(error)).split()) or type(error).__name__
+        text = describe_certificate_error(error) or str(error)
+        reason = " ".join(re.sub(r"\x1b\[[0-9;]*m", "", text).split()) or type(error).__name__
         reason = re.sub(r"\w+://\S+", lambda found: shown_address(found[0]), reason)[:REASON_CHARS_MAX].rstrip(".")
         raise FileRefusedError(f"{LIBRARIES[source.format]} cannot read the table: {reason}") from error

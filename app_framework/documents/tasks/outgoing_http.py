@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator, Callable, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
+from app_framework._internal.system.authorities import describe_certificate_error
 from app_framework._internal.text.json_text import parse
 from app_framework.documents.tasks.definition import shorten_address
 from app_framework.documents.tasks.errors import DeliveryError
@@ -127,7 +128,6 @@ def _reason(error: Exception) -> str:
 
     if isinstance(error, httpx.TimeoutException | TimeoutError):
         return "no answer in time"
-    text = str(error)
-    if "CERTIFICATE_VERIFY_FAILED" in text:
-        return "its certificate is not trusted; name that of its authority in server.ssl.trust-certificate"
-    return text[:SHOWN_CHARS_MAX] or type(error).__name__
+    if refusal := describe_certificate_error(error):
+        return f"{refusal}; if its authority is unknown, name it in server.ssl.trust-certificate"
+    return str(error)[:SHOWN_CHARS_MAX] or type(error).__name__

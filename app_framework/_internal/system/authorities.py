@@ -1,0 +1,76 @@
+"""The authorities that outgoing TLS connections trust by default, and the text for a refused certificate."""
+
+from __future__ import annotations
+
+import os
+import ssl
+import sys
+from contextlib import suppress
+from pathlib import Path
+
+BUNDLES = (
+    Path("/etc/ssl/certs/ca-certificates.crt"),  # Debian, Ubuntu, Alpine, Arch
+    Path("/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem"),  # Fedora, RHEL
+    Path("/etc/ssl/ca-bundle.pem"),  # SUSE
+)
+"""The files in which distributions of Linux collect their authorities."""
+CAUSES_MAX = 16
+
+
+def create_system_context() -> ssl.SSLContext:
+    """Return the context of a client that trusts the authorities of the operating system."""
+    if sys.platform == "darwin":  # OpenSSL cannot read the keychain
+        import truststore
+
+        context: ssl.SSLContext = truststore.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.load_default_certs()
+    else:
+        context = ssl.create_default_context()  # on Windows, it has the stores of the system
+        # Python 3.13 would refuse many older authorities of companies, which the system's other programs accept.
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+        _load_distribution_bundle(context)
+    return context
+
+
+def create_web_context() -> ssl.SSLContext:
+    """Return the context of a client that also trusts the public authorities of `certifi`, which comes with httpx.
+
+    Small images have no authorities, and Windows fetches most of its own only when another program needs them.
+    """
+    context = create_system_context()
+    if not _has_own_list():
+        with suppress(ImportError):
+            import certifi
+
+            context.load_verify_locations(certifi.where())
+    return context
+
+
+def describe_certificate_error(error: BaseException) -> str:
+    """Return why the certificate of a server was refused, or an empty text if an error has another cause.
+
+    >>> describe_certificate_error(ssl.SSLCertVerificationError("certificate has expired"))
+    'its certificate is not trusted: certificate has expired'
+    """
+    cause: BaseException | None = error
+    for _ in range(CAUSES_MAX):
+        if cause is None:
+            break
+        if isinstance(cause, ssl.SSLCertVerificationError):
+            reason = getattr(cause, "verify_message", None) or " ".join(map(str, cause.args))
+            return f"its certificate is not trusted: {reason.rstrip('.')}"
+        cause = cause.__cause__ or cause.__context__
+    return ""
+
+
+def _load_distribution_bundle(context: ssl.SSLContext) -> None:
+    """Add the authorities of Linux for a Python that brings its own OpenSSL and its own list, as that of conda does."""
+    bundle = next((each for each in BUNDLES if each.is_file()), None)
+    loaded = ssl.get_default_verify_paths().cafile
+    if bundle is not None and not _has_own_list() and not (loaded and bundle.samefile(loaded)):
+        with suppress(OSError):  # it may be empty
+            context.load_verify_locations(bundle)
+
+
+def _has_own_list() -> bool:
+    return bool(os.environ.get("SSL_CERT_FILE") or os.environ.get("SSL_CERT_DIR"))
