@@ -52,7 +52,7 @@ class ClaimMapping:
         if name is None:
             raise UnauthenticatedError("a token that names neither a user nor a client")
         self._check_email(claims, name)
-        groups = _values(claims, settings.groups_claim, name)
+        groups = _add_top_level_names(_values(claims, settings.groups_claim, name))
         attributes = {attribute: _values(claims, attribute, name) for attribute in settings.attributes}
         return Principal.of(name, self._security.roles_of_groups(groups), groups, attributes)
 
@@ -95,6 +95,17 @@ def _merged(first: Mapping[str, Any], second: Mapping[str, Any]) -> dict[str, An
     """Merge objects such as ``resource_access`` field by field. The first one takes precedence."""
     nested = {name for name in first if isinstance(first[name], dict) and isinstance(second.get(name), dict)}
     return {**second, **first, **{name: _merged(first[name], second[name]) for name in nested}}
+
+
+def _add_top_level_names(groups: tuple[str, ...]) -> tuple[str, ...]:
+    """Return groups together with the names of those at the top level, which Keycloak sends as paths.
+
+    A subgroup keeps only its path, because whoever manages another group can choose its name.
+
+    >>> _add_top_level_names(("/employees", "/other/admins", "sales"))
+    ('/employees', '/other/admins', 'sales', 'employees')
+    """
+    return (*groups, *(each[1:] for each in groups if each.rfind("/") == 0 and each != "/"))
 
 
 def _claim(claims: Mapping[str, Any], path: str) -> Any:

@@ -27,7 +27,7 @@ from app_framework.login.program_login import allow_program, ask_for_program, ex
 from app_framework.login.session import COMPANY, USERS, Session
 from app_framework.login.session_records import SessionDetails
 from app_framework.security import Authenticator, Principal, UnauthenticatedError
-from app_framework.security.audit import log_session
+from app_framework.security.audit import log_missing_role, log_session
 from app_framework.security.authenticator import identify_sender
 from app_framework.security.sessions import METADATA
 from app_framework.web.access import principal_of
@@ -113,6 +113,8 @@ async def begin_session(
         details = SessionDetails(None, user.id_token, user.provider_session, digest, replaced)
     sealed = await sessions.begin(session, request.headers.get("user-agent", ""), details)
     log_session("login", principal.name, _client(request), session.source)
+    if user is not None and not principal.roles:
+        log_missing_role(principal.name, principal.groups)
     response = RedirectResponse(goal, 303)
     set_session_cookie(request, response, sessions, sealed)
     return response

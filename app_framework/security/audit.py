@@ -12,6 +12,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
 
 from app_framework.security.access_rules import READS, AccessRules
+from app_framework.security.errors import describe_groups
 from app_framework.security.principal import Role
 
 logger = logging.getLogger("app_framework.audit")
@@ -111,6 +112,13 @@ def log_session(what: str, who: str, source: str, way: str) -> None:
     """
     level = logging.WARNING if what.startswith("refused") else logging.INFO
     logger.log(level, "%s user=%s from=%s by=%s", what, _word(who[:NAME_SHOWN_MAX]), _word(source), way)
+
+
+def log_missing_role(who: str, groups: Collection[str]) -> None:
+    """Log that none of the groups with which a person has logged in at the identity provider has a role."""
+    advice = "Compare security.roles and security.oidc.groups-claim"
+    reason = json.dumps(f"{describe_groups(groups)}. {advice}")
+    logger.warning("no role user=%s reason=%s", _word(who[:NAME_SHOWN_MAX]), reason)
 
 
 def _line(what: str, who: str, source: str, method: str, path: str, status: int, reason: str) -> str:

@@ -12,7 +12,7 @@ from __future__ import annotations
 from app_framework.security.access_rules import ANYONE, AccessRules
 from app_framework.security.authenticator import Authenticator, identify_sender
 from app_framework.security.credentials import NO_CREDENTIALS
-from app_framework.security.errors import ForbiddenError, MissingGroupError, UnauthenticatedError
+from app_framework.security.errors import MissingGroupError, MissingRoleError, UnauthenticatedError
 from app_framework.security.principal import Principal
 
 
@@ -60,7 +60,7 @@ class Authorization:
             raise
         assert principal is not None, "a request without credentials has returned or was refused"
         if needs is not ANYONE and not principal.may(needs):
-            raise ForbiddenError(principal.name, needs.value, principal.roles, endpoint)
+            raise MissingRoleError(principal, needs.value, endpoint)
         if groups := self.doors.missing_groups(principal.groups, method, path):
             raise MissingGroupError(principal.name, groups, endpoint)
         self.doors.protected.check(principal, method, path)

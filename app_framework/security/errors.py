@@ -22,8 +22,11 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError
+from app_framework.security.principal import Principal
 
 ROLELESS = "none of the groups of this user has a role here. Contact an administrator"
+GROUPS_SHOWN_MAX = 20
+GROUP_CHARS_MAX = 100
 
 
 class UnauthenticatedError(UserError):
@@ -79,6 +82,29 @@ class ForbiddenError(UserError):
     def __str__(self) -> str:
         has = f"has {', '.join(self.roles)}" if self.roles else f"has none: {ROLELESS}"
         return f"{self.door} needs the role {self.needs!r}, and {self.name!r} {has}"
+
+
+class MissingRoleError(ForbiddenError):
+    """Raised when the role of a request is missing. A user without any role learns which groups have arrived."""
+
+    def __init__(self, principal: Principal, needs: str, door: str) -> None:
+        super().__init__(principal.name, needs, principal.roles, door)
+        self._groups = principal.groups
+
+    def __str__(self) -> str:
+        return super().__str__() + ("" if self.roles else f". {describe_groups(self._groups)}")
+
+
+def describe_groups(groups: Collection[str]) -> str:
+    """Return a sentence with the groups of a user, each as it arrived.
+
+    >>> describe_groups({"/b", "b", "/a/b"}), describe_groups(())
+    ("These groups arrived: '/a/b', '/b'", 'No groups arrived')
+    """
+    arrived = sorted(each for each in groups if f"/{each}" not in groups)
+    shown = ", ".join(repr(each[:GROUP_CHARS_MAX]) for each in arrived[:GROUPS_SHOWN_MAX])
+    more = f", and {len(arrived) - GROUPS_SHOWN_MAX} more" if len(arrived) > GROUPS_SHOWN_MAX else ""
+    return f"These groups arrived: {shown}{more}" if arrived else "No groups arrived"
 
 
 class MissingGroupError(ForbiddenError):

@@ -11,12 +11,12 @@ from functools import partial
 from typing import TYPE_CHECKING, Protocol
 from urllib.parse import quote, unquote, urlsplit
 
-from app_framework.security import ANYONE, AccessRules, ForbiddenError, Principal, UnauthenticatedError
+from app_framework.security import ANYONE, AccessRules, Principal, UnauthenticatedError
 from app_framework.security.access_rules import WEBSOCKET, Needs
 from app_framework.security.audit import AuditedRead
 from app_framework.security.closed_tables import ClosedBranches, ClosedTables
 from app_framework.security.credentials import NO_CREDENTIALS
-from app_framework.security.errors import MissingGroupError
+from app_framework.security.errors import MissingGroupError, MissingRoleError
 from app_framework.web.autowired import REQUEST_CONTEXT
 
 if TYPE_CHECKING:
@@ -112,7 +112,7 @@ class AccessCheck:
         if self._principal is None:
             raise UnauthenticatedError(NO_CREDENTIALS, needs=needs.value, door=endpoint)
         if needs is not ANYONE and not self._principal.may(needs):
-            raise ForbiddenError(self._principal.name, needs.value, self._principal.roles, endpoint)
+            raise MissingRoleError(self._principal, needs.value, endpoint)
         if groups:
             raise MissingGroupError(self._principal.name, groups, endpoint)
 

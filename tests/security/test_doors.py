@@ -155,7 +155,8 @@ def test_the_gate_says_what_is_missing() -> None:
 
     with pytest.raises(ForbiddenError) as caught:
         asyncio.run(Authorization(Everybody()).admit("GET", "/cubes", b"x"))
-    assert str(caught.value) == f"GET /cubes needs the role 'reader', and 'guest' has none: {ROLELESS}"
+    refusal = f"GET /cubes needs the role 'reader', and 'guest' has none: {ROLELESS}. No groups arrived"
+    assert str(caught.value) == refusal
 
 
 def test_a_door_before_a_cube_protects_it_on_every_route_that_reads_it() -> None:
