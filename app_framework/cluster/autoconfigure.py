@@ -152,8 +152,8 @@ class ClusterNats(NatsSource):
 
     @property
     def trouble(self) -> str:
-        """Always empty, because the health of the cluster reports problems."""
-        return ""
+        """The permissions that the cluster's own connection lacks. The health of the cluster has other problems."""
+        return str(getattr(self._backend, "trouble", ""))
 
 
 class EpochExchange(HeaderExchange):
@@ -401,8 +401,9 @@ class ClusterAutoConfiguration:
         return FailureAnalysis(
             f"The servers {', '.join(error.servers)}{where} cannot keep the cluster's decisions: {error.reason}.",
             "Enable JetStream on them (jetstream {} in their configuration, or -js), start a majority of them, and "
-            "give the user the permissions that docs/how-to/use-the-messenger.md lists. Or remove nats.servers: then "
-            "each node runs its own.",
+            "give the user the permissions that docs/how-to/use-the-messenger.md lists. If JetStream is in another "
+            "domain, behind a leaf node, name the servers of that domain. Or remove nats.servers: then each node runs "
+            "its own.",
         )
 
     @failure_analyzer

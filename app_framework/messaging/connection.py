@@ -5,12 +5,14 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import ssl
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol
 from urllib.parse import urlsplit
 
+from app_framework._internal.system.authorities import create_system_context, describe_certificate_error
 from app_framework.messaging.errors import DisconnectedError, NatsServerError
 
 if TYPE_CHECKING:
@@ -78,7 +80,10 @@ class NatsSource(Protocol):
 
 DEFAULT_PORT = 4222
 INFO_BYTES_MAX = 64 * 1024
+GREETING_S = 0.25
+"""The silence after which a server is assumed to want TLS first. By default, such a server waits for 2 s."""
 
+_TLS_FIRST = "if the server wants TLS first (handshake_first), begin its address with tls://"
 _NO_SERVER = "the program there is not a nats-server; correct nats.servers"
 _QUOTED = " '\r\n"
 
@@ -105,9 +110,21 @@ async def server_info(url: str, timeout_s: float = 5.0, *, login: NatsConnection
         NatsServerError: when there is no answer in time, or not one of a nats-server.
         DisconnectedError: when the server refuses the credentials.
     """
+    hint = ""
     try:
-        async with asyncio.timeout(timeout_s), _connected(url) as (reader, writer):
-            info, wants_tls = _info(url, await reader.readline())
+        async with asyncio.timeout(timeout_s), contextlib.AsyncExitStack() as stack:
+            reader, writer = await stack.enter_async_context(_connected(url))
+            if login is not None and expects_tls(login):
+                line = await _read_greeting_or_encrypt(reader, writer, url, login)
+                if line is None:  # the server was only slow
+                    reader, writer = await stack.enter_async_context(_connected(url))
+                    line = await reader.readline()
+            else:
+                hint = f"; {_TLS_FIRST}"
+                line = await reader.readline()
+            if not line:
+                raise NatsServerError(url, f"{_NO_SERVER}{hint}")
+            info, wants_tls = _info(url, line)
             if login is not None and not (wants_tls or login.credentials or login.nkey):  # nats-py tests those
                 writer.write(_hello(login))
                 refusal = await reader.readline()
@@ -115,11 +132,49 @@ async def server_info(url: str, timeout_s: float = 5.0, *, login: NatsConnection
                     raise DisconnectedError("nats", f"{url} refuses the user: {refusal[4:].decode().strip(_QUOTED)}")
             return info
     except TimeoutError:
-        raise NatsServerError(url, f"no server answers there within {timeout_s:g} s") from None
+        raise NatsServerError(url, f"no server answers there within {timeout_s:g} s{hint}") from None
+    except ssl.SSLError as error:
+        reason = describe_certificate_error(error) or f"TLS fails: {error}"
+        raise DisconnectedError("nats", f"{url}: {reason}") from error
     except OSError as error:
         raise NatsServerError(url, f"no server answers there: {error.strerror or error}") from error
     except ValueError as error:  # the line is too long
         raise NatsServerError(url, _NO_SERVER) from error
+
+
+def expects_tls(connection: NatsConnection) -> bool:
+    """Return whether the configuration says that the servers use TLS."""
+    return connection.tls is not None or any(url.startswith("tls://") for url in connection.servers)
+
+
+def create_context(connection: NatsConnection) -> ssl.SSLContext:
+    """Return the context for encrypted connections to the servers."""
+    return create_system_context() if connection.tls is None else connection.tls.client_context()
+
+
+async def read_early_greeting(reader: asyncio.StreamReader) -> bytes | None:
+    """Return the first line of a server; None if it is silent, as one that wants TLS first is."""
+    try:
+        async with asyncio.timeout(GREETING_S):
+            return await reader.readline()
+    except TimeoutError:
+        return None
+
+
+async def _read_greeting_or_encrypt(
+    reader: asyncio.StreamReader, writer: asyncio.StreamWriter, url: str, login: NatsConnection
+) -> bytes | None:
+    """Return the first line of a server, after a handshake if it is silent; None if it then answers without TLS."""
+    context = create_context(login)
+    if (line := await read_early_greeting(reader)) is not None:
+        return line
+    try:
+        await writer.start_tls(context, server_hostname=urlsplit(url).hostname)
+    except ssl.SSLError as error:
+        if getattr(error, "reason", "") in ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE"):
+            return None
+        raise
+    return await reader.readline()
 
 
 @contextlib.asynccontextmanager
@@ -129,9 +184,8 @@ async def _connected(url: str) -> AsyncIterator[tuple[asyncio.StreamReader, asyn
     try:
         yield reader, writer
     finally:
-        writer.close()
-        with contextlib.suppress(OSError):
-            await writer.wait_closed()
+        writer.transport.abort()  # an orderly end of TLS would wait for the server
+        await asyncio.sleep(0)  # the socket closes in the next turn of the loop
 
 
 def _info(url: str, line: bytes) -> tuple[ServerInfo, bool]:

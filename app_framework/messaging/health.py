@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from app_framework.boot import Health, HealthIndicator
 from app_framework.messaging.connection import NatsSource
+from app_framework.messaging.denials import trouble_of
 from app_framework.messaging.messengers import Messengers
 
 
 class MessagingHealth(HealthIndicator):
-    """Reports UP while every messenger of the node is connected."""
+    """Reports UP while every messenger of the node is connected, and is denied no subject."""
 
     def __init__(self, messengers: Messengers) -> None:
         self._messengers = messengers
@@ -18,7 +19,10 @@ class MessagingHealth(HealthIndicator):
         connected = {messenger.protocol: messenger.connected for messenger in self._messengers}
         lost = sorted(name for name, is_connected in connected.items() if not is_connected)
         details: dict[str, object] = {"default": self._messengers.default.protocol, "connected": connected}
-        return Health.down(f"not connected: {', '.join(lost)}", **details) if lost else Health.up(**details)
+        if lost:
+            return Health.down(f"not connected: {', '.join(lost)}", **details)
+        troubles = [trouble for messenger in self._messengers if (trouble := trouble_of(messenger.bus))]
+        return Health.down("; ".join(troubles), **details) if troubles else Health.up(**details)
 
 
 class NatsHealth(HealthIndicator):

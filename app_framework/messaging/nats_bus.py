@@ -14,9 +14,11 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, ClassVar
 
+from app_framework._internal.system.authorities import describe_certificate_error
 from app_framework.messaging.base_bus import LAST_FLUSH_S, PENDING_BYTES_MAX, BaseBus
 from app_framework.messaging.bus import NO_HEADERS, Handler, Message
 from app_framework.messaging.connection import NatsConnection
+from app_framework.messaging.denials import Denial, Denials
 from app_framework.messaging.errors import DeadlineExceededError, DisconnectedError
 from app_framework.messaging.subject import check_header_name
 
@@ -38,6 +40,7 @@ SEND_BUFFER_BYTES = 8 << 20
 SEND_WAIT_S_MAX = 2.0
 REFUSALS = ("authorization violation", "authentication")
 CLOSE_TIMEOUT_S = 5.0
+SUBSCRIBE_AGAIN_S = 2.0
 
 
 class NatsBus(BaseBus["NatsSubscription"]):
@@ -52,6 +55,8 @@ class NatsBus(BaseBus["NatsSubscription"]):
         self._tasks: set[asyncio.Task[None]] = set()
         self._flushes: dict[asyncio.Task[None], NatsClient] = {}
         self._last_error = ""
+        self._denials = Denials()
+        self._retrying: asyncio.Task[None] | None = None
 
     @classmethod
     async def connect(cls, connection: NatsConnection, *, name: str, timeout_s: float = CONNECT_TIMEOUT_S) -> NatsBus:
@@ -90,6 +95,11 @@ class NatsBus(BaseBus["NatsSubscription"]):
     def last_error(self) -> str:
         """The error of the last failed connection or attempt. It is empty while connected."""
         return "" if self.connected else self._last_error
+
+    @property
+    def trouble(self) -> str:
+        """The permissions that the servers deny to this connection. It is empty if none is known."""
+        return self._denials.describe()
 
     @property
     def message_bytes_max(self) -> int:
@@ -204,11 +214,14 @@ class NatsBus(BaseBus["NatsSubscription"]):
         """Return a connected client. nats-py would try without a limit, so this stops at the timeout or a refusal."""
         from app_framework.messaging.nats_client import NatsClient
 
-        client = NatsClient()
+        client = NatsClient(connection)
         refused: asyncio.Future[str] = asyncio.get_running_loop().create_future()
 
         async def on_error(error: Exception) -> None:
-            self._last_error = str(error) or type(error).__name__
+            if denial := Denial.parse(str(error)):
+                self._record_denial(denial, str(error))
+                return
+            self._last_error = describe_certificate_error(error) or str(error) or type(error).__name__
             if any(sign in self._last_error.lower() for sign in REFUSALS) and not refused.done():
                 refused.set_result(self._last_error)
             if self._client is client:
@@ -307,6 +320,32 @@ class NatsBus(BaseBus["NatsSubscription"]):
             for subscription in tuple(self._subscriptions):
                 if subscription in self._subscriptions:  # it may have ended in the meantime
                     await subscription.attach(client)
+
+    def _record_denial(self, denial: Denial, error: str) -> None:
+        is_repeated = denial in self._denials.subscriptions
+        self._denials.add(denial)
+        if not is_repeated:
+            self._emit("error", error)
+        if denial.is_subscription and not self._closed and (self._retrying is None or self._retrying.done()):
+            self._retrying = self._spawn(self._retry_denied_subscriptions())
+
+    async def _retry_denied_subscriptions(self) -> None:
+        """Subscribe until the servers allow it. They do not restore a subscription when its permission is given."""
+        denied = self._denials.subscriptions
+        while denied:
+            await asyncio.sleep(SUBSCRIBE_AGAIN_S)
+            if (client := self._client) is None or not self.connected:
+                continue
+            before = dict(denied)
+            with suppress(*self.connection_errors, DisconnectedError, DeadlineExceededError):
+                for denial in before:
+                    await client.subscribe_again(denial.subject)
+                # nats-py writes a ping ahead of the commands that it has buffered, so only the second one follows them.
+                await self.flush()
+                await self.flush()
+                for denial, count in before.items():
+                    if denied[denial] == count:
+                        del denied[denial]
 
     def _report(self, error: Exception) -> None:
         from nats.errors import SlowConsumerError

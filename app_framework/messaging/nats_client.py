@@ -7,19 +7,33 @@ some cancellations of such attempts, because `asyncio.wait_for` of Python 3.11 p
 from __future__ import annotations
 
 import asyncio
+import ssl
 from typing import cast
 
 from nats.aio.client import Client, Srv
 from nats.aio.subscription import Subscription
 from nats.aio.transport import TcpTransport
+from nats.errors import Error
+from nats.protocol.parser import ERR_RE, PERMISSIONS_ERR
+
+from app_framework.messaging.connection import NatsConnection, create_context, expects_tls, read_early_greeting
 
 
 class NatsClient(Client):
     """A client with at most one connection at a time, and none after `end`."""
 
-    def __init__(self) -> None:
+    def __init__(self, connection: NatsConnection) -> None:
         super().__init__()
+        self._connection = connection
         self._ended = False
+        self._slow_server: Srv | None = None  # it was taken for a server that wants TLS first, and is none
+
+    @property
+    def ssl_context(self) -> ssl.SSLContext:
+        """The context for encrypted connections, which is created when the first server needs it."""
+        if "tls" not in self.options:
+            self.options["tls"] = create_context(self._connection)
+        return super().ssl_context
 
     def end(self) -> None:
         """Close the connection for good, even during an attempt to connect. Remaining tasks cannot open another one.
@@ -51,6 +65,12 @@ class NatsClient(Client):
             handled.cancel()
             handling.cancel()
 
+    async def subscribe_again(self, subject: str) -> None:
+        """Repeat the subscriptions to a subject. A server ignores those that it has."""
+        for subscription in tuple(self._subs.values()):
+            if subscription.subject == subject and not subscription._closed:
+                await self._send_subscribe(subscription)
+
     async def _connect_to_server(self, s: Srv) -> None:
         """Connect like nats-py, but close the previous connection first."""
         for subscription in tuple(self._subs.values()):
@@ -63,6 +83,31 @@ class NatsClient(Client):
             self._hang_up()
             raise asyncio.CancelledError  # nats-py tries again after every other exception
 
+    async def _process_connect_init(self) -> None:
+        """Begin with TLS if the server waits for that (``handshake_first``). nats-py has to know it in advance."""
+        if not isinstance(self._transport, TcpTransport):
+            await super()._process_connect_init()
+            return
+        self._transport = transport = _Transport(self._transport)
+        may_be_tls_first = self._current_server is not self._slow_server and expects_tls(self._connection)
+        if self._current_server is self._slow_server:
+            self._slow_server = None
+        self.options["tls_handshake_first"] = is_tls_first = may_be_tls_first and not await transport.is_greeted()
+        try:
+            await super()._process_connect_init()
+        except OSError as error:
+            transport.has_failed = True
+            if is_tls_first and not isinstance(error, ssl.SSLCertVerificationError):
+                self._slow_server = self._current_server
+            raise
+
+    async def _process_err(self, err_msg: str) -> None:
+        """Report a denied subject as the server spells it. nats-py lowers it, but subjects are case-sensitive."""
+        if PERMISSIONS_ERR in err_msg and (line := ERR_RE.match(self._ps.buf)):
+            await self._error_cb(Error(f"nats: {line[1][1:-1].decode(errors='replace')}"))
+        else:
+            await super()._process_err(err_msg)
+
     async def _process_pong(self) -> None:
         """Accept the answer to a flush that was cancelled. nats-py would stop reading the connection."""
         if self._pongs and self._pongs[0].done():
@@ -73,3 +118,29 @@ class NatsClient(Client):
         transport = self._transport
         if isinstance(transport, TcpTransport) and transport._io_writer is not None:
             transport._io_writer.transport.abort()  # closing would wait for a silent server to read the buffer
+
+
+class _Transport(TcpTransport):
+    """A connection that can look at the first line of a server before nats-py reads it."""
+
+    def __init__(self, connected: TcpTransport) -> None:
+        vars(self).update(vars(connected))
+        self.has_failed = False
+        self._greeting: bytes | None = None
+
+    async def is_greeted(self) -> bool:
+        """Return whether the server speaks first."""
+        assert self._io_reader is not None, "it is connected"
+        self._greeting = await read_early_greeting(self._io_reader)
+        return self._greeting is not None
+
+    async def readline(self) -> bytes:
+        """Return the next line."""
+        assert self._io_reader is not None, "it is connected"
+        greeting, self._greeting = self._greeting, None
+        return await self._io_reader.readline() if greeting is None else greeting
+
+    async def wait_closed(self) -> None:
+        """Wait for the end of the connection. After a failed handshake, asyncio would never report it."""
+        if self._io_writer is not None and not self.has_failed:
+            await self._io_writer.wait_closed()

@@ -162,5 +162,5 @@ def test_refused_permissions_name_their_subjects(tmp_path: Path, caplog: pytest.
             asyncio.run(talk())
         finally:
             server.kill()
-    assert 'subscription to "orders"' in caplog.text
-    assert 'publish to "invoices"' in caplog.text
+    assert 'Subscription to "orders"' in caplog.text
+    assert 'Publish to "invoices"' in caplog.text

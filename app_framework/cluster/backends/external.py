@@ -14,6 +14,7 @@ from app_framework.cluster.state.voters import Observation
 from app_framework.cluster.store.jetstream import JetStreamConsensusStore
 from app_framework.errors import FrameworkError
 from app_framework.messaging.connection import NatsConnection, server_info
+from app_framework.messaging.denials import trouble_of
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.nats_bus import NatsBus
 from app_framework.messaging.nats_source import ExternalNats
@@ -21,7 +22,6 @@ from app_framework.messaging.server_binary import MINIMUM_VERSION
 
 _logger = logging.getLogger("app_framework.cluster.external_backend")
 
-DENIED = "permissions violation"
 STATUS = "af.jetstream.status"
 """The subject under which an account can import `$SYS.REQ.SERVER.PING.JSZ`."""
 STATUS_S = 2.0
@@ -49,6 +49,11 @@ class ExternalBackend(ClusterBackend):
     def connection(self) -> NatsConnection:
         """Return the address and credentials for other connections of this process."""
         return self._connection
+
+    @property
+    def trouble(self) -> str:
+        """The permissions that the servers deny. It is empty if none is known."""
+        return trouble_of(self._messenger.bus) if self._messenger is not None else ""
 
     async def enter(self, identity: NodeIdentity, routes: Sequence[str]) -> NodeIdentity:
         """Connect to the servers."""
@@ -93,8 +98,7 @@ class ExternalBackend(ClusterBackend):
         Raises:
             JetStreamMissingError: the servers have no JetStream.
         """
-        store, denied = self.quorum_store(identity), list[str]()
-        self.messenger.bus.listen(lambda event: denied.append(event.detail) if DENIED in event.detail.lower() else None)
+        store = self.quorum_store(identity)
         failure: FrameworkError | None = None
         for replicas in REPLICAS:
             try:
@@ -108,12 +112,14 @@ class ExternalBackend(ClusterBackend):
                         "keep three"
                     )
                 return store
-        infos = [await server_info(url) for url in self._connection.servers[:1]]
-        if denied:
-            raise JetStreamMissingError(self._connection.servers, f"this user lacks permissions there ({denied[0]})")
-        if any(info.jetstream for info in infos):
-            raise JetStreamMissingError(self._connection.servers, f"their JetStream does not answer: {failure}")
-        raise JetStreamMissingError(self._connection.servers) from failure
+        servers = self._connection.servers
+        if self.trouble:
+            raise JetStreamMissingError(servers, self.trouble)
+        if isinstance(failure, UnstableError):
+            raise JetStreamMissingError(servers, f"they refuse the stream: {failure.reason}")
+        if (await server_info(servers[0], login=self._connection)).jetstream:
+            raise JetStreamMissingError(servers, f"their JetStream does not answer: {failure}")
+        raise JetStreamMissingError(servers) from failure
 
     async def close(self) -> None:
         """Close the connection."""

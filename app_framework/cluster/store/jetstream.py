@@ -22,6 +22,7 @@ from app_framework.cluster.errors import (
     NoQuorumError,
     NotSentError,
     UnknownOutcomeError,
+    UnstableError,
     ValueTooLargeError,
 )
 from app_framework.cluster.store.interface import VALUE_BYTES_MAX, Change, ConsensusStore, Entry, check_key, check_value
@@ -31,6 +32,7 @@ from app_framework.cluster.store.jetstream_api import (
     EXPECTED,
     EXPECTED_SUBJECT,
     HISTORY,
+    MAX_BYTES_REQUIRED,
     MAYBE_WRONG_LAST_SEQUENCE,
     MESSAGE_ID,
     STREAM_EXISTS,
@@ -64,6 +66,8 @@ CONFIRMED_S = 0.02
 """The time after a confirmed write in which the next one does not ask for the majority first."""
 PROBE_S = 0.3
 ADMIN_TIMEOUT_S = 5.0
+RESERVED_BYTES = (256 << 20, 64 << 20, 16 << 20)
+"""The sizes to try for the stream in an account that requires one."""
 READS_IN_FLIGHT = 32
 KNOWN_MAX = 4096
 """The number of entries whose earlier writes are cached. For others they are read before a write."""
@@ -210,6 +214,24 @@ class JetStreamConsensusStore(ConsensusStore):
             "deny_delete": True,
             "deny_purge": True,
         }
+        try:
+            await self._create(config)
+        except RefusedError as error:
+            if error.number != MAX_BYTES_REQUIRED:
+                raise
+            await self._create_with_limit(config)
+
+    async def _create_with_limit(self, config: Mapping[str, object]) -> None:
+        """Create the stream with the largest size that the account can still reserve."""
+        for size in RESERVED_BYTES:
+            try:
+                return await self._create({**config, "max_bytes": size})
+            except (RefusedError, NotSentError) as error:
+                refusal = error
+        reason = f"the account has max_bytes_required, and cannot reserve {size >> 20} MiB: {refusal.reason}"
+        raise UnstableError(reason)
+
+    async def _create(self, config: Mapping[str, object]) -> None:
         try:
             await self._admin(f"STREAM.CREATE.{self.stream}", config)
         except RefusedError as error:
