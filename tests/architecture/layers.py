@@ -106,6 +106,7 @@ ALONE_MAY_IMPORT = (
     *(f"_internal.text.{name}" for name in ("format", "json_text", "json_values", "row_json")),
     *(f"_internal.{name}" for name in ("foreign_names", "wrong_names")),
     "_internal.system",
+    "_internal.system.authorities",
     "_internal.system.files",
 )
 """The modules that they may import."""
