@@ -144,7 +144,10 @@ class QueryTimeoutError(UserError):
     timeout_s: float  # the allowed seconds, including waiting
 
     def __str__(self) -> str:
-        return f"The query was stopped after {self.timeout_s:g} s. Narrow the query, or allow more time with `timeout`."
+        return (
+            f"The query was stopped after {self.timeout_s:g} s. Narrow the query, or allow more time with `timeout`,"
+            " whose default is `database.query-timeout`."
+        )
 
 
 class CommitTimeoutError(QueryTimeoutError):
@@ -326,7 +329,10 @@ class ResultTooLargeError(UserError):
 
     def __str__(self) -> str:
         if self.limit is None:
-            return "The query needs more memory than `database.memory-limit` allows. Narrow the query."
+            return (
+                "The query needs more memory than `database.memory-limit` allows. Narrow the query, raise the limit,"
+                " or lower `database.threads` and `database.pool-size`, because each thread takes a part of it."
+            )
         return f"The answer holds more than {self.limit:,} rows. Filter it, or set `limit`."
 
 

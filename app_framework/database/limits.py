@@ -10,7 +10,7 @@ class DatabaseLimits:
     """The limits of one database.
 
     Args:
-        threads: the number of threads that queries use together; None for one per processor.
+        threads: the number of threads that queries use together; None for one per processor, as far as memory allows.
         memory_limit: the memory in bytes above which queries use the disk; None for `data_memory_bytes`.
         pool_size: the number of queries that run at once.
         queue_size: the number of waiting queries above which more are refused.

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from datetime import date
+from datetime import date, timedelta
 from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 from pydantic import AfterValidator, ValidationError, create_model, model_validator
 
-from app_framework._internal.system.machine import processors
+from app_framework._internal.system.machine import data_threads
 from app_framework.boot import ConfigGlob, ConfigPath, ConfigProperties, DataSize, Duration, Field
 from app_framework.database.files.formats import FORMATS, SOURCES
 from app_framework.database.files.settings import FileSettings
@@ -393,7 +393,10 @@ class DatabaseProperties(ConfigProperties, prefix="database"):
         "name`, `a.(x, day) -> b.(x, latest(since))`.",
     )
     threads: int | None = Field(
-        default=None, ge=1, description="Number of threads shared by all queries. Default: one per processor."
+        default=None,
+        ge=1,
+        description="Number of threads shared by all queries. Default: one per processor, but beyond two at most one "
+        "per 500 MB of `memory-limit`.",
     )
     memory_limit: DataSize | None = Field(
         default=None,
@@ -404,8 +407,8 @@ class DatabaseProperties(ConfigProperties, prefix="database"):
     pool_size: int | None = Field(
         default=None,
         ge=1,
-        description="Maximum number of running queries. Default: one per processor, and at least 16 if `engines` have "
-        "tables, because queries mostly wait for them.",
+        description="Maximum number of running queries. Default: the default of `threads`, and at least 16 if "
+        "`engines` have tables, because queries mostly wait for them.",
     )
     queue_size: int = Field(
         default=64,
@@ -413,7 +416,10 @@ class DatabaseProperties(ConfigProperties, prefix="database"):
         description="Maximum number of waiting queries. Additional ones are rejected with 429 OVERLOADED.",
     )
     query_timeout: Duration = Field(
-        default="30s", description="Default timeout for queries, including the time in the queue."
+        default="30s",
+        gt=timedelta(0),
+        description="Timeout for a query without a `timeout` of its own, including the time in the queue. Also for "
+        "drillthroughs, members, query cubes, and each query that an SQL statement sends to a cube.",
     )
     max_streams: int = Field(
         default=16,
@@ -440,7 +446,7 @@ class DatabaseProperties(ConfigProperties, prefix="database"):
         return DatabaseLimits(
             threads=self.threads,
             memory_limit=self.memory_limit,
-            pool_size=self.pool_size or max(processors(), ENGINE_QUERIES if waiting else 1),
+            pool_size=self.pool_size or max(data_threads(self.memory_limit), ENGINE_QUERIES if waiting else 1),
             queue_size=self.queue_size,
             query_timeout_s=self.query_timeout.total_seconds(),
             streams_max=self.max_streams,

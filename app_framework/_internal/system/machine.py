@@ -19,6 +19,8 @@ if sys.platform == "win32":
 
 NODE_BYTES = 256_000_000
 """The memory that a node needs beside its data, for code, connections and answers."""
+THREAD_BYTES = 500_000_000
+"""The memory for each thread of a database. Each has hash tables of its own, which it cannot wholly move to the disk."""
 _ROOT = Path("/")
 _MACOS_OPEN_FILES = 10_240
 """The number that every Mac permits, although it reports no limit."""
@@ -27,6 +29,11 @@ _MACOS_OPEN_FILES = 10_240
 def data_memory_bytes() -> int:
     """Return the memory that a database uses by default: four fifths of what a node has for data."""
     return max((memory_bytes() - NODE_BYTES) * 4 // 5, NODE_BYTES // 4)
+
+
+def data_threads(memory_limit: int | None) -> int:
+    """Return the default number of threads of a database: one per processor, but beyond two only if they fit."""
+    return min(processors(), max(2, (memory_limit or data_memory_bytes()) // THREAD_BYTES))
 
 
 @cache

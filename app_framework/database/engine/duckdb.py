@@ -21,7 +21,7 @@ import duckdb
 
 from app_framework._internal.files.disk import size_of, with_free_space
 from app_framework._internal.recent import RecentValues
-from app_framework._internal.system.machine import data_memory_bytes, processors
+from app_framework._internal.system.machine import data_memory_bytes, data_threads
 from app_framework._internal.text.time_zones import write_duckdb_zone
 from app_framework.database.bounds.tokens import EXPRESSION_PARTS, BoundExceededError, check_tokens
 from app_framework.database.errors import (
@@ -72,7 +72,7 @@ class Engine:
 
     Args:
         path: a file, or ``:memory:``.
-        threads: the number of threads that queries use together; None for one per processor.
+        threads: the number of threads that queries use together; None for `data_threads`.
         memory_limit: the memory in bytes above which the engine uses the disk; None for `data_memory_bytes`.
         root: a connection to a database that is already open.
         copies: the only folder in which SQL can still write files after `seal`; None for none.
@@ -112,7 +112,7 @@ class Engine:
             # Makes `x // 0` and `x % 0` null, like `x / 0` (see expression.py).
             "error_on_division_by_zero": False,
         }
-        self.threads = config["threads"] = threads or processors()
+        self.threads = config["threads"] = threads or data_threads(memory_limit)
         self.memory_limit = memory_limit or data_memory_bytes()
         self.own_memory_limit = self.memory_limit
         config["memory_limit"] = f"{self.memory_limit}B"

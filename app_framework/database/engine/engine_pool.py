@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING
 from typing_extensions import override
 
 from app_framework._internal.engine_reuse import REUSES_ENGINES
-from app_framework._internal.system.machine import data_memory_bytes, processors
+from app_framework._internal.system.machine import data_memory_bytes, data_threads
 from app_framework.database.engine.duckdb import MEMORY, Engine
 from app_framework.database.engine.scratch import ATTACH_SCRATCH, CATALOG
 from app_framework.database.errors import DatabaseError
@@ -102,7 +102,7 @@ class EnginePool:
 
     def take(self, threads: int | None = 1, memory_limit: int | None = None, copies: Path | None = None) -> Engine:
         """Return an engine with an empty database. The arguments are those of `Engine`."""
-        limits = threads or processors(), memory_limit or data_memory_bytes()
+        limits = threads or data_threads(memory_limit), memory_limit or data_memory_bytes()
         with _lock:
             kept = next((each for each in reversed(self._idle) if (each.threads, each.memory_limit) == limits), None)
             if kept is not None:

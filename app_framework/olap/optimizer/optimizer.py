@@ -10,7 +10,7 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import TYPE_CHECKING
 
-from app_framework._internal.system.machine import data_memory_bytes, processors
+from app_framework._internal.system.machine import data_memory_bytes, data_threads
 from app_framework.database.model.quoting import quote
 from app_framework.database.versions.history import DataView
 from app_framework.olap.model.dimension import Join, JoinTree, Level, Path
@@ -62,7 +62,7 @@ class Optimizer:
         self.rewrites = rewrites
         self.statistics = CubeStatistics(database, tree)
         self.texts = ColumnTexts(database)
-        self.threads = database.limits.threads or processors()
+        self.threads = database.limits.threads or data_threads(database.limits.memory_limit)
         self.array_bytes_max = min(ARRAY_BYTES_MAX, (database.limits.memory_limit or data_memory_bytes()) // 8)
 
     def rewrite_plan(self, plan: QueryPlan, run: Run, view: DataView) -> QueryPlan:

@@ -14,7 +14,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from app_framework._internal.recent import RecentValues
-from app_framework._internal.system.machine import data_memory_bytes, processors
+from app_framework._internal.system.machine import data_memory_bytes, data_threads
 from app_framework.database import Database, EngineError, ResultTooLargeError
 from app_framework.database.model.datatype import BIGINT
 from app_framework.database.versions.changed_rows import ChangedRows
@@ -82,7 +82,7 @@ class DistinctBitmaps:
         self._database = database
         self._rows_min = rows_min
         self._bytes_max = min(BYTES_MAX, (limits.memory_limit or data_memory_bytes()) // 4)
-        self._threads = limits.threads or processors()
+        self._threads = limits.threads or data_threads(limits.memory_limit)
         self._findings = RecentValues[_Statistic, _Finding](FINDINGS_MAX)
         self._recent = RecentValues[Hashable, _Values](FINDINGS_MAX)
 
