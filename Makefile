@@ -99,7 +99,7 @@ acceptance: ## run every scenario on real processes (hours); RESUME=FILE continu
 acceptance-scenarios: $(READY) .make/jupyter ## whole scenarios: clusters, crashes, upgrades and deployments
 	@$(BIN)/python -m pytest tests/acceptance $(RESUMED) $(ARGS)
 
-acceptance-packages: $(READY) .make/spark .make/jupyter ## the long tests of each package, and more examples in property tests
+acceptance-packages: $(READY) .make/clickhouse-25.8 .make/clickhouse-26.3 .make/spark .make/jupyter ## the long tests of each package, and more examples in property tests
 	@$(BIN)/python -m pytest -m "(acceptance or hypothesis or $(PROCESSES)) and not soak" --hypothesis-profile acceptance \
 		--ignore tests/acceptance -n 2 --dist loadfile $(RESUMED:%=%.packages) $(ARGS)
 
@@ -197,6 +197,14 @@ $(PEERS): $(READY)
 .make/spark: | $(READY)
 	@echo "installing Spark for tests and benchmarks of cubes over it (once, 450 MB)" >&2
 	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-warn-conflicts --target $@ "pyspark[connect]==4.3.0" \
+		|| { rm -rf $@; echo "it could not be installed" >&2; }
+
+# chdb 4.0.2 is ClickHouse 25.8.
+.make/clickhouse-25.8: CHDB = chdb==4.0.2
+.make/clickhouse-26.3: CHDB = chdb==4.1.8 chdb-core==26.3.0
+.make/clickhouse-%: | $(READY)
+	@echo "installing ClickHouse $* for the comparison with its long-term releases (once)" >&2
+	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --target $@ $(CHDB) \
 		|| { rm -rf $@; echo "it could not be installed" >&2; }
 
 .make/jupyter: | $(READY)

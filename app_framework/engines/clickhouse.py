@@ -21,7 +21,7 @@ from sqlglot import exp
 from app_framework._internal.system.authorities import create_web_context, describe_certificate_error
 from app_framework._internal.text.time_zones import is_offset
 from app_framework.database.errors import EngineError, QueryTimeoutError
-from app_framework.engines.clickhouse_sql import TRANSLATOR
+from app_framework.engines.clickhouse_sql import TRANSLATOR, ZONE
 from app_framework.engines.clickhouse_tables import BY_PARTITION, Definition, find_definitions, merges_across_partitions
 from app_framework.engines.clickhouse_values import split_values
 from app_framework.engines.engine import CellEngine, EngineSettings
@@ -96,14 +96,14 @@ class ClickHouse(CellEngine):
 
     def run(self, query: EngineQuery, timeout_s: float, time_zone: str) -> pa.Table:
         """Return the rows of a query, whose calendar is that of a time zone."""
-        limits: dict[str, object] = {
-            "max_execution_time": max(1, math.ceil(timeout_s)),
-            "session_timezone": f"Fixed/UTC{time_zone}:00" if is_offset(time_zone) else time_zone,
-        }
+        zone = f"Fixed/UTC{time_zone}:00" if is_offset(time_zone) else time_zone
+        limits: dict[str, object] = {"max_execution_time": max(1, math.ceil(timeout_s)), "session_timezone": zone}
         if self.settings.rows_read_max:
             limits["max_rows_to_read"] = self.settings.rows_read_max
         with self._errors(timeout_s) as client:
             text, values = split_values(query)
+            if ZONE in text:
+                values["zone"] = zone
             found = client.query_arrow(text, parameters=values, settings=self._fixed | limits)
             _check_texts(found)
             return _with_narrow_decimals(found)

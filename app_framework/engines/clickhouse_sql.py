@@ -46,7 +46,13 @@ PERIODS = {
 WRITTEN_ALIKE = {"UUID", "DATE", "BOOLEAN"}
 """Types whose values are the same texts as in DuckDB."""
 COMPARISONS = (exp.EQ, exp.NEQ, exp.GT, exp.GTE, exp.LT, exp.LTE)
+ZONE = "{zone: String}"
+"""The placeholder for the time zone of a query. Over a distributed table, `timeZone()` is no constant before 26.9."""
 _COMPARED = "compared"
+
+
+def _zone() -> exp.Expr:
+    return exp.Var(this=ZONE)
 
 
 def _quantile(node: exp.Expr) -> exp.Expr:
@@ -166,7 +172,7 @@ def _cast(node: exp.Cast) -> exp.Expr:
         if kind != "TIMESTAMPTZ" and has_type(node.this, {"TIMESTAMPTZ"}) and is_level and not is_day_enough(node):
             # Through its text, because two hours become one when the clocks go back.
             return _read_time(call("toString", node.this))
-        return call("toDateTime64", node.this, 6, call("timeZone"))
+        return call("toDateTime64", node.this, 6, _zone())
     if kind == "DECIMAL" and _is_decimal(node.this) and node.find(exp.Column) and len(node.to.expressions) > 1:
         return exp.Cast(this=call("round", node.this, int(node.to.expressions[1].name)), to=node.to)  # a cast truncates
     if kind in INTEGERS:
@@ -189,7 +195,7 @@ def _begin_of_period(node: exp.TimestampTrunc | exp.DateTrunc) -> exp.Expr:
     unit = node.args["unit"].name.upper()
     if unit not in ("HOUR", "MINUTE"):
         return _COMMON[type(node)](node)
-    whole = call("toStartOfSecond", call("toDateTime64", node.this, 6, call("timeZone")))
+    whole = call("toStartOfSecond", call("toDateTime64", node.this, 6, _zone()))
     minutes = call("toMinute", whole.copy()) if unit == "HOUR" else 0
     return call("subtractMinutes", call("subtractSeconds", whole, call("toSecond", whole.copy())), minutes)
 
@@ -199,7 +205,7 @@ def _read_time(text: exp.Expr) -> exp.Expr:
     seconds = call("replaceRegexpOne", text.copy(), "[.][0-9]+", "")
     digits = call("concat", call("extract", text.copy(), "[.]([0-9]+)"), "000000")
     fraction = call("toInt64", call("substring", digits, 1, 6))
-    return call("addMicroseconds", call("parseDateTime64BestEffort", seconds, 6, call("timeZone")), fraction)
+    return call("addMicroseconds", call("parseDateTime64BestEffort", seconds, 6, _zone()), fraction)
 
 
 def _column(node: exp.Column) -> exp.Expr:
@@ -211,7 +217,7 @@ def _column(node: exp.Column) -> exp.Expr:
     """
     found: exp.Expr = node
     if has_type(node, {"TIMESTAMPTZ"}):
-        found = call("toDateTime64", node.copy(), 6, call("timeZone"))
+        found = call("toDateTime64", node.copy(), 6, _zone())
     if has_type(node, {"ENUM"}):
         found = call("toString", node.copy())
     if _is_shown(node):
@@ -395,7 +401,7 @@ RULES: Mapping[type[exp.Expr], Any] = {
 }
 FUNCTIONS: Mapping[str, Any] = {
     KEY: _key,
-    "timezone": shown_in_utc(lambda moment: call("toString", call("toDateTime64", moment, 6, call("timeZone")), "UTC")),
+    "timezone": shown_in_utc(lambda moment: call("toString", call("toDateTime64", moment, 6, _zone()), "UTC")),
     "isoyear": lambda node: call("toISOYear", *node.expressions),
     "row": lambda node: call("tuple", *map(floats.sort_key, node.expressions)),
 }

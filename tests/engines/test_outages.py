@@ -3,9 +3,6 @@
 from __future__ import annotations
 
 import logging
-import subprocess
-import sys
-import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -17,37 +14,13 @@ from app_framework.engines.errors import EngineUnavailableError
 from app_framework.engines.health import EngineHealth
 from app_framework.olap import CubeQuery, Manager
 from app_framework.testing import ContextRunner
-from tests.acceptance.trouble import free_port
 from tests.engines.sample import runner
+from tests.engines.server_process import Server
 
 clickhouse_connect = pytest.importorskip("clickhouse_connect", reason="needs clickhouse-connect: make peers")
 pytest.importorskip("chdb", reason="needs chdb: make peers")
 
 PASSWORD = "s3cret-of-the-reader"
-
-
-class Server:
-    """A process with the engine, whose tables are in a folder."""
-
-    def __init__(self, folder: Path) -> None:
-        self.port = free_port()
-        self._command = [sys.executable, "-m", "tests.engines.http_server", str(self.port), str(folder)]
-        self.start()
-
-    def start(self) -> None:
-        self._process = subprocess.Popen(self._command)
-        until_s = time.monotonic() + 60
-        while True:
-            try:
-                self.client = clickhouse_connect.get_client(host="127.0.0.1", port=self.port)
-                return
-            except clickhouse_connect.driver.exceptions.OperationalError:
-                assert time.monotonic() < until_s, "the server did not start"
-                time.sleep(0.1)
-
-    def kill(self) -> None:
-        self._process.kill()
-        self._process.wait()
 
 
 @pytest.fixture

@@ -2,11 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from contextlib import closing
+from typing import TYPE_CHECKING
+
 import click
 
 from app_framework.cli.failures import CommandError
 from app_framework.cli.lazy import CommandGroup
 from app_framework.cli.selection import TAKES_SETTINGS, Selection, selecting
+
+if TYPE_CHECKING:
+    from app_framework.engines.comparison import Compared
 
 command = CommandGroup("engines", help="Check external query engines, such as ClickHouse.")
 
@@ -15,31 +22,41 @@ command = CommandGroup("engines", help="Check external query engines, such as Cl
 @selecting()
 @click.option("--engine", metavar="NAME", help="Check only this entry of `engines`.")
 def check(selection: Selection, engine: str | None) -> None:
-    """Compare each engine's results with DuckDB's. The exit code is 1 if something differs."""
+    """Compare each engine's results with DuckDB's, also over your tables. The exit code is 1 if something differs."""
+    from app_framework.database.properties import DatabaseProperties
     from app_framework.engines.comparison import compare
     from app_framework.engines.connection import open_engine
     from app_framework.engines.errors import EngineUnavailableError
     from app_framework.engines.properties import EnginesProperties
+    from app_framework.engines.table_comparison import compare_table
 
-    known = selection.prepared().environment.bind(EnginesProperties).engines
+    environment = selection.prepared().environment
+    known = environment.bind(EnginesProperties).engines
     if not known or (engine is not None and engine not in known):
         described = f"There is no engine {engine!r}." if known else "There is no engine in the section `engines`."
         raise CommandError(described, f"Use one of: {', '.join(known)}" if known else "Configure one there.")
-    differing = 0
+    tables = environment.bind(DatabaseProperties).tables.values()
+    sources = {(each.source.engine, each.source.merge_across_partitions): None for each in tables if each.source}
+    are_equal = []
     for name in [engine] if engine is not None else known:
-        connected = open_engine(known[name].settings(name))
-        try:
-            compared = [*compare(connected)]
-        except EngineUnavailableError as error:
-            raise CommandError(f"{error}", f"Correct engines.{name}.") from error
-        finally:
-            connected.close()
-        equal = sum(each.is_equal for each in compared)
-        click.echo(f"{name}: {equal} of {len(compared)} expressions match DuckDB")
-        for each in compared:
-            if not each.is_equal:
-                found = each.refused or f"{each.found} instead of {each.expected}"
-                click.echo(f"  {each.expression}: {found}")
-        differing += len(compared) - equal
-    if differing:
+        with closing(open_engine(known[name].settings(name))) as connected:
+            try:
+                are_equal.append(_report(name, [*compare(connected)]))
+                for source, across_partitions in (each for each in sources if each[0].startswith(f"{name}/")):
+                    table = compare_table(connected, source.removeprefix(f"{name}/"), across_partitions)
+                    are_equal.append(_report(source, table.compared))
+                    for column, reason in table.left_out.items():
+                        click.echo(f"  column {column} is left out: {reason}")
+            except EngineUnavailableError as error:
+                raise CommandError(f"{error}", f"Correct engines.{name}, or the source of the table.") from error
+    if not all(are_equal):
         raise SystemExit(1)
+
+
+def _report(title: str, compared: Sequence[Compared]) -> bool:
+    """Print the expressions that differ, and return whether there are none."""
+    differing = [each for each in compared if not each.is_equal]
+    click.echo(f"{title}: {len(compared) - len(differing)} of {len(compared)} expressions match DuckDB")
+    for each in differing:
+        click.echo(f"  {each.expression}: {each.refused or f'{each.found} instead of {each.expected}'}")
+    return not differing
