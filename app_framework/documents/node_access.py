@@ -23,6 +23,7 @@ from app_framework.documents.databases import DocumentDatabases
 from app_framework.documents.errors import DatabaseUnavailableError, UnknownDocumentError
 from app_framework.documents.model.change_vector import EMPTY, ChangeVector
 from app_framework.documents.model.query import DocumentQuery
+from app_framework.documents.storage.batch import TooManyChangesError
 from app_framework.documents.storage.database_file import Change
 from app_framework.documents.storage.document import change_of, document_text
 from app_framework.documents.subjects import subject_of
@@ -70,6 +71,8 @@ class LocalAccess:
 
     async def write(self, writes: Sequence[DocumentWrite], *, replicas: Replicas, wait_s: float) -> list[str]:
         """Write changes in one transaction, and return the new change vectors."""
+        if len(writes) > self._database.limits.batch_max:
+            raise TooManyChangesError(self._database.limits.batch_max)
         changes = [self._change(each) for each in writes]
         return [str(vector) for vector in await self._database.write(changes, replicas=replicas, timeout_s=wait_s)]
 

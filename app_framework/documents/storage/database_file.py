@@ -42,6 +42,7 @@ from app_framework.documents.errors import (
     DatabaseFileError,
     DatabaseWriteError,
     DocumentExistsError,
+    DocumentTooLargeError,
     OutdatedReplicaError,
     UnknownDocumentError,
 )
@@ -165,6 +166,7 @@ class Change:
         is_patch: whether `body` is a JSON merge patch of the present document.
         attachment: the name of an attachment, and the new one or None to remove it. The document stays otherwise.
         is_literal: whether the id is used as it is.
+        patched_size_max: the largest size in bytes to which a patch may grow the document; 0 for any.
     """
 
     key: str
@@ -176,6 +178,7 @@ class Change:
     is_patch: bool = False
     attachment: tuple[str, Attachment | None] | None = None
     is_literal: bool = False
+    patched_size_max: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -630,12 +633,15 @@ class DatabaseFile:
 
     def _patched(self, change: Change) -> str:
         found = self._writer.execute(
-            "SELECT json_patch(body, ?) FROM documents WHERE partition=? AND key=?",
+            "SELECT json_patch(body, ?), length(CAST(body AS BLOB)) FROM documents WHERE partition=? AND key=?",
             (change.body, PARTITION, change.key),
         ).fetchone()
         if found is None or found[0] is None:
             raise UnknownDocumentError(change.key)
-        return str(found[0])
+        body, size_before = str(found[0]), found[1]
+        if change.patched_size_max and (size := len(body.encode())) > max(change.patched_size_max, size_before):
+            raise DocumentTooLargeError(change.key, size, change.patched_size_max)
+        return body
 
     def apply(self, page: Page) -> int:
         """Take over the changes of another replica. Returns the number of documents that have changed here.

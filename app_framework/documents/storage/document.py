@@ -64,7 +64,8 @@ def change_of(
         return change_of_object(id_, value, size_max=size_max, expected=expected, is_new=is_new, is_patch=is_patch)
     if body.count("{") + body.count("[") > NESTING_MAX and is_too_deep(value):
         raise InvalidDocumentError(f"document {id_!r} cannot be stored: it is nested more than {NESTING_MAX} deep")
-    return Change(id_, body.strip(), "" if is_patch else collection_for(id_), "", expected, is_new, is_patch)
+    collection = "" if is_patch else collection_for(id_)
+    return Change(id_, body.strip(), collection, "", expected, is_new, is_patch, patched_size_max=size_max)
 
 
 def change_of_object(
@@ -92,7 +93,8 @@ def change_of_object(
         raise InvalidDocumentError(f"document {id_!r} cannot be stored: {error}") from None
     if len(body) > size_max // 4 and len(body.encode()) > size_max:
         raise DocumentTooLargeError(id_, len(body.encode()), size_max)
-    return Change(id_, body, collection or ("" if is_patch else collection_for(id_)), own, expected, is_new, is_patch)
+    collection = collection or ("" if is_patch else collection_for(id_))
+    return Change(id_, body, collection, own, expected, is_new, is_patch, patched_size_max=size_max)
 
 
 def check_id(id_: str) -> str:
