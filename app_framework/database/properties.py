@@ -425,12 +425,16 @@ class DatabaseProperties(ConfigProperties, prefix="database"):
         default=16,
         ge=1,
         description="Maximum number of streamed answers at the same time. Additional ones are rejected with 429 "
-        "OVERLOADED.",
+        "OVERLOADED. A query cube has its whole answer before it sends it, which does not count.",
     )
     commit_queue_size: int = Field(
         default=256, ge=0, description="Maximum number of waiting commits. Additional ones are rejected with 429."
     )
-    commit_timeout: Duration = Field(default="2m", description="Timeout for a commit, including the time in the queue.")
+    commit_timeout: Duration = Field(
+        default="2m",
+        description="Timeout for a commit, including the time in the queue. A write through a query cube has at most a "
+        "minute. Feeds have their own timeout, and copies of `sql` and deletions by `keep` may take longer.",
+    )
     max_branches: int = Field(default=16, ge=0, le=1_000, description="Maximum number of branches besides `master`.")
     confirm_date: date | None = Field(
         default=None,

@@ -246,6 +246,7 @@ class DistributionAutoConfiguration:
         """The data cubes and query cubes from the YAML and from user code."""
         from app_framework.distribution.definition import messenger_problems, problems_of, unruled_data_cubes
         from app_framework.distribution.distribution import Distribution
+        from app_framework.olap.properties import OlapProperties
 
         listed = properties.definitions()
         data_cubes, query_cubes = [*listed[0], *data_cubes], [*listed[1], *query_cubes]
@@ -276,6 +277,8 @@ class DistributionAutoConfiguration:
             distribution._unsourced = {name for name, each in tables.items() if each.source is None}
             distribution._log_store = log_store
             distribution._local_tables = properties.local_tables
+            if environment.contains("olap.max-rows"):  # its default must not undo a larger `distribution.limits.rows`
+                distribution._answer_rows_max = environment.bind(OlapProperties).olap.max_rows
             yield distribution
         finally:
             await store.close()

@@ -124,6 +124,7 @@ class Distribution(CubeSource):
         self._followed: Mapping[str, FollowedSource] = {}  # by table
         self._unsourced: Collection[str] = ()  # the tables that have only written rows
         self._log_store: LogStore | None = None  # None without keyed tables
+        self._answer_rows_max: int | None = None  # `olap.max-rows`, if it is set
         self._local_tables: Sequence[str] = ()  # those of `distribution.local-tables`
         self._shared: SharedTables | None = None  # None without placement
         self._local: Mapping[str, Cube] = {}  # the cubes of the database in the newest model
@@ -319,6 +320,7 @@ class Distribution(CubeSource):
             self._shared = self._share_tables(database)
         for name, cube in self._query_cubes.items() if not problems else ():
             cube._guard, cube._shared = self._guard, self._shared if self._is_private(name) else None
+            cube._answer_rows_max = self._answer_rows_max
             if database is not None:
                 cube._connect(database, self._data_cubes.values)
             own = [each for key, each in self._data_cubes.items() if key.startswith(f"{name}/")]
@@ -533,6 +535,7 @@ class Distribution(CubeSource):
         self._data_cubes[own] = self._data_cube(own, cube.local)
         self._data_cubes[own]._followed = cube._followed = self._followed
         cube.cluster, cube._guard, cube._shared = self._find_cluster(name), self._guard, self._shared
+        cube._answer_rows_max = self._answer_rows_max
         cube._connect(cube.local.database, self._data_cubes.values)
 
     async def _exchange_placed(self) -> None:

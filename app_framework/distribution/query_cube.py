@@ -142,6 +142,7 @@ class QueryCube(BaseCube, Forwarder):
         self.dimensions = dimensions or {}
         self.required_nodes = required_nodes or {}
         self.limits = limits or DistributionLimits()
+        self._answer_rows_max: int | None = None  # `olap.max-rows`, if it is set
         self.state: QueryCubeState = "closed"
         self._store = store
         self._inline = inline
@@ -534,10 +535,13 @@ class QueryCube(BaseCube, Forwarder):
 
     @property
     def _rows_max(self) -> int:
-        return self.limits.rows_max
+        return min(self.limits.rows_max, self._answer_rows_max or self.limits.rows_max)
+
+    def _with_timeout(self, query: CubeQuery) -> CubeQuery:
+        return self._started.with_timeout(query)
 
     async def _catch_up(self, query: CubeQuery) -> None:
-        await self._started.views.catch_up(query)
+        await self._started.views.catch_up(self._with_timeout(query))
 
     def _list_branches(self) -> frozenset[str]:
         """Return the branches beside master that data cubes do not conceal."""
@@ -548,7 +552,7 @@ class QueryCube(BaseCube, Forwarder):
 
     def _list_nodes_sync(self, tree: str, query: CubeQuery) -> Mapping[object, TreeNode]:
         """Return the nodes of a tree in the branch and the versions of a query, and block this thread until then."""
-        return self._run_from_thread(self._started.list_nodes(tree, query))
+        return self._run_from_thread(self._started.list_nodes(tree, self._with_timeout(query)))
 
     # -- internals -----------------------------------------------------------------------------------------------------
 
@@ -594,7 +598,9 @@ class QueryCube(BaseCube, Forwarder):
             default=str,
         )
         self._model = blake2b(model.encode(), digest_size=8).hexdigest()
-        self._runner = QueryRunner(registry, self._dates, self._own, TreeCheck(), self.replication, self._on_incomplete)
+        self._runner = QueryRunner(
+            registry, self._dates, self._own, TreeCheck(), self.replication, self._on_incomplete, self._rows_max
+        )
         self.state = "started"
 
     async def _end(self) -> None:
@@ -616,6 +622,7 @@ class QueryCube(BaseCube, Forwarder):
             {**{each.application: each.outline for each in loading}, **topology.outlines},
             measures=self.measures,
             dimensions=self.dimensions,
+            limits=self._own.database.limits if self._own else None,
             inline=self._inline,
             aggregations=self._aggregations,
             differences=topology.differences,

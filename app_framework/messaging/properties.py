@@ -112,7 +112,10 @@ class MessagingProperties(ConfigProperties, prefix="messaging"):
         description="Default messenger of the node. `in-memory` reaches only nodes of the same process. `nats`, "
         "also called `netty`, reaches all nodes, and is the default in a cluster. Starters can add others.",
     )
-    request_timeout: Duration = Field(default="30s", description="Default timeout for requests.")
+    request_timeout: Duration = Field(
+        default="30s",
+        description="Timeout for `Messages.request` without `timeout_s`, and for serving a call that names no timeout.",
+    )
     max_requests: int = Field(default=100_000, ge=1, description="Maximum number of requests that wait for answers.")
     max_streams: int = Field(
         default=1024, ge=1, description="Maximum number of streamed answers that are read at the same time."

@@ -56,6 +56,10 @@ class BaseCube(ABC):
         """The number of rows of its largest answer, None if unknown."""
 
     @abstractmethod
+    def _with_timeout(self, query: CubeQuery) -> CubeQuery:
+        """Return a query with its own timeout, or else with the default of this cube."""
+
+    @abstractmethod
     def _has_same_rows(self, query: CubeQuery, old: Mapping[str, int], new: Mapping[str, int]) -> bool:
         """Return whether it is certain that no table of a query has changed between two versions of master."""
 
@@ -99,6 +103,9 @@ class ForeignCube(BaseCube):
     _dates = None
     _is_part = False
     _rows_max = None
+
+    def _with_timeout(self, query: CubeQuery) -> CubeQuery:
+        return query
 
     def _has_same_rows(self, query: CubeQuery, old: Mapping[str, int], new: Mapping[str, int]) -> bool:
         return False

@@ -173,7 +173,10 @@ class OlapLimitsProperties(ConfigProperties):
     """The limits on answers, and on the memory for computing them faster."""
 
     max_rows: int = Field(
-        default=ROWS_MAX, ge=1, description="Largest answer, in rows. A larger one is refused with 413 TOO_LARGE."
+        default=ROWS_MAX,
+        ge=1,
+        description="Largest answer, in rows. A larger one is refused with 413 TOO_LARGE. For query cubes and placed "
+        "tables, `distribution.limits.rows` applies as well.",
     )
     max_batch: int = Field(
         default=BATCH_MAX,

@@ -32,6 +32,8 @@ Unavailable = Literal["fail", "partial"]
 MEASURES_MAX = 1_000
 LEVELS_MAX = 50
 """The grouping of a row has one bit per level. With more levels, some JSON readers would round the number."""
+TIMEOUT_S = 30.0
+"""The default timeout where no database has another."""
 TIMEOUT_MAX_S = 24 * 3600.0
 ENTRIES_MAX = 1_000
 """The largest number of filters in `where`, columns in `order` and nodes in `version`."""
@@ -83,7 +85,8 @@ class CubeQuery:
         offset: the number of detail rows to skip.
         branch: the branch to read.
         version: the data version to read, a number or one for each node; by default the newest one.
-        timeout: the time for the answer, including waiting: ``30s``, ``500ms``, or seconds.
+        timeout: the time for the answer, including waiting: ``30s``, ``500ms``, or seconds. By default, it is
+            `database.query-timeout`.
         unavailable: whether the query fails if a node does not answer, or returns a ``partial`` answer.
         top: the number of detail rows to keep for each combination of members of some levels, in the order of the
             answer: ``{"count": 3, "per": ["region"]}``. Totals are kept, and include the rows that are not.
@@ -111,7 +114,7 @@ class CubeQuery:
     offset: int = 0
     branch: str = MASTER
     version: int | Mapping[str, int] | None = None
-    timeout: float | str = 30.0
+    timeout: float | str | None = None
     unavailable: Unavailable = "fail"
     top: Top | Mapping[str, object] | None = None
     any: Sequence[Mapping[str, object]] = ()
@@ -179,8 +182,12 @@ class CubeQuery:
 
     @property
     def timeout_s(self) -> float:
-        """`timeout` in seconds."""
-        return cast("float", self.timeout)
+        """`timeout` in seconds. Without one it is 30, until a cube gives the query its own default."""
+        return TIMEOUT_S if self.timeout is None else cast("float", self.timeout)
+
+    def _with_default_timeout(self, seconds: float) -> CubeQuery:
+        """Return the query with a timeout, unless it has its own."""
+        return self._copy_with(timeout=min(seconds, TIMEOUT_MAX_S)) if self.timeout is None else self
 
     def _copy_with(self, **values: object) -> CubeQuery:
         """Return the query with other fields. It is not checked again, because it may have mistakes."""
@@ -220,7 +227,7 @@ class CubeQuery:
             document["version"] = self.version if isinstance(self.version, int) else dict(self.version)
         if self.min_version:
             document["min-version"] = dict(self.min_version)
-        if self.timeout != 30.0:
+        if self.timeout is not None:
             document["timeout"] = self.timeout
         if self.unavailable != "fail":
             document["unavailable"] = self.unavailable
@@ -300,7 +307,7 @@ def _read(given: Mapping[str, object], problems: list[QueryProblem]) -> dict[str
         "version": read.version(given["version"]),
         "min_version": read.versions("min-version", given["min_version"], "maps nodes to numbers") or {},
         "fresh": read.flag("fresh", given["fresh"]),
-        "timeout": read.duration("timeout", given["timeout"]),
+        "timeout": None if given["timeout"] is None else read.duration("timeout", given["timeout"]),
         "unavailable": read.choice("unavailable", given["unavailable"], get_args(Unavailable)),
     }
     if values["fresh"] and values["version"] is not None:
@@ -509,7 +516,7 @@ class _QueryReader:
         seconds = seconds_of(value)
         if seconds is None:
             text = f"`{field_}` is a duration such as 30s, 500ms or 2m, or a number of seconds."
-            return self._refuse(field_, text, 30.0)
+            return self._refuse(field_, text, TIMEOUT_S)
         if not 0 < seconds <= TIMEOUT_MAX_S:
             text = f"`{field_}` is more than nothing and at most {TIMEOUT_MAX_S / 3600:g}h."
             self._problems.append(QueryProblem(INVALID_QUERY, field_, text))

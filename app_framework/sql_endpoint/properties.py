@@ -73,7 +73,7 @@ class SqlEndpointProperties(ConfigProperties, prefix=SECTION):
         default="5m",
         gt=timedelta(0),
         description="Time after which a statement is cancelled. A client can set a shorter `statement_timeout`. Also "
-        "for `/sql`.",
+        "for `/sql`. Each of its queries to a cube also has `database.query-timeout`.",
     )
     max_statements: int = Field(default=1000, ge=1, description="Most prepared statements of a connection.")
     max_cursors: int = Field(default=100, ge=1, description="Most open cursors of a connection.")

@@ -63,9 +63,6 @@ MEMBERS_FIRST_MAX = 200
 LAYOUTS_MAX = 1_000
 """The number of first layouts that are kept, one for each model that some user sees."""
 
-TIMEOUT_DEFAULT_S = 30.0
-"""The time limit of a query that names none."""
-
 
 def cubes_router(context: ApplicationContext, properties: StudioProperties) -> APIRouter:
     """Return the routes of the pages and their JSON forms."""
@@ -262,7 +259,6 @@ def describe_fields(cube: Mapping[str, Any], traits: FieldTraits) -> dict[str, A
 
 def _settings(context: ApplicationContext, properties: StudioProperties) -> dict[str, object]:
     """Return what the scripts of the pages need to know about the node."""
-    timeout_s = properties.query_timeout.total_seconds()
     is_late = context.is_late(DATABASES)
     databases = [] if is_late else context.all(DATABASES)
     records = [each.records[VIEWS_DATABASE] for each in databases if VIEWS_DATABASE in each.records]
@@ -274,7 +270,7 @@ def _settings(context: ApplicationContext, properties: StudioProperties) -> dict
         "cells_max": properties.max_cells,
         "columns_max": properties.max_columns,
         "inferred": [each.cube.name for each in context.all(INFERRED)],  # cubes that can be saved
-        "limits": {} if timeout_s == TIMEOUT_DEFAULT_S else {"timeout": timeout_s},
+        "limits": {} if properties.query_timeout is None else {"timeout": properties.query_timeout.total_seconds()},
     }
 
 

@@ -20,7 +20,9 @@ class StudioProperties(ConfigProperties, prefix="studio"):
     max_columns: int = Field(
         default=500, ge=1, description="Maximum number of columns in a pivot table, including totals."
     )
-    query_timeout: Duration = Field(default="30s", description="Timeout for each query of a pivot table.")
+    query_timeout: Duration | None = Field(
+        default=None, description="Timeout for each query of a pivot table. Default: `database.query-timeout`."
+    )
     views_file: ConfigPath | None = Field(
         default=None, description="JSON file that keeps saved views and dashboards, instead of the database `Studio`."
     )

@@ -18,7 +18,10 @@ class StreamsProperties(ConfigProperties):
     """Continuous queries over WebSocket."""
 
     max_connections: int = Field(
-        default=100, ge=1, description="Maximum number of concurrent connections. Additional ones get 429 OVERLOADED."
+        default=100,
+        ge=1,
+        description="Maximum number of connections that follow queries, and separately of those that follow documents. "
+        "Additional ones get 429 OVERLOADED.",
     )
     max_queries: int = Field(
         default=32,

@@ -20,7 +20,7 @@ if sys.platform == "win32":
 NODE_BYTES = 256_000_000
 """The memory that a node needs beside its data, for code, connections and answers."""
 THREAD_BYTES = 500_000_000
-"""The memory for each thread of a database. Each has hash tables of its own, which it cannot wholly move to the disk."""
+"""The memory for each thread of a database. Each has hash tables of its own, and cannot move all to the disk."""
 _ROOT = Path("/")
 _MACOS_OPEN_FILES = 10_240
 """The number that every Mac permits, although it reports no limit."""

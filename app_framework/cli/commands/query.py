@@ -40,6 +40,8 @@ CALENDAR_FILE = re.compile(r"calendar\d*\.parquet")
 """The folder of a proof, and its files."""
 
 TIMEOUT_S = 30.0
+PATIENCE_S = 3600.0
+"""The time to wait for an answer without --timeout. The node has limits of its own, which usually end it before."""
 MEASURES_SHOWN = 20
 QUERY_PARTS = (
     *("cube", "measures", "levels", "filters", "others", "having", "define", "all_members", "totals", "order", "limit"),
@@ -128,7 +130,9 @@ EXAMPLE = "Example: af query flights --by carrier --measure flights,delay --wher
     help="The --by levels that --top groups by.",
     shell_complete=completes("levels"),
 )
-@click.option("--timeout", type=click.FloatRange(min=0, min_open=True), default=TIMEOUT_S, help="In seconds.")
+@click.option(
+    "--timeout", type=click.FloatRange(min=0, min_open=True), help="In seconds. By default, the node's limits apply."
+)
 @click.option("-o", "--output", type=click.Choice(["table", *MEDIA_TYPES]), default="table", help="Output format.")
 @click.option(
     "--partial", is_flag=True, help="Accept a partial answer if a node does not respond; the missing part is named."
@@ -160,7 +164,7 @@ def command(
     limit: int | None,
     top: int | None,
     per: tuple[str, ...],
-    timeout: float,
+    timeout: float | None,
     output: str,
     partial: bool,
     prove: bool,
@@ -180,7 +184,7 @@ def command(
     if fresh and (sql is not None or follow):
         raise CommandError("--fresh is for a single query of a cube.", "Omit either --fresh, or --sql and --follow.")
     if sql is not None:
-        _answer_sql(connection, sql, time_zone, timeout, output, partial=partial)
+        _answer_sql(connection, sql, time_zone, timeout or PATIENCE_S, output, partial=partial)
         return
     if cube is None:
         raise click.UsageError("Specify a cube. `af cubes` lists them.", click.get_current_context())
@@ -195,7 +199,8 @@ def command(
             "--top and --per must be used together.", "For example: --by region,item --top 3 --per region"
         )
     query: dict[str, Any] = {"measures": names(measures), "levels": names(levels), "totals": totals}
-    query |= {"order": orders(order), "timeout": timeout} | ({} if limit is None else {"limit": limit})
+    query |= {"order": orders(order)} | ({} if limit is None else {"limit": limit})
+    query |= {} if timeout is None else {"timeout": timeout}
     query |= {} if top is None else {"top": {"count": top, "per": names(per)}}
     query |= {"unavailable": "partial"} if partial else {}
     query |= {"define": definitions(define)} if define else {}
@@ -203,7 +208,7 @@ def command(
     query |= {"time-zone": time_zone} if time_zone is not None else {}
     query |= {"branch": branch} if branch is not None else {}
     query |= {"fresh": True} if fresh else {}
-    with cluster_call(), connection.client() as client:
+    with cluster_call(), connection.client(timeout_s=TIMEOUT_S if timeout else PATIENCE_S) as client:
         target = client.cubes[cube]
         if not query["measures"]:
             raise _without_measures(target)

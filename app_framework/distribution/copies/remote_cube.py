@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.copies.messages import Read, Request, read_cells, read_rows
 from app_framework.errors import ServiceUnavailableError
+from app_framework.olap.base_cube import as_base
 from app_framework.olap.cube import milliseconds_since
 from app_framework.olap.execution.arrow import cell_stream
 from app_framework.olap.freshness import mark_members
@@ -123,6 +124,10 @@ class RemoteCube:
         return self.copies.cluster.run_from_thread(work)
 
     async def _send(self, kind: str, read: Read, document: Any = None) -> tuple[Mapping[str, Any], bytes]:
+        if isinstance(read, CubeQuery):
+            read = as_base(self.local)._with_timeout(read)
+        else:
+            read = read._with_filters(as_base(self.local)._with_timeout(read.query))
         copies, document = self.copies, read.to_dict() if document is None else document
         request = Request(copies.name, kind, document, self.part, copies.model, copies.rules)
         return await copies.cluster.forward(copies, request, read)

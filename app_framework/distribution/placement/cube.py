@@ -120,6 +120,7 @@ def _federate(
         model.name,
         topology.outlines or {model.name: outline},
         path=definition.path,
+        limits=database.limits,
         aggregations=aggregations,
         differences=topology.differences,
         rules=rules,

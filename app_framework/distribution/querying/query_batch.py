@@ -32,7 +32,8 @@ class QueryBatch:
 
     def __init__(self, runner: QueryRunner, queries: Sequence[CubeQuery]) -> None:
         self._runner = runner
-        self._queries = {id(each): each for each in queries}
+        self._given = queries  # keeps their ids in use
+        self._queries = {id(each): runner.with_timeout(each) for each in queries}
         self._routed: dict[int, tuple[View, RoutedQuery, CubeQuery]] = {}
         self._errors: dict[int, BaseException] = {}
         self._reading = ExitStack()
@@ -61,12 +62,13 @@ class QueryBatch:
             if id(query) in self._errors:
                 raise self._errors[id(query)]
             if (routed := self._routed.pop(id(query), None)) is not None:
-                deadline_s = asyncio.get_running_loop().time() + query.timeout_s
+                timeout_s = self._queries[id(query)].timeout_s
+                deadline_s = asyncio.get_running_loop().time() + timeout_s
                 try:
                     with suppress(*REPEATABLE):
                         return await self._runner.finish(*routed, deadline_s, started)
                 except QueryTimeoutError as error:
-                    raise QueryTimeoutError(query.timeout_s) from error
+                    raise QueryTimeoutError(timeout_s) from error
         return await self._runner.answer(query)
 
     async def _share(self) -> None:

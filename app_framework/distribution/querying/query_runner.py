@@ -72,6 +72,7 @@ class QueryRunner:
     trees: TreeCheck
     replication: Replication
     on_incomplete: OnIncomplete
+    rows_max: int  # of an answer
 
     def __post_init__(self) -> None:
         self.gatherer = ScatterGather(self.registry, self.replication)
@@ -129,8 +130,13 @@ class QueryRunner:
 
     # -- cells ---------------------------------------------------------------------------------------------------------
 
+    def with_timeout(self, query: CubeQuery) -> CubeQuery:
+        """Return a query with its own timeout, or else with the default of this node."""
+        return query._with_default_timeout(self.own.database.limits.query_timeout_s) if self.own else query
+
     async def prepare(self, query: CubeQuery) -> CubeQuery:
-        """Wait for the commits that a query must see, and return it with dates in its relative periods."""
+        """Wait for the commits that a query must see, and return it with a timeout and the dates of its periods."""
+        query = self.with_timeout(query)
         with self.hiding():
             await self.views.catch_up(query)
             if query.fresh:
@@ -181,7 +187,7 @@ class QueryRunner:
         lookups = await self._copy_lookups(check, _list_lookups(split_plan.plan), query)
         missing = self._accept(check, gathered.missing)
         model, database, known = view.federated.model, view.federated.database, self.gatherer.dictionaries
-        merger = CellMerger(model, database, self._limits.rows_max, dictionaries=known, lookups=lookups)
+        merger = CellMerger(model, database, self.rows_max, dictionaries=known, lookups=lookups)
         left = replace(query, timeout=left_s(deadline_s, query.timeout_s))
         cells = await (merger.cells_arrow if arrow else merger.cells)(split_plan, gathered.parts, left)
         cells.cube, cells.periods = self._name, self.dates.expand(query).periods
@@ -232,7 +238,7 @@ class QueryRunner:
                 for application, cuboids in list_reads(routed.plans).items()
             }
             missing = self._accept(await self._check(view, cell.query, reads, ids, deadline_s))
-            rows = await RowGatherer(self.registry, self.gatherer).gather(
+            rows = await RowGatherer(self.registry, self.gatherer, self.rows_max).gather(
                 view, routed.plans, plain, self._name, deadline_s
             )
             rows.missing = missing
@@ -248,7 +254,7 @@ class QueryRunner:
             filters = {} if prefix is None else {level: {"prefix": prefix}}
             cells = (await self.answer(CubeQuery((measured.of,), levels=(level,), where=filters, branch=branch))).cells
             return mark_members((row[0] for row in cells.rows[:limit]), cells.missing)
-        query = await self.prepare(CubeQuery(("-",), branch=branch, timeout=self._limits.discovery_timeout_s))
+        query = await self.prepare(CubeQuery(("-",), branch=branch))
 
         async def work(view: View, deadline_s: float) -> tuple[object, ...]:
             name = self._planner.find_level(view, level, prefix, limit, branch)

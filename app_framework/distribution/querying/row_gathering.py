@@ -51,13 +51,14 @@ class RowGatherer:
     Args:
         registry: the registry of data cubes.
         gatherer: decides which data cubes are queried.
+        rows_max: the largest number of rows.
     """
 
-    def __init__(self, registry: DataCubeRegistry, gatherer: ScatterGather) -> None:
+    def __init__(self, registry: DataCubeRegistry, gatherer: ScatterGather, rows_max: int) -> None:
         self._registry = registry
         self._gatherer = gatherer
         self._client = registry.client
-        self._limits = registry.context.limits
+        self._rows_max = rows_max
 
     async def gather(
         self, view: View, plans: Sequence[ApplicationPlan], drillthrough: Drillthrough, name: str, deadline_s: float
@@ -142,8 +143,8 @@ class RowGatherer:
             columns = wider
         parts = [each.cast(columns) for _, _, each in came]
         rows = ArrowRows.together(parts, limit)
-        if len(rows) > self._limits.rows_max:
-            raise TooLargeError(self._limits.rows_max)
+        if len(rows) > self._rows_max:
+            raise TooLargeError(self._rows_max)
         if drillthrough.order and came:
             rows = ArrowRows.together(parts, None).sort(read_directions(columns), limit)
         versions = {node: version for node, version, _ in came}

@@ -107,7 +107,7 @@ class Publisher:
         self._database = database
         self._model = model
         self._levels = {each.full_name: path_levels(each) for each in contribution.outline.hierarchies}
-        self._counts = MemberCounts(model, database, self._levels, limits.members_max)
+        self._counts = MemberCounts(model, database, self._levels, limits.members_max, limits.discovery_timeout_s)
         self._tables = {*contribution.tables, *(join.table.name for join in model.joins.joins.values())}
         self._hidden = hidden
         local = [name for name, role in contribution.tables.items() if role == "local"]

@@ -78,6 +78,7 @@ class TableService:
         # Every node gets a write to the branch of a placed table, and keeps the rows of its parts.
         is_copied = write.branch != MASTER and self.database.tables[write.table].parts
         submit = core_of(self.database).submit_copy if is_copied else self.database.submit_commit
+        timeout_s = min(timeout_s, self.database.limits.commit_timeout_s)
         with ExitStack() as stack:
             is_long = len(write.body) > LONG_BYTES or write.format not in (None, "json", "arrow")
             change = await run_aside(lambda: stack.enter_context(read_change(self.database, write)), if_long=is_long)

@@ -66,7 +66,7 @@ class Drillthrough:
         limit: the largest number of rows. Without a limit, too many rows are a `TooLargeError`.
         branch: the branch to read.
         version: the data version to read; by default the newest one.
-        timeout: the time until the last row must be read.
+        timeout: the time until the last row must be read. By default, it is `database.query-timeout`.
         any: the alternatives to `where` of that query.
         time_zone: the time zone of that query.
         define: the levels that that query defines, if `coordinates` or the filters name them.
@@ -82,7 +82,7 @@ class Drillthrough:
     limit: int | None = None
     branch: str = MASTER
     version: int | Mapping[str, int] | None = None
-    timeout: float | str = 30.0
+    timeout: float | str | None = None
     any: Sequence[Mapping[str, object]] = ()
     time_zone: str | None = None
     define: Mapping[str, Mapping[str, object]] = field(default_factory=dict)
@@ -114,9 +114,9 @@ class Drillthrough:
         return document | {name: shared[name] for name in _SHARED if name in shared}
 
     def _with_filters(self, query: CubeQuery) -> Drillthrough:
-        """Return this drillthrough with other filters. It is not checked again, because it may have mistakes."""
+        """Return this drillthrough with the filters and the timeout of a query. It is not checked again."""
         changed = copy(self)
-        for name, value in (("query", query), ("where", query.where), ("any", query.any)):
+        for name, value in (("query", query), ("where", query.where), ("any", query.any), ("timeout", query.timeout)):
             object.__setattr__(changed, name, value)
         return changed
 

@@ -560,7 +560,7 @@ async def _compute(parsed: ParsedQuery) -> EncodedAnswer:
 
 def _shared_key(tag: str, query: CubeQuery) -> str:
     """Return the key that equal queries share if they also have the same time limit."""
-    return f"{tag} within {query.timeout_s}"
+    return f"{tag} within {query.timeout}"
 
 
 def _response_of(answer: EncodedAnswer) -> Response:

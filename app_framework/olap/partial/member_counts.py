@@ -48,15 +48,22 @@ class MemberCounts:
         database: has its rows.
         hierarchies: the levels of each hierarchy, by its full name.
         members_max: the largest number of paths in one hierarchy.
+        timeout_s: the time for reading them.
     """
 
     def __init__(
-        self, model: CubeModel, database: Database, hierarchies: Mapping[str, Sequence[PathLevel]], members_max: int
+        self,
+        model: CubeModel,
+        database: Database,
+        hierarchies: Mapping[str, Sequence[PathLevel]],
+        members_max: int,
+        timeout_s: float,
     ) -> None:
         self._tree = model.joins
         self._database = database
         self._hierarchies = hierarchies
         self._members_max = members_max
+        self._timeout_s = timeout_s
         self._executor = PartialExecutor(replace(model, measures={_ROWS.name: _ROWS}), database, rows_max=members_max)
         by_name = {level.full_name: level for level in model.levels}
         self._levels = [[by_name[level.name] for level in levels] for levels in hierarchies.values()]
@@ -79,7 +86,7 @@ class MemberCounts:
             # Reading all rows finds the cause of an error.
             with suppress(EngineError, ResultTooLargeError, WrongPathsError):
                 counts = await database.submit_job(
-                    lambda cursor: database.read(cursor, partial(self._correct, known, cursor))
+                    lambda cursor: database.read(cursor, partial(self._correct, known, cursor)), self._timeout_s
                 ).wait()
         counts = counts or await self.count([*self._hierarchies])
         self._counts, self._hold = counts, hold
@@ -89,7 +96,8 @@ class MemberCounts:
         """Read the paths of some hierarchies from all rows. It raises the errors of `read`."""
         cells = (PartialCell(_ROWS.name),)
         cuboids = (PartialCuboid(tuple(e.name for e in self._hierarchies[name]), cells=cells) for name in hierarchies)
-        answer = await self._executor.answer(PartialQuery(tuple(cuboids), rows_max=self._members_max))
+        query = PartialQuery(tuple(cuboids), timeout_s=self._timeout_s, rows_max=self._members_max)
+        answer = await self._executor.answer(query)
         found = {}
         for name, table in zip(hierarchies, answer.tables, strict=True):
             found[name] = CountedPaths.read(self._hierarchies[name], table)

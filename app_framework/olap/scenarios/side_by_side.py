@@ -119,6 +119,7 @@ class SideBySide(BaseCube):
 
     async def query(self, query: CubeQuery) -> CellSet:
         """Answer a query."""
+        query = self._with_timeout(query)
         started, deadline_s = time.perf_counter(), loop_time_s() + query.timeout_s
         ask = partial(self._ask, self.cube.query, query, deadline_s)
         template = await self._prepare(query)
@@ -143,6 +144,7 @@ class SideBySide(BaseCube):
 
     async def explain(self, query: CubeQuery) -> dict[str, object]:
         """Return how each branch is answered."""
+        query = self._with_timeout(query)
         ask = partial(self._ask, self.cube.explain, query, loop_time_s() + query.timeout_s)
         await self._prepare(query)
         found: dict[str, Any] = {part.branch: await ask(part) for part in self._split(query) or [_probe_master(query)]}
@@ -180,6 +182,9 @@ class SideBySide(BaseCube):
     @property
     def _rows_max(self) -> int:
         return self.rows_max
+
+    def _with_timeout(self, query: CubeQuery) -> CubeQuery:
+        return as_base(self.cube)._with_timeout(query)
 
     def _has_same_rows(self, query: CubeQuery, old: Mapping[str, int], new: Mapping[str, int]) -> bool:
         return False

@@ -11,6 +11,9 @@ from pathlib import Path
 import pytest
 
 from app_framework._internal.system.machine import file_system, memory_bytes, processors
+from app_framework.database import Database
+from app_framework.database.autoconfigure import DatabaseAutoConfiguration
+from app_framework.testing import ContextRunner
 
 MB = 1 << 20
 V2 = "30 23 0:26 / /sys/fs/cgroup ro,nosuid,nodev,noexec,relatime - cgroup2 cgroup rw,nsdelegate,memory_recursiveprot"
@@ -107,3 +110,24 @@ from app_framework.database.engine.duckdb import Engine
 print(Engine(":memory:").cursor().rows("select current_setting('threads')"))"""
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)
     assert done.stdout == "[(1,)]\n"
+
+
+@pytest.mark.parametrize(
+    ("cpus", "memory", "settings", "expected"),
+    [
+        (64, 2_048 * MB, {}, 3),
+        (64, 512 * MB, {}, 2),
+        (1, 512 * MB, {}, 1),
+        (8, 64_000 * MB, {}, 8),
+        (64, 64_000 * MB, {"memory-limit": "4GB"}, 8),
+    ],
+)
+def test_default_threads_and_pool_follow_processors_and_memory(
+    monkeypatch: pytest.MonkeyPatch, cpus: int, memory: int, settings: dict[str, str], expected: int
+) -> None:
+    monkeypatch.setattr("app_framework._internal.system.machine.processors", lambda: cpus)
+    monkeypatch.setattr("app_framework._internal.system.machine.memory_bytes", lambda: memory)
+    with ContextRunner([DatabaseAutoConfiguration]).properties({"database": settings}).run() as context:
+        database = context[Database]
+        threads = database.submit_job(lambda cursor: cursor.rows("SELECT current_setting('threads')")).result()
+        assert (threads, database.limits.pool_size) == ([(expected,)], expected)
