@@ -98,7 +98,17 @@ def _select(node: exp.Select) -> exp.Expr:
     group = node.args.get("group")
     if group is not None and group.find(exp.GroupingSets, exp.Rollup):
         node.set("having", exp.Having(this=call("greaterOrEquals", call("count"), 0)))
+    if node.parent is None:
+        node.set("expressions", [*map(_as_sent, node.expressions)])
     return node
+
+
+def _as_sent(column: exp.Expr) -> exp.Expr:
+    """Return a column of an answer. Version 25.8 cannot write a UUID in Arrow, so the node casts its text."""
+    if not has_type(column, {"UUID"}):
+        return column
+    text = call("toString", column.unalias())
+    return exp.alias_(text, column.alias, quoted=True) if column.alias else text
 
 
 def _among_paths(node: exp.Exists) -> exp.Expr:

@@ -22,7 +22,7 @@ ROWS_MAX = 1_000
 TIME_ZONE = "America/New_York"
 """A zone with daylight saving time, in which a server hardly runs."""
 _OF_DAYS = ("year({})", "month({})", "day({})", "week({})", "CAST(date_trunc('month', {}) AS DATE)")
-_OF_TIMES = (*_OF_DAYS, "hour({})", "CAST({} AS DATE)", "date_trunc('hour', {})")
+_OF_TIMES = (*_OF_DAYS, "hour({})", "CAST({} AS DATE)", "hour(date_trunc('hour', {}))")
 _OF_TEXTS = ("length({})", "left({}, 2)", "{} < 'b'")
 EXPRESSIONS = {
     ZONED: (*_OF_TIMES, "{} > CAST('2000-01-01 00:00:00+00:00' AS TIMESTAMPTZ)"),

@@ -26,8 +26,9 @@ KINDS = ["sales", "all_sales"]
 @contextmanager
 def start(**settings: object) -> Iterator[tuple[ApplicationContext, Client]]:
     runner = ContextRunner([*ROOMS, WebAutoConfiguration, SqlEndpointAutoConfiguration]).yaml(MODEL)
-    common = {"server.enabled": False, "sql-endpoint.enabled": False, "distribution.join-timeout": "1m"}
-    with runner.properties(common | settings).run() as context, Client(context) as client:
+    common = {"server.enabled": False, "sql-endpoint.enabled": False}
+    patient = {"distribution.join-timeout": "1m", "distribution.limits.suspect": "1m"}
+    with runner.properties(common | patient | settings).run() as context, Client(context) as client:
         yield context, client
 
 
