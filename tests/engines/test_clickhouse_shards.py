@@ -4,9 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from pathlib import Path
+from uuid import UUID
 
 import pytest
 
+from app_framework.olap import Drillthrough, Manager
+from tests.engines.one_table import asked, over
 from tests.engines.server_process import Server
 from tests.engines.shards import VERSIONS, address, distribute, start_shards
 from tests.engines.twins import ENGINE_ZONE, Twins, start_twins
@@ -49,3 +52,14 @@ def test_generated_questions_have_equal_answers(twins: Twins) -> None:
 @pytest.mark.acceptance
 def test_generated_statements_have_equal_answers(twins: Twins) -> None:
     twins.check_statements(1, 60)
+
+
+def test_a_level_of_uuids_has_totals_filters_and_rows(server: Server) -> None:
+    ids = [UUID(int=1), UUID(int=2)]
+    rows = f"SELECT toUUID(arrayJoin({[*map(str, ids)]})) AS id, 1 AS v"
+    distribute(server, "ids", rows)
+    with over({"engine": "w/twins.ids"}, url=address(server)).run() as context:
+        assert {*asked(context, levels=["id"], totals="grand")} == {(None, 2), (ids[0], 1), (ids[1], 1)}
+        assert asked(context, levels=["id"], where={"id": str(ids[1])}) == [(ids[1], 1)]
+        with context[Manager].cube("c").drillthrough_sync(Drillthrough(columns=["id"], order=[{"by": "id"}])) as read:
+            assert [*read] == [(ids[0],), (ids[1],)]
