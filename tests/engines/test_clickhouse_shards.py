@@ -62,4 +62,4 @@ def test_a_level_of_uuids_has_totals_filters_and_rows(server: Server) -> None:
         assert {*asked(context, levels=["id"], totals="grand")} == {(None, 2), (ids[0], 1), (ids[1], 1)}
         assert asked(context, levels=["id"], where={"id": str(ids[1])}) == [(ids[1], 1)]
         with context[Manager].cube("c").drillthrough_sync(Drillthrough(columns=["id"], order=[{"by": "id"}])) as read:
-            assert [*read] == [(ids[0],), (ids[1],)]
+            assert [*read] == [(str(each),) for each in ids]
