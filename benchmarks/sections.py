@@ -53,6 +53,7 @@ from benchmarks.trials import Figure, Tell
 from benchmarks.vectors import compare_with_numpy
 from benchmarks.visits import pressure, work
 from benchmarks.visits.shop import LAYOUTS, Layout
+from benchmarks.written_rows import written_rows
 
 
 @dataclass(frozen=True, slots=True)
@@ -281,7 +282,8 @@ Two data nodes are processes with one engine thread and half of the {rows} rows 
 cube in the measuring process. The reference is a cube in that process with all rows and two threads. A data node that
 joins is timed until its rows appear in the answers of the query cube. Processor time is that of two data nodes and the
 query cube together, all in one process. A placed table has two copies on three nodes. Whole copies are on three
-simulated nodes, and their reference is a fourth one without placement.""",
+simulated nodes, and their reference is a fourth one without placement. A written table is on three real nodes, whose
+processor time includes their NATS servers.""",
         {
             "distributed": Comparison(two_nodes, 40),
             "query-cubes": Comparison(processor_time),
@@ -289,6 +291,7 @@ simulated nodes, and their reference is a fourth one without placement.""",
             "placed-nodes": Experiment(placed_nodes, 3),
             "whole-copies": Comparison(whole_copies),
             "copied-nodes": Experiment(copied_nodes, 3),
+            "written-rows": _without_facts(written_rows, 1),
             "late-node": Experiment(late_nodes, 2),
         },
     ),
