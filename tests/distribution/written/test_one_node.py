@@ -56,11 +56,12 @@ def test_values_of_all_types_are_stored_and_deleted_as_without_a_log(tmp_path, m
         return context[Database].query(f"SELECT CAST(COLUMNS(*) AS VARCHAR) FROM {table} ORDER BY ALL")
 
     with run_node(tmp_path, settings) as (context, http):
-        for name in [*names][:-1]:
-            for body in ([row, {**row, name: None}, {}], {"where": {name: [row[name]]}}):
-                direct = http.post(f"/database/tables/plain/{'delete' if 'where' in body else 'rows'}", json=body)
-                assert write(http, body, "events") == direct.json()["rows"] > 0
-                assert read_rows(context, "events") == read_rows(context, "plain")
+        inserts = [[{name: row[name]} for name in names], [{}]]
+        deletes = [{"where": {name: [row[name]]}} for name in names if name != "Value 11"]
+        for body in (*inserts, *deletes):
+            direct = http.post(f"/database/tables/plain/{'delete' if 'where' in body else 'rows'}", json=body)
+            assert write(http, body, "events") == direct.json()["rows"] > 0
+            assert read_rows(context, "events") == read_rows(context, "plain")
         assert write(http, [row], "events") == 1
         assert send(http, [{"Value 7": 2**128 - 1}], "events").json()["code"] == "INVALID_ROWS"
         rows = read_rows(context, "events")

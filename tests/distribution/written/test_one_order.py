@@ -123,6 +123,8 @@ def test_writes_have_one_order_on_real_processes(tmp_path):
         arguments = ["backup", "--to", str(tmp_path / "backups"), "--url", history.nodes[0].url]
         assert CliRunner().invoke(program, arguments).exit_code == 0
 
+    for name in ("first", "second"):
+        (tmp_path / name).mkdir()
     with RealDistribution(tmp_path / "first") as helper, record_history(helper, 1) as history:
         for node in history.nodes:
             helper.together(

@@ -74,7 +74,7 @@ class Subject:
         """Report on all nodes that the facts cannot follow a source."""
 
         async def report(sources):
-            sources.put("orders", status := SourceStatus())
+            sources.put("orders", status := SourceStatus(is_complete=True, is_caught_up=True))
             sources.set_trouble(status, "the source does not answer")
 
         for run, database in self.databases:
@@ -348,7 +348,7 @@ def restricted_copy_of_another_node(shop):
         yield subject.load().restrict()
 
 
-@kind()
+@kind(marks=None)
 def written_copy(shop):
     """The facts have no source. They are written to two nodes through a third one, which forwards the reads."""
     settings = copy_orders(shop.configure(), "bc")
