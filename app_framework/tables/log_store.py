@@ -54,6 +54,12 @@ class KeyedLogStore(LogStore):
         return [key for key, _ in keys]
 
     @override
+    def count_copies(self, table: str) -> tuple[int, int]:
+        record = self._tables.records.get(name_log(table))
+        wanted = min(_SETTINGS.copies, len(self._tables._nodes.possible()))
+        return len(record.partitions[0].active) if record else 0, wanted
+
+    @override
     def describe_copy(self, table: str) -> str:
         return self._tables._owned.describe_position(name_log(table))
 

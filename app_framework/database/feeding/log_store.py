@@ -31,5 +31,9 @@ class LogStore(ABC):
         """Return the first keys with a prefix."""
 
     @abstractmethod
+    def count_copies(self, table: str) -> tuple[int, int]:
+        """Return the number of nodes that have all of a log, and of those that should. This sends no message."""
+
+    @abstractmethod
     def describe_copy(self, table: str) -> str:
         """Return a text that changes with the copy on this node. This sends no message."""

@@ -34,6 +34,7 @@ class PlacementState:
     def list_lost_copies(self) -> list[str]:
         """Return a sentence for each placed table that has lost a copy, and for written rows that nodes lack."""
         by_table = {cube.copies.table: cube.copies.warning for cube in self.placed.values() if cube.copies.faults}
+        by_table |= self.shared.logs.list_warnings() if self.shared and self.shared.logs else {}
         for copies in self.copied.values():
             by_table |= copies.list_warnings()
         written = self.shared.comparison.list_warnings() if self.shared else ()

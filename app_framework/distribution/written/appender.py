@@ -5,25 +5,31 @@ from __future__ import annotations
 import asyncio
 import json
 from collections import deque
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from hashlib import sha256
 from typing import TYPE_CHECKING, cast
 
+from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework.database.commits.request import CheckedRows, check_few_rows
 from app_framework.database.commits.staging import BATCH, ROW, find_unique_references, try_insert
 from app_framework.database.errors import InvalidRowsError, TooManyCommitsError
 from app_framework.database.model.changes import Delete, IncomingRow, Insert
 from app_framework.database.model.quoting import names
 from app_framework.distribution.errors import WriteRefusedError
+from app_framework.distribution.protocol.data_cube_client import DataCubeFailedError
 from app_framework.distribution.writing.table_service import is_plain_json, read_change
 from app_framework.distribution.written.checks import describe_excess
 from app_framework.distribution.written.payloads import measure_rows, pack_delete, pack_rows, unpack_change
+from app_framework.distribution.written.peers import CATCH_UP, Peers, TableStatus
 from app_framework.distribution.written.row_log import Outcome
 from app_framework.errors import ServiceUnavailableError
+from app_framework.messaging.errors import MessengerError, RemoteError
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
+    from app_framework.distribution.limits import DistributionLimits
     from app_framework.distribution.writing.table_write import TableWrite
     from app_framework.distribution.written.folder import LogFolder
     from app_framework.distribution.written.follower import LogFollower
@@ -31,6 +37,8 @@ if TYPE_CHECKING:
 
 WAITING_MAX = 1_024
 GROUP_MAX = 256
+CATCH_UP_S = 600.0
+"""The time limit of the call that lets another node catch up. The appending node usually stops waiting far earlier."""
 SMALL_BYTES = 16 << 10
 """The largest body that is checked in the event loop, and can share an entry."""
 
@@ -66,24 +74,15 @@ class Appender:
     Args:
         follower: keeps the rows of this node equal to the log.
         folder: shortens the log.
-        bytes_max: the largest size of the table.
-        spread: lets all running nodes catch up, and returns their versions.
-        may_begin: returns whether no other node is about to begin the log with its rows.
+        peers: the running nodes.
+        limits: the largest size of the table, and the time for which a write waits for other nodes.
     """
 
-    def __init__(
-        self,
-        follower: LogFollower,
-        folder: LogFolder,
-        bytes_max: int,
-        spread: Callable[[], Awaitable[Mapping[str, int]]],
-        may_begin: Callable[[], bool],
-    ) -> None:
+    def __init__(self, follower: LogFollower, folder: LogFolder, peers: Peers, limits: DistributionLimits) -> None:
         self._follower, self._stored, self._log = follower, follower.stored, follower.log
         self._folder = folder
-        self._bytes_max = bytes_max
-        self._spread = spread
-        self._may_begin = may_begin
+        self._peers = peers
+        self._bytes_max, self._wait_s = limits.written_bytes_max, limits.suspect_s
         self._waiting: deque[_Request] = deque()
         self._arrived = asyncio.Event()
 
@@ -142,7 +141,7 @@ class Appender:
     async def _answer(self, group: Sequence[_Request]) -> None:
         try:
             outcomes = await self._append_once(group)
-            if not (versions := await self._spread()):
+            if not (versions := await self._update_copies()):
                 raise ServiceUnavailableError("it has stored the write, but no node has applied it yet")
         except Exception as error:
             if len(group) > 1 and isinstance(error, InvalidRowsError | WriteRefusedError):
@@ -157,6 +156,30 @@ class Appender:
                 _fail([request], WriteRefusedError("Another write has had this Idempotency-Key.", "CONFLICT"))
             elif not request.result.done():
                 request.result.set_result(Appended(outcome.rows, versions))
+
+    async def _update_copies(self) -> Mapping[str, int]:
+        """Let the running nodes apply the newest entries, and return the versions of those that do so in time."""
+        versions = {}
+
+        async def catch_up(node: str) -> None:
+            with suppress(MessengerError, RemoteError, DataCubeFailedError):
+                pieces = await self._peers.call(node, CATCH_UP, self._stored.name.encode(), CATCH_UP_S)
+                versions[node] = int(b"".join(pieces))
+
+        tasks = BackgroundTasks(f"the copies of {self._stored.name}")
+        others = [tasks.start(catch_up(node), node) for node in self._list_others()]
+        try:
+            with suppress(ServiceUnavailableError):
+                versions[self._peers.node] = await self._follower.catch_up()
+            if others:
+                await asyncio.wait(others, timeout=self._wait_s)
+        finally:
+            await tasks.stop()
+        return dict(sorted(versions.items()))
+
+    def _list_others(self) -> dict[str, TableStatus]:
+        statuses = self._peers.list_statuses(self._stored.name)
+        return {node: each for node, each in statuses.items() if node != self._peers.node}
 
     async def _append_once(self, group: Sequence[_Request]) -> Mapping[str, Outcome]:
         """Append the writes that do not count yet, and return the outcomes of all. Begin again if the head moves."""
@@ -175,7 +198,7 @@ class Appender:
 
     async def _begin_log(self) -> None:
         await self._follower.catch_up()  # it fails if this node remembers a log
-        if not self._may_begin():
+        if any(each.state == "loading" or each.obstacle for each in self._list_others().values()):
             raise ServiceUnavailableError("it waits for another node, which may have rows from before the log")
         await self._follower.begin_log()
 

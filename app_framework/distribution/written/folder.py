@@ -20,20 +20,17 @@ RETRY_S = 10.0
 
 
 class LogFolder:
-    """Folds the log of one table."""
+    """Folds the log of one table. Only a node with all its columns, in types as wide, has all its values."""
 
     def __init__(self, follower: LogFollower) -> None:
         self._follower, self._stored, self._log = follower, follower.stored, follower.log
         self._due = asyncio.Event()
+        self._has_warned = False
+        follower.on_reading = self._note_reading
 
     def note_append(self, head: Head) -> None:
         """Fold soon if an append of this node has made the log long."""
         if _is_long(head):
-            self._due.set()
-
-    def note_reading(self, head: Head) -> None:
-        """Fold soon if the log is far too long, because the appending node lacks a column."""
-        if _is_long(head, times=2) and self._has_columns(head):
             self._due.set()
 
     async def run(self) -> None:
@@ -47,9 +44,18 @@ class LogFolder:
                 _logger.warning("the log of table %r is folded later: %s", self._stored.name, error)
                 await asyncio.sleep(RETRY_S)
 
+    def _note_reading(self, head: Head) -> None:
+        """Fold soon if the log is far too long, because the appending node lacks a column."""
+        if _is_long(head, times=2) and not self._list_lacking(head):
+            self._due.set()
+        elif _is_long(head, times=4) and not self._has_warned:
+            self._has_warned, lacking = True, ", ".join(self._list_lacking(head))
+            text = "the log of table %r keeps growing, because no node has all its columns. Declare these again: %s"
+            _logger.warning(text, self._stored.name, lacking)
+
     async def _fold(self) -> None:
         began, _ = await self._log.read_head()
-        if began is None or not (_is_long(began) and self._has_columns(began)):
+        if began is None or not _is_long(began) or self._list_lacking(began):
             return
         await self._follower.catch_up()
         position, rows = await self._stored.pack()
@@ -65,14 +71,16 @@ class LogFolder:
 
     async def _fits(self, base: Base, head: Head) -> bool:
         """Return whether a base has all values up to an entry of the log, which a restore may have replaced."""
-        if not (head.base.number < base.number <= head.number and self._has_columns(head)):
+        if not head.base.number < base.number <= head.number or self._list_lacking(head):
             return False
         (entry,) = await self._log.read_entries(base.number - 1, base.number)
         return entry.id == base.after
 
-    def _has_columns(self, head: Head) -> bool:
+    def _list_lacking(self, head: Head) -> list[str]:
         own = self._stored.columns
-        return all(name in own and holds(own[name], kind) for name, kind in head.columns.items())
+        return [
+            f"{name}: {kind}" for name, kind in head.columns.items() if name not in own or not holds(own[name], kind)
+        ]
 
 
 def _is_long(head: Head, times: int = 1) -> bool:

@@ -4,17 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
+from uuid import uuid4
 
 from app_framework.distribution.errors import InvalidContributionError
+from app_framework.distribution.protocol.contribution import DataCubeId
+from app_framework.distribution.protocol.data_cube_client import DataCubeClient, QueryCubeContext
 from app_framework.distribution.protocol.json_documents import read_json, write_json
 from app_framework.messaging.beacon import Beacon
 
 if TYPE_CHECKING:
-    from app_framework.distribution.limits import DistributionLimits
-    from app_framework.messaging import Messenger
     from app_framework.messaging.bus import Message
+
+SERVICE, APPEND, CATCH_UP = "logs", "append", "catch-up"
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,15 +40,12 @@ class PeerStatus:
 
 
 class Peers:
-    """Announces the tables of this node, and knows those of the others.
+    """Announces the tables of this node, knows those of the others, and sends them requests.
 
     Args:
-        messenger: sends the heartbeats.
-        subject: their subject.
-        limits: their interval, and the time after which a node is lost.
-        read_own: returns the status of this node.
+        context: this node, with its messenger and its limits.
+        read_own: returns the status of each table on this node.
         on_change: called with a table whose state has changed on some node.
-        on_loss: called with a node that will not answer its running requests.
 
     Attributes:
         statuses: those of all running nodes, also of this one. The mapping is replaced and never changed.
@@ -53,18 +53,26 @@ class Peers:
 
     def __init__(
         self,
-        messenger: Messenger,
-        subject: str,
-        limits: DistributionLimits,
-        read_own: Callable[[], PeerStatus],
+        context: QueryCubeContext,
+        read_own: Callable[[], Mapping[str, TableStatus]],
         on_change: Callable[[str], None],
-        on_loss: Callable[[str], None],
     ) -> None:
+        self.node, self.messenger = context.node, context.messenger
         self.statuses: Mapping[str, PeerStatus] = {}
-        self._subject = subject
-        self._read_own, self._on_change, self._on_loss = read_own, on_change, on_loss
-        self._beacon = Beacon[str](messenger, limits.heartbeat_s, limits.suspect_s)
-        self._node = read_own().node
+        self._subject = context.subjects.announcements
+        self._read_own, self._on_change = read_own, on_change
+        self._client = DataCubeClient(context, lambda _: None)
+        self._beacon = Beacon[str](context.messenger, context.limits.heartbeat_s, context.limits.suspect_s)
+        self._incarnation = uuid4().hex
+
+    async def call(self, node: str, endpoint: str, data: bytes, timeout_s: float) -> list[bytes]:
+        """Return the answer of a node. It fails as soon as the node is silent, or has started again."""
+        return await self._client.send(DataCubeId(node, SERVICE), endpoint, data, timeout_s)
+
+    def read_columns(self, table: str) -> str:
+        """Return the digest of a table's columns on this node; empty before its first heartbeat."""
+        own = self.statuses.get(self.node)
+        return own.tables[table].columns if own else ""
 
     def list_statuses(self, table: str) -> dict[str, TableStatus]:
         """Return the status of a table on the running nodes that store it."""
@@ -77,21 +85,21 @@ class Peers:
 
     async def leave(self) -> None:
         """Tell the other nodes that this one stops."""
-        await self._beacon.send(self._subject, write_json(replace(self._read_own(), tables={})))
+        await self._beacon.send(self._subject, write_json(PeerStatus(self.node, self._incarnation, {})))
 
     async def receive(self, message: Message) -> None:
         """Take the heartbeat of another node."""
         with suppress(InvalidContributionError):
             status = read_json(PeerStatus, message.data, "the status of written tables")
-            if status.node != self._node and self._note(status):
+            if status.node != self.node and self._note(status):
                 await self._announce()  # a node that starts need not wait for the next heartbeat
 
     async def _announce(self) -> None:
-        self._note(status := self._read_own())
+        self._note(status := PeerStatus(self.node, self._incarnation, self._read_own()))
         for node in filter(self._beacon.is_silent, [*self._beacon.heard_s]):
             self._beacon.forget(node)
             self._replace(node, None)
-            self._on_loss(node)
+            self._abandon(node)
         await self._beacon.send(self._subject, write_json(status))
 
     def _note(self, status: PeerStatus) -> bool:
@@ -100,8 +108,11 @@ class Peers:
         self._beacon.hear(status.node)
         self._replace(status.node, status)
         if known is not None and known.incarnation != status.incarnation:
-            self._on_loss(status.node)
+            self._abandon(status.node)
         return known is None or known.incarnation != status.incarnation
+
+    def _abandon(self, node: str) -> None:
+        self._client.fail_queries(str(DataCubeId(node, SERVICE)))
 
     def _replace(self, node: str, status: PeerStatus | None) -> None:
         if (known := self.statuses.get(node)) == status:

@@ -71,8 +71,8 @@ def test_a_new_column_survives_the_folds_of_nodes_without_it(start, restart, dis
 
 def test_a_node_with_a_stricter_model_stays_behind_until_the_rows_fit(start, restart, distribution):
     settings = configure("ab", ["plans"])
-    a, b = start(settings, 2)
-    write(a.client, [{"id": 1, "tag": "x", "amount": 1}])
+    a, b, c = start(settings)
+    write(c.client, [{"id": 1, "tag": "x", "amount": 1}])
     sorted_level = [{"level": {"column": "amount", "order": {"by": "tag"}}}]
     settings["schemas"]["Plans"]["cubes"]["plans"]["dimensions"]["Size"] = sorted_level
     restart(settings, b)
@@ -80,7 +80,10 @@ def test_a_node_with_a_stricter_model_stays_behind_until_the_rows_fit(start, res
     assert "behind" in b.client.get("/actuator/health").json()["components"]["database"]["details"]
     distribution.advance(1)
     assert [*send(b.client, [{"id": 2, "tag": "y", "amount": 20}]).json()["versions"]] == ["a", "b"]
-    assert read_totals([a, b]) == [21, 21]
+    assert read_totals([a, b, c]) == [21] * 3
+    distribution.kill(c)  # it has no rows, but a copy of the log
+    write(a.client, [{"id": 3, "tag": "z", "amount": 300}])
+    assert "The log of table 'plans' has 2 of 3 copies." in a.client.get("/api/cluster").text
 
 
 def test_existing_rows_begin_the_log_and_a_node_with_others_keeps_them(start, restart, distribution):
