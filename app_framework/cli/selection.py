@@ -143,7 +143,7 @@ def selecting(
 
     Args:
         word: the name of an additional argument, such as ``KEY``. An argument with a colon is always the application.
-        suggests_main: whether errors suggest `main:app`; not for a command that uses it without being told.
+        suggests_main: whether errors suggest `main:app`; not for a command that uses it anyway, or never.
     """
 
     def decorate(function: Callable[..., None]) -> Callable[..., None]:

@@ -58,6 +58,8 @@ def start(
     With no peer and an empty data folder, it creates a cluster. With a peer, it joins that node's cluster. It
     reads the application.yml of the current folder as `af run` does; every setting is an option.
     """
+    if selection.overlooks_main:
+        say(selection.suggest_main())
     if license_file is not None:
         say("--license-file is not used: a node needs no licence.")
     flags = NodeFlags(

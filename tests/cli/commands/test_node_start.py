@@ -57,6 +57,15 @@ def test_our_flags_are_settings(af: Af, launched: list[Selection]) -> None:
     }
 
 
+@pytest.mark.usefixtures("launched")
+def test_a_main_module_that_is_not_named_is_reported(af: Af, folder: Path) -> None:
+    assert "main.py" not in af("node", "start").stderr
+    (folder / "main.py").touch()
+    assert "main.py is not loaded. To use its application, add main:app" in af("node", "start").stderr
+    assert "main.py" not in af("node", "start", "main:app").stderr
+    assert "main.py" not in af("witness", "other:app").stderr, "a witness refuses every application"
+
+
 def test_a_setting_that_is_given_outright_wins(af: Af, launched: list[Selection]) -> None:
     """And is not set twice."""
     af("node", "start", "--port", "1", "--server.port=2", "--cluster.enabled=false", "--data-dir", "d")
