@@ -23,7 +23,7 @@ DEADLINE := -o faulthandler_timeout=600 -o faulthandler_exit_on_timeout=true --m
 # RESUME=FILE leaves out the tests that earlier runs with this file have passed.
 RESUMED := $(if $(RESUME),--resume=$(RESUME))
 # Parts that run a test with other options have files of their own.
-ACCEPTANCE := $(addprefix acceptance-,scenarios packages rewrites windows)
+ACCEPTANCE := $(addprefix acceptance-,scenarios deployment packages rewrites windows)
 # Their tables are too small for the rewrites of the planner, so `make acceptance` runs them again with all of these.
 ORACLES := oracle or measure_pairs or calendars or trees or readable_part or test_versions or split_equals_whole
 # Otherwise, every process that a test or the demo starts would compile the source again.
@@ -37,10 +37,16 @@ PEERS := $(ENV)/.peers-$(shell cat benchmarks/requirements.lock requirements.loc
 READY := $(ENV)/.ready-$(shell cat requirements.lock pyproject.toml starters/*/pyproject.toml | cksum | tr ' ' '-')
 # The demo needs only a part of what the other targets install.
 DEMO := $(if $(wildcard $(READY)),$(READY),$(subst .ready-,.demo-,$(READY)))
+BUILDER := $(ENV)/.builder-$(shell cksum < requirements-build.lock | tr ' ' '-')
+# The libraries that an image of `af new` installs, so that its test needs no package index.
+IMAGE_LIBRARIES := $(ENV)/image-libraries/.locked-$(shell cksum < requirements.lock | tr ' ' '-')
+KUBERNETES := .make/kubernetes-1.33 .make/kubernetes-1.34
 JAVASCRIPT := .make/javascript/.tools-$(shell cksum < tests/javascript/package-lock.json | tr ' ' '-')
 # Litestar serves requests without these. Installed, they would change what the tests and the benchmarks measure: faker
 # is a plugin of pytest, and httpx imports rich.
 NOT_FOR_PEERS := faker markdown-it-py mdurl polyfactory rich rich-click
+FROM_CONDA_FORGE = micromamba create --quiet --yes --prefix "$(CURDIR)/$@" --channel conda-forge --override-channels
+DOWNLOAD = $(BIN)/python -m pip download --quiet --disable-pip-version-check --only-binary :all: --dest $(@D)
 
 .DEFAULT_GOAL := help
 .PHONY: help demo run test test-slow test-processes test-durability test-all test-installed test-windows coverage check check-javascript acceptance $(ACCEPTANCE) soak peers bench docs lock release clean
@@ -72,7 +78,7 @@ test-all: $(READY) ## run the tests of test, test-slow, test-processes and test-
 test-installed: $(READY) .make/uv/bin/uv ## test each starter alone, installed from wheels; needs a package index
 	@$(BIN)/python -m pytest -m "installed and not acceptance" tests/starters $(DEADLINE) $(ARGS)
 
-test-windows: release .make/uv/bin/uv ## run a developer's tour with Windows' CPython under Wine
+test-windows: $(READY) release .make/uv/bin/uv ## run a developer's tour with Windows' CPython under Wine
 	@tests/platforms/install-windows .make/windows dist
 	@$(BIN)/python -m tests.platforms.under_wine .make/windows $(ARGS)
 
@@ -96,8 +102,11 @@ check-javascript: $(READY) $(JAVASCRIPT) ## lint the scripts of the pages and ch
 acceptance: ## run every scenario on real processes (hours); RESUME=FILE continues a run, and each part is a target
 	@$(MAKE) --no-print-directory --keep-going --jobs 1 $(ACCEPTANCE)
 
-acceptance-scenarios: $(READY) .make/jupyter ## whole scenarios: clusters, crashes, upgrades and deployments
-	@$(BIN)/python -m pytest tests/acceptance $(RESUMED) $(ARGS)
+acceptance-scenarios: $(READY) .make/jupyter ## whole scenarios: clusters, crashes and upgrades
+	@$(BIN)/python -m pytest tests/acceptance --ignore tests/acceptance/deployment $(RESUMED) $(ARGS)
+
+acceptance-deployment: $(READY) $(KUBERNETES) .make/buildah .make/prometheus $(IMAGE_LIBRARIES) ## the image, the files for Kubernetes and the alerts, with the real programs
+	@$(BIN)/python -m pytest tests/acceptance/deployment $(RESUMED) $(ARGS)
 
 acceptance-packages: $(READY) .make/clickhouse-25.8 .make/clickhouse-26.3 .make/spark .make/jupyter ## the long tests of each package, and more examples in property tests
 	@$(BIN)/python -m pytest -m "(acceptance or hypothesis or $(PROCESSES)) and not soak" --hypothesis-profile acceptance \
@@ -137,6 +146,9 @@ lock: .make/uv/bin/uv ## resolve requirements.lock again (newer versions: make l
 		--python-version 3.11 --constraint requirements.lock \
 		--generate-hashes --no-emit-index-url --no-emit-find-links --no-header --no-annotate \
 		--quiet --output-file requirements-demo.lock $(ARGS)
+	@echo hatchling | .make/uv/bin/uv pip compile - --universal --python-version 3.11 --constraint requirements.lock \
+		--generate-hashes --no-emit-index-url --no-emit-find-links --no-header --no-annotate \
+		--quiet --output-file requirements-build.lock $(ARGS)
 	@.make/uv/bin/uv pip compile pyproject.toml --extra bench --universal --python-version 3.11 \
 		--constraint requirements.lock $(addprefix --no-emit-package ,$(NOT_FOR_PEERS)) \
 		--generate-hashes --no-emit-index-url --no-emit-find-links --no-header --no-annotate \
@@ -146,7 +158,7 @@ lock: .make/uv/bin/uv ## resolve requirements.lock again (newer versions: make l
 		--quiet --output-file tests/starters/libraries.lock $(ARGS)
 	@! grep -nE 'https?://|file:' requirements*.lock benchmarks/requirements.lock tests/starters/libraries.lock
 
-release: $(READY) ## build the wheels of the framework and its starters into dist/
+release: $(BUILDER) ## build the wheels of the framework and its starters into dist/
 	@rm -rf dist
 	@for folder in . starters/*; do \
 		(cd "$$folder" && "$(CURDIR)/$(BIN)/python" -m hatchling build --target wheel --directory "$(CURDIR)/dist") || exit 1; \
@@ -175,6 +187,12 @@ $(LIBRARIES): $(VENV)
 	@rm -f $(ENV)/.libraries-*
 	@$(BIN)/python -m pip install --quiet --disable-pip-version-check \
 		--require-hashes --only-binary :all: -r requirements.lock
+	@touch $@
+
+$(BUILDER): $(VENV)
+	@rm -f $(ENV)/.builder-*
+	@$(BIN)/python -m pip install --quiet --disable-pip-version-check \
+		--require-hashes --only-binary :all: -r requirements-build.lock
 	@touch $@
 
 $(VENV):
@@ -211,6 +229,27 @@ $(PEERS): $(READY)
 	@echo "installing JupyterLab for the test of notebooks (once)" >&2
 	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-warn-conflicts --target $@ "jupyterlab==4.7.0" \
 		|| { rm -rf $@; echo "it could not be installed" >&2; }
+
+.make/kubernetes-%:
+	@echo "installing the control plane of Kubernetes $* from conda-forge (once)" >&2
+	@$(FROM_CONDA_FORGE) kubernetes-server=$* kubernetes-client=$* etcd || { rm -rf $@; echo "it could not be installed" >&2; }
+
+.make/buildah:
+	@echo "installing buildah from conda-forge (once)" >&2
+	@$(FROM_CONDA_FORGE) buildah=1.43 netavark || { rm -rf $@; echo "it could not be installed" >&2; }
+
+# The package of conda-forge lacks promtool. Debian's is only unpacked, because installing it starts a server.
+.make/prometheus:
+	@echo "unpacking promtool from Debian (once)" >&2
+	@(mkdir -p $@ && cd $@ && apt-get download -qq prometheus && dpkg --extract prometheus_*.deb . && ln -s usr/bin bin) \
+		|| { rm -rf $@; echo "it could not be installed" >&2; }
+
+$(IMAGE_LIBRARIES): | $(READY)
+	@echo "downloading the libraries of an image (once)" >&2
+	@rm -rf $(@D)
+	@$(DOWNLOAD) --require-hashes -r requirements-demo.lock
+	@$(DOWNLOAD) --no-deps $$(grep -o '^joserfc==[^ ]*' requirements.lock)
+	@touch $@
 
 $(JAVASCRIPT):
 	@command -v npm >/dev/null || { echo "checking JavaScript needs npm; on Debian and Ubuntu: apt-get install npm" >&2; exit 1; }

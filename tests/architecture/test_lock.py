@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import importlib.metadata
 import re
 import tomllib
 from pathlib import Path
@@ -55,6 +56,14 @@ def test_the_demo_gets_the_same_libraries_without_the_tools_of_development() -> 
     demo = (ROOT / "requirements-demo.lock").read_text(encoding="utf-8")
     assert {entry.split()[0] for entry in entries(demo)} < {entry.split()[0] for entry in entries(LOCK)}
     assert not {"mypy", "playwright", "pytest", "ruff", "sphinx"} & locked(demo).keys()
+
+
+def test_a_release_is_built_with_only_the_build_backend() -> None:
+    build = (ROOT / "requirements-build.lock").read_text(encoding="utf-8")
+    assert {entry.split()[0] for entry in entries(build)} < {entry.split()[0] for entry in entries(LOCK)}
+    needed = [Requirement(each) for each in importlib.metadata.requires("hatchling") or ()]
+    names = {canonicalize_name(each.name) for each in needed if each.marker is None or each.marker.evaluate()}
+    assert locked(build).keys() == {"hatchling", *names}
 
 
 def test_nothing_is_pinned_for_one_platform_only_without_saying_so() -> None:
