@@ -1,12 +1,11 @@
-# The configuration of every node. The pods have it as /app/config/application.yml.
+# What a node needs on Kubernetes. It is read after the application.yml of the image, which has your model.
 app:
-  name: store
   data-dir: /data
   lifecycle:
     start-timeout: 10m      # the startup probe limits the start
     drain-delay: 5s         # until all load balancers know that the pod stops. The whole stop takes less than 30 s
 server:
-  address: 0.0.0.0
+  address: 0.0.0.0                                    # as APP_SERVER_ADDRESS of the image, which takes precedence
   port: 8080
   allowed-hosts: [store-http, store.example.com]      # the names that clients use
   ssl.enabled: false                                  # an Ingress has the certificate
@@ -27,15 +26,5 @@ cluster:
   advertise: "${POD_NAME}.store"                      # the host name of a pod alone is unknown to the others
   bootstrap-expect: 3
   peers: ["store-0.store:8080", "store-1.store:8080", "store-2.store:8080"]
-
-# Your model: databases, tables and cubes.
-documents:
-  databases: {shop: {replication-factor: 3}}
-tables:
-  stock: {copies: 2}
 database:
-  path: /data/cubes.duckdb      # the tables of the cubes are there again after a restart
-  tables:
-    orders: {source: {documents: shop/Orders}, columns: {city: text, pieces: bigint}}
-schemas:
-  Shop: {base: orders, cubes: {sales: {dimensions: {City: [city]}, measures: {pieces: {sum: pieces}}}}}
+  path: /data/cubes.duckdb      # the tables of the cubes are there again after a restart. Queries spill beside it

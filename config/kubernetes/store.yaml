@@ -27,7 +27,7 @@ metadata: {name: store}
 spec:
   serviceName: store
   replicas: 3
-  podManagementPolicy: Parallel       # new nodes form their cluster together
+  podManagementPolicy: OrderedReady   # with Parallel, an update takes a second node while one is down
   minReadySeconds: 30                 # for its copies to catch up, before the next pod is replaced
   selector: {matchLabels: {app: store}}
   template:
@@ -52,10 +52,9 @@ spec:
           labelSelector: {matchLabels: {app: store}}
       containers:
         - name: node
-          image: store
-          command: [af, node, start]
-          workingDir: /app
+          image: store                # from the Dockerfile of `af new`, whose command starts your application
           env:
+            - {name: APP_CONFIG_ADDITIONAL_LOCATION, value: /etc/store/}
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: TMPDIR, value: /tmp}
             - {name: CLUSTER_SECRET, valueFrom: {secretKeyRef: {name: store-secrets, key: CLUSTER_SECRET}}}
@@ -83,7 +82,7 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: temporary, mountPath: /tmp}
-            - {name: config, mountPath: /app/config}
+            - {name: config, mountPath: /etc/store}
       volumes:
         - {name: temporary, emptyDir: {sizeLimit: 10Gi}}
         - {name: config, configMap: {name: store-config}}

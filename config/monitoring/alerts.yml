@@ -6,6 +6,10 @@ groups:
         expr: up{job="store"} == 0
         for: 1m
         annotations: {summary: "{{ $labels.instance }} does not answer"}
+      - alert: NoNodeScraped
+        expr: absent(up{job="store"})
+        for: 5m
+        annotations: {summary: "the job {{ $labels.job }} has no targets: all nodes are gone, or it has another name"}
       - alert: NoMajority
         expr: cluster_has_leader == 0
         for: 1m

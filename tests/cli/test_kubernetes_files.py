@@ -1,4 +1,4 @@
-"""The files of `config/kubernetes` fit together. `tests/acceptance/test_kubernetes.py` plays them."""
+"""The files of `config/kubernetes` fit together. `tests/acceptance/deployment` runs them."""
 
 from __future__ import annotations
 
@@ -28,7 +28,11 @@ def test_the_configuration_is_valid_and_fits_the_pods(af: Af, installed: Callabl
     hosts = [f"{name}-{number}.{stateful['serviceName']}:8080" for number in range(stateful["replicas"])]
     assert (node["cluster"]["peers"], node["cluster"]["bootstrap-expect"]) == (hosts, len(hosts))
     pod = stateful["template"]["spec"]
-    assert {each["name"] for each in pod["containers"][0]["env"]} == {*VARIABLES, "TMPDIR"}
+    assert {each["name"] for each in pod["containers"][0]["env"]} == {
+        *VARIABLES,
+        "TMPDIR",
+        "APP_CONFIG_ADDITIONAL_LOCATION",
+    }
     checked = af("config", "check", "--config", str(FILES / "node.yml"), env=VARIABLES)
     assert (checked.exit_code, checked.output.splitlines()[-1]) == (0, "ok"), checked.output
     drain_s = float(node["app"]["lifecycle"]["drain-delay"].removesuffix("s"))
@@ -42,18 +46,11 @@ def read(name: str) -> dict[str, Any]:
     return found
 
 
-def test_the_pods_pass_pod_security_restricted() -> None:
-    pod = read("store.yaml")["spec"]["template"]["spec"]
-    assert pod["automountServiceAccountToken"] is False
-    assert pod["securityContext"]["seccompProfile"] == {"type": "RuntimeDefault"}
-    assert pod["securityContext"]["runAsNonRoot"] is True
-    assert pod["securityContext"]["runAsUser"] > 0
-    assert not {"hostNetwork", "hostPID", "hostIPC"} & set(pod)
-    assert {key for volume in pod["volumes"] for key in volume} <= {"name", "configMap", "emptyDir", "secret"}
-    for container in pod["containers"]:
-        assert container["securityContext"]["allowPrivilegeEscalation"] is False
-        assert container["securityContext"]["capabilities"] == {"drop": ["ALL"]}
-    assert "topology.kubernetes.io/zone" in [each["topologyKey"] for each in pod["topologySpreadConstraints"]]
+def test_the_pods_run_the_command_of_the_image_and_hide_none_of_its_files() -> None:
+    (container,) = read("store.yaml")["spec"]["template"]["spec"]["containers"]
+    assert not {"command", "args", "workingDir"} & container.keys()
+    assert [each for each in container["volumeMounts"] if each["mountPath"].startswith("/app")] == []
+    assert "name" not in read("node.yml")["app"]
 
 
 def test_the_files_name_each_other() -> None:

@@ -148,7 +148,7 @@ def test_the_dockerfile_follows_the_common_rules_for_images(folder: Path, kind: 
     lines = (folder / "shop" / "Dockerfile").read_text().replace("\\\n", " ").splitlines()
     steps = [line.split(maxsplit=1) for line in lines if line and not line.startswith("#")]
     names = [name for name, _ in steps]
-    assert set(names) <= {"FROM", "WORKDIR", "COPY", "RUN", "USER", "EXPOSE", "HEALTHCHECK", "CMD"}
+    assert set(names) <= {"FROM", "WORKDIR", "COPY", "RUN", "USER", "ENV", "EXPOSE", "HEALTHCHECK", "CMD"}
     assert re.fullmatch(r"python:3\.\d+(-slim)?", steps[0][1]), "the version of the image must be fixed"
     assert names.index("USER") < names.index("CMD"), "the application must not run as root"
     assert names.index("RUN") < steps.index(["COPY", ". ./"]), "a change must not install again"
