@@ -1,4 +1,4 @@
-"""Installed by the lines of the manual: new projects run and can be images, and hints install from the same source."""
+"""Installed by the lines of the manual: new projects pass their tests, and hints install from the same source."""
 
 from __future__ import annotations
 
@@ -7,8 +7,7 @@ import re
 import shutil
 import subprocess
 import sys
-from collections.abc import Callable, Iterator
-from fnmatch import fnmatchcase
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -16,8 +15,6 @@ import pytest
 from app_framework import __version__
 from app_framework._internal import installation
 from app_framework._internal.installation import install_command
-from app_framework.cli.project import write_project
-from tests.cli.commands.running_node import DEADLINE_S, node
 from tests.cli.conftest import ROOT
 from tests.new_environment import NewEnvironment
 
@@ -72,20 +69,13 @@ def install(request: pytest.FixtureRequest, tmp_path: Path) -> Callable[[str, st
 
 @pytest.mark.acceptance
 @pytest.mark.parametrize("source", MARKS)
-def test_a_new_project_passes_its_tests_and_makes_an_image(
+def test_a_new_project_passes_its_tests(
     source: str, install: Callable[[str, str], NewEnvironment], tmp_path: Path
 ) -> None:
-    """With the commands that `af new` prints, and the steps of the Dockerfile on a machine that has only its files."""
+    """With the commands that `af new` prints."""
     environment = install(source, "server")
     printed = environment.run("af new shop", tmp_path)
     assert "3 passed" in run_the_printed(printed, environment, tmp_path)
-    image, command = build_image(tmp_path / "shop", tmp_path / "image")
-    shutil.rmtree(tmp_path / "shop")
-    users = {"APP_SECURITY_USERS": "{ana: {password: change-me, roles: [admin]}}"}
-    python = str(image.commands / "python")
-    with node(tmp_path / "image", image.environ | users, *command[2:], python=python) as (_, facts):
-        probe = re.sub(r"http://127\.0\.0\.1:8080", facts["http"], health_check(tmp_path / "image"))
-        subprocess.run([python, "-c", probe], check=True, timeout=DEADLINE_S)
 
 
 @pytest.mark.acceptance
@@ -136,67 +126,6 @@ def run_the_printed(printed: str, environment: NewEnvironment, folder: Path) -> 
     assert steps[0].startswith("cd ")
     commands = " && ".join(step for step in steps if not step.startswith("af run"))
     return environment.run(commands, folder, {"PYTEST_ADDOPTS": "-W error"})
-
-
-def steps_of(dockerfile: Path) -> Iterator[tuple[str, str]]:
-    for line in dockerfile.read_text().replace("\\\n", " ").splitlines():
-        if line and not line.startswith("#"):
-            name, _, step = line.partition(" ")
-            yield name, step
-
-
-def build_image(project: Path, image: Path) -> tuple[NewEnvironment, list[str]]:
-    """Do what `docker build` does, without Docker; return the environment and the command of the image."""
-    image.mkdir()
-    environment = NewEnvironment(image / "environment")
-    for name, step in steps_of(project / "Dockerfile"):
-        if name == "COPY":
-            *sources, target = step.split()
-            for source in sources:
-                files = [each for each in build_context(project) if each.is_relative_to(source)]
-                assert files, f".dockerignore leaves out {source}"
-                for file in files:
-                    place = image / target / (file.relative_to(source) if (project / source).is_dir() else file.name)
-                    place.parent.mkdir(parents=True, exist_ok=True)
-                    shutil.copy(project / file, place)
-        elif name == "RUN" and "pip" in step:
-            environment.run(step, image)
-    shutil.copy(project / "Dockerfile", image)
-    return environment, json.loads(dict(steps_of(project / "Dockerfile"))["CMD"])
-
-
-def build_context(project: Path) -> list[Path]:
-    """Return the files that `.dockerignore` leaves. A pattern begins at the project, unless it begins with `**/`."""
-    patterns = [line for line in (project / ".dockerignore").read_text().splitlines() if not line.startswith("#")]
-    files = [path.relative_to(project) for path in project.rglob("*") if path.is_file()]
-    return [
-        file
-        for file in files
-        if not any(
-            fnmatchcase(part, pattern.removeprefix("**/"))
-            for pattern in patterns
-            for part in (file.parts if pattern.startswith("**/") else file.parts[:1])
-        )
-    ]
-
-
-def test_an_image_has_all_modules_of_the_project_and_no_secrets(tmp_path: Path) -> None:
-    project = tmp_path / "shop"
-    list(write_project(project, "shop", "sql-cubes"))
-    needed = ["pricing.py", "shop/routes/orders.py", "shop/build/cart.py", "templates/mail.html", "config/a.yml"]
-    private = [".env", ".git/config", ".venv/x.py", ".app/shop.db", "config/secrets.env", "tls/node.key"]
-    for name in (*needed, *private):
-        (project / name).parent.mkdir(parents=True, exist_ok=True)
-        (project / name).touch()
-    assert ("COPY", ". ./") in steps_of(project / "Dockerfile")
-    copied = {file.as_posix() for file in build_context(project)}
-    assert copied >= {*needed, "main.py", "shop/models.py", "application.yml", "application-prod.yml"}
-    assert copied.isdisjoint(private)
-
-
-def health_check(image: Path) -> str:
-    probe = json.loads(dict(steps_of(image / "Dockerfile"))["HEALTHCHECK"].removeprefix("CMD "))
-    return str(probe[2])
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""Pods without Kubernetes: processes that run as the files of `config/kubernetes` say.
+"""The work of a kubelet: containers of a real image that run as the API server's StatefulSet says.
 
 Each pod has a network namespace with an address of its own, a read-only root file system with its volumes, and the
 user, variables and probes of the StatefulSet. It needs the rights to create namespaces, as root has them.
@@ -6,29 +6,29 @@ user, variables and probes of the StatefulSet. It needs the rights to create nam
 
 from __future__ import annotations
 
-import compileall
 import ctypes
 import os
 import shlex
 import signal
 import subprocess
-import sys
 import threading
 import time
+from base64 import b64decode
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
 
 import httpx
-import yaml
 
 from tests.acceptance.cluster import until
+from tests.acceptance.deployment.control_plane import Namespace
+from tests.acceptance.deployment.images import Image
+from tests.acceptance.deployment.networks import add_network, kill_processes
 
 T = TypeVar("T")
-ROOT = Path(__file__).parents[2]
-FILES = ROOT / "config" / "kubernetes"
 NETWORK = "10.99.6"
 ENDPOINTS_S = 1.0
 """The time until clients know that a pod stops. Kubernetes tells it to them and to the pod at the same time."""
@@ -38,33 +38,20 @@ LATE_NAMES_S = 2.0
 """The time until the others know the address of a new pod."""
 CLONE_NEWNET = 0x40000000
 
-IMAGE = """
+CONTAINER = """
 set -e
 hostname {name}
-mount -t tmpfs tmpfs {root}
+mount --bind {image} {root}
 cd {root}
-for each in /*; do
-  case $each in /app|/data|/tmp|/image|/home|/root) ;; *)
-    if [ -L $each ]; then cp -a $each .; elif [ -d $each ]; then mkdir .$each; mount --rbind $each .$each; fi
-  esac
-done
-mkdir -p image/venv image/code .{python} {mount_points}
-mount --bind {python} .{python}
-mount --bind {venv} image/venv
-mount --bind {code} image/code
+mkdir -p proc sys dev {mount_points}
+touch etc/hosts
+for each in proc sys dev; do mount --rbind /$each $each; done
 {mounts}
 mount --bind {hosts} etc/hosts
-mount --bind /dev/null etc/resolv.conf
-mount -o remount,ro {root}
-exec chroot --userspec={user}:{group} {root} env -C {working_dir} {variables} /image/venv/bin/python -m {command}
+mount -o remount,bind,ro {root}
+exec chroot --userspec={user}:{group} {root} /bin/env -i -C {working_dir} {command}
 """
-"""Starts a container: the image is this machine's own programs, with the code of the project."""
-
-
-def manifests() -> dict[str, Any]:
-    """Return the objects of `store.yaml` by kind and name."""
-    objects = yaml.safe_load_all((FILES / "store.yaml").read_text())
-    return {f"{each['kind']}/{each['metadata']['name']}": each for each in objects}
+"""Starts a container. Buildah cannot give it a read-only root."""
 
 
 class Pod:
@@ -72,6 +59,7 @@ class Pod:
 
     Attributes:
         is_ready: whether it gets requests of clients.
+        ready_since_s: the time at which it last became ready.
         restarts: how often the liveness probe would have restarted it.
     """
 
@@ -82,12 +70,13 @@ class Pod:
         self.host = f"{pods.network}-{number}"
         self.address = ""
         self.number, self.starts = number, 0
-        self.is_ready, self.restarts = False, 0
+        self.is_ready, self.ready_since_s, self.restarts = False, 0.0, 0
         self.process: subprocess.Popen[bytes] | None = None
         self.volume = self.folder / "data"
         for each in ("root", "data", "config"):
             (self.folder / each).mkdir(parents=True)
-        (self.folder / "config" / "application.yml").write_text((FILES / "node.yml").read_text())
+        for name, text in pods.config.items():
+            (self.folder / "config" / name).write_text(text)
         self.hosts = self.folder / "hosts"
         self.hosts.touch()
 
@@ -113,22 +102,19 @@ class Pod:
             else f"mount --bind {self.folder / name} .{place}"
             for name, place in places.items()
         ]
-        program, *arguments = container["command"]
-        assert program == "af"
-        script = IMAGE.format(
+        image = self.pods.image.config
+        command = container.get("command", []) + container.get("args", []) or image["Cmd"]
+        script = CONTAINER.format(
             name=self.name,
             root=self.folder / "root",
             mount_points=" ".join(f".{place}" for place in places.values()),
             mounts="\n".join(mounts),
-            python=sys.base_prefix,
-            venv=sys.prefix,
-            code=ROOT,
+            image=self.pods.image.root,
             hosts=self.hosts,
             user=user["runAsUser"],
             group=user["runAsGroup"],
-            working_dir=container["workingDir"],
-            variables=" ".join(map(shlex.quote, ["-i", "PYTHONPATH=/image/code", *self._variables(container)])),
-            command=" ".join(["app_framework", *arguments]),
+            working_dir=container.get("workingDir", image["WorkingDir"]),
+            command=shlex.join([*image["Env"], *self._variables(container), *command]),
         )
         with (self.folder / "log").open("ab") as log:
             command = ["ip", "netns", "exec", self.host, "unshare", "--mount", "--uts", "sh", "-c", script]
@@ -142,8 +128,8 @@ class Pod:
                     yield f"{name}={value}"
                 case {"name": name, "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}:
                     yield f"{name}={self.name}"
-                case {"name": name, "valueFrom": {"secretKeyRef": {"key": key}}}:
-                    yield f"{name}={self.pods.secrets[key]}"
+                case {"name": name, "valueFrom": {"secretKeyRef": {"name": secret, "key": key}}}:
+                    yield f"{name}={b64decode(self.pods.secrets[secret]['data'][key]).decode()}"
 
     def stop(self) -> None:
         """Stop it like Kubernetes, which kills it if it takes too long."""
@@ -158,9 +144,7 @@ class Pod:
     def kill(self) -> None:
         """Kill everything in it at once, like the loss of its machine."""
         self.is_ready = False
-        for pid in subprocess.run(["ip", "netns", "pids", self.host], capture_output=True, check=False).stdout.split():
-            with suppress(ProcessLookupError):
-                os.kill(int(pid), signal.SIGKILL)
+        kill_processes(self.host)
         if self.process is not None:
             self.process.wait()
 
@@ -180,6 +164,8 @@ class Pod:
             if alive.failures(self.url) >= alive.threshold:
                 self.restarts += 1
             if (failures := ready.failures(self.url)) in (0, ready.threshold):
+                if not self.is_ready:
+                    self.ready_since_s = time.monotonic()
                 self.is_ready = failures == 0 and self.process is process
 
     def log(self) -> str:
@@ -214,14 +200,31 @@ class _Probe:
 class Pods(list[Pod]):
     """All pods of the StatefulSet, in a network without a way out."""
 
-    def __init__(self, folder: Path, secrets: Mapping[str, str]) -> None:
-        self.folder, self.secrets = folder, secrets
+    def __init__(self, folder: Path, applied: Namespace, image: Image) -> None:
+        self.folder, self.image = folder, image
         self.network = f"pods{os.getpid()}"
-        found = manifests()
-        self.set = found["StatefulSet/store"]
-        self.service = found[f"Service/{self.set['spec']['serviceName']}"]["spec"]
+        self.set, self.secrets = applied.get("statefulsets")["store"], applied.get("secrets")
+        self.service = applied.get("services")[self.set["spec"]["serviceName"]]["spec"]
+        volumes = self.set["spec"]["template"]["spec"]["volumes"]
+        (config,) = (each["configMap"]["name"] for each in volumes if "configMap" in each)
+        self.config: dict[str, str] = applied.get("configmaps")[config]["data"]
         self.closing = threading.Event()
         super().__init__(Pod(self, number) for number in range(self.set["spec"]["replicas"]))
+
+    def start_in_order(self) -> None:
+        """Start each pod only when those before it are available, as the policy `OrderedReady` does."""
+        for pod in self:
+            pod.start()
+            until(partial(self._are_available, pod.number + 1), f"{pod.name} is available", self._logs, START_S)
+
+    def _are_available(self, count: int) -> bool:
+        """Return whether the first pods have been ready for `minReadySeconds`."""
+        assert all(pod.process and pod.process.poll() is None for pod in self[:count]), self._logs()
+        latest_s = time.monotonic() - self.set["spec"]["minReadySeconds"]
+        return all(pod.is_ready and pod.ready_since_s <= latest_s for pod in self[:count])
+
+    def _logs(self) -> str:
+        return "\n".join(f"{pod}\n{pod.log()}" for pod in self if pod.process)
 
     def publish_names(self) -> None:
         """Tell every pod the addresses of the others, as the headless Service does."""
@@ -245,40 +248,27 @@ class Pods(list[Pod]):
 
 
 @contextmanager
-def running_pods(folder: Path, secrets: Mapping[str, str]) -> Iterator[Pods]:
-    """Start all pods together, and wait until they are ready."""
-    compileall.compile_dir(ROOT / "app_framework", quiet=1)  # as pip does in an image; the user of a pod may not write
+def running_pods(folder: Path, applied: Namespace, image: Image) -> Iterator[Pods]:
+    """Start the pods of a namespace, and wait until they are ready."""
     with ExitStack() as stack:
-        pods = Pods(folder, secrets)
-        _add_network(pods.network, stack)
+        pods = Pods(folder, applied, image)
+        add_network(pods.network, stack)
         _run(f"ip -n {pods.network} link add br0 type bridge")
         _run(f"ip -n {pods.network} addr add {NETWORK}.1/24 dev br0")
         _run(f"ip -n {pods.network} link set br0 up")
         for pod in pods:
             _run(f"mount -t tmpfs -o size={VOLUME} tmpfs {pod.volume}")
             stack.callback(_run, f"umount --lazy {pod.volume}")
-            _add_network(pod.host, stack)
+            add_network(pod.host, stack)
             _run(f"ip -n {pod.host} link add eth0 type veth peer name {pod.name} netns {pods.network}")
             _run(f"ip -n {pod.host} link set eth0 up")
             _run(f"ip -n {pods.network} link set {pod.name} master br0 up")
             stack.callback(pod.kill)
-            pod.start()
         kubelets = [pods.thread(pod.watch) for pod in pods]
         stack.callback(lambda: [each.result() for each in kubelets])
         stack.callback(pods.closing.set)
-        until(
-            lambda: all(pod.is_ready for pod in pods),
-            "all pods are ready",
-            lambda: "".join(map(Pod.log, pods)),
-            START_S,
-        )
+        pods.start_in_order()
         yield pods
-
-
-def _add_network(name: str, stack: ExitStack) -> None:
-    _run(f"ip netns add {name}")
-    stack.callback(_run, f"ip netns del {name}")
-    _run(f"ip -n {name} link set lo up")
 
 
 def _run(command: str) -> None:

@@ -1,17 +1,17 @@
-"""The files of `config/kubernetes`, played with processes: no Kubernetes runs here."""
+"""The files of `config/kubernetes`, with the image of a new project. Only the kubelet is imitated."""
 
 from __future__ import annotations
 
 import itertools
 import json
-import os
 import re
 import secrets
 import shutil
 import time
 from base64 import b64encode
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
+from functools import partial
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 from typing import Any
@@ -20,21 +20,26 @@ import pytest
 import yaml
 
 from tests.acceptance.cluster import until
-from tests.acceptance.pods import Pod, Pods, running_pods
+from tests.acceptance.deployment.control_plane import SECRETS, VERSIONS, Namespace, running_control_plane
+from tests.acceptance.deployment.images import Builder
+from tests.acceptance.deployment.networks import NEEDS_NAMESPACES
+from tests.acceptance.deployment.pods import Pod, Pods, running_pods
+from tests.acceptance.deployment.programs import ROOT
 from tests.acceptance.trouble import fill
 
-pytestmark = [
-    pytest.mark.acceptance,
-    pytest.mark.skipif(
-        os.geteuid() != 0 or not shutil.which("ip"),
-        reason="needs network namespaces: apt-get install iproute2, as root",
-    ),
-]
-SECRETS = {
-    "CLUSTER_SECRET": "secret-of-the-nodes-of-this-test",
-    "ADMIN_PASSWORD": "password-of-this-test",
-    "METRICS_TOKEN": "token-of-the-scraper-of-this-test",
-}
+pytestmark = [pytest.mark.acceptance, NEEDS_NAMESPACES]
+MODEL = """
+documents:
+  databases: {shop: {replication-factor: 3}}
+tables:
+  stock: {copies: 2}
+database:
+  tables:
+    shipments: {source: {documents: shop/Orders}, columns: {city: text, pieces: bigint}}
+schemas:
+  Shop: {base: shipments, cubes: {shipped: {dimensions: {City: [city]}, measures: {pieces: {sum: pieces}}}}}
+"""
+"""What the tests add to the new project. It is in its folder `config`, which no volume may hide."""
 LOGIN = "Basic " + b64encode(f"admin:{SECRETS['ADMIN_PASSWORD']}".encode()).decode()
 STEP_S = 150.0
 """The time limit for each step of a test, such as the restart of one pod."""
@@ -44,13 +49,22 @@ REPEATED_S = 30.0
 """The time for which a client repeats a request."""
 SPREAD_S = 3.0
 """Documents reach the other nodes within milliseconds, or later if the machine is busy."""
-CUBE = "/cubes/sales/query"
+CUBE = "/cubes/shipped/query"
 TOTAL = {"measures": ["pieces"]}
 
 
 @pytest.fixture(scope="module")
-def pods(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pods]:
-    with running_pods(tmp_path_factory.mktemp("pods"), SECRETS) as found:
+def pods(builder: Builder, new_project: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pods]:
+    folder = tmp_path_factory.mktemp("pods")
+    project = shutil.copytree(new_project, folder / "shop")
+    (project / "config").mkdir()
+    (project / "config" / "application.yml").write_text(MODEL)
+    image = builder.build(project)
+    with ExitStack() as stack:
+        with running_control_plane(VERSIONS[-1], tmp_path_factory.mktemp("kubernetes")) as plane:
+            applied = Namespace(plane, folder / "files")
+            applied.kubectl("apply", "-k", ".")
+            found = stack.enter_context(running_pods(folder, applied, image))
         yield found
 
 
@@ -202,8 +216,15 @@ def settle(pods: Pods) -> None:
     wait(pods, "every cube is complete", lambda: all(call(pod, "POST", CUBE, TOTAL)[0] == 200 for pod in pods))
 
 
+def test_new_pods_form_a_cluster_and_run_the_code_of_the_project(pods: Pods) -> None:
+    settle(pods)
+    for pod in pods:
+        status, answer = pods.thread(partial(call, pod, "GET", "/bestsellers/north")).result()
+        assert (status, answer[:2]) == (200, b'["'), answer
+
+
 def test_a_rolling_restart_loses_no_request(pods: Pods) -> None:
-    """Three pods form a cluster, and are replaced one after the other, each with a new address."""
+    """The pods are replaced one after the other, each with a new address."""
     assert pods.service["publishNotReadyAddresses"]
     assert pods.set["spec"]["minReadySeconds"] >= 30
     settle(pods)
@@ -219,6 +240,19 @@ def test_a_rolling_restart_loses_no_request(pods: Pods) -> None:
     refused = [text for _, _, took_s, text in found.repeated if took_s < WAITING_S]
     assert refused == [], "only an overloaded machine lets requests wait for so long"
     assert [pod.restarts for pod in pods] == [0, 0, 0], "no liveness probe has failed"
+
+
+def test_pods_return_in_order_after_all_have_stopped(pods: Pods) -> None:
+    """The first one must become ready without a majority, or Kubernetes would never start the second."""
+    settle(pods)
+    paths = ("/tables/stock/entries/kept", "/databases/shop/docs/orders/kept")
+    for path in paths:
+        assert pods.thread(partial(call, pods[0], "PUT", path, {"value": 7})).result()[0] in (200, 201)
+    for pod in pods:
+        pod.kill()
+    pods.start_in_order()
+    settle(pods)
+    wait(pods, "every pod has the writes", lambda: all(value_in(get(pod, path)) == 7 for pod in pods for path in paths))
 
 
 def test_the_loss_of_a_machine_loses_nothing(pods: Pods) -> None:
@@ -266,7 +300,7 @@ def test_a_full_volume_refuses_writes_and_loses_none(pods: Pods) -> None:
 
 def test_the_dashboard_and_the_alerts_use_metrics_that_exist(pods: Pods) -> None:
     """The files of `config/monitoring`, compared with what Prometheus reads."""
-    folder = Path(__file__).parents[2] / "config" / "monitoring"
+    folder = ROOT / "config" / "monitoring"
     panels = json.loads((folder / "dashboard.json").read_text())["panels"]
     rules = yaml.safe_load((folder / "alerts.yml").read_text())["groups"][0]["rules"]
     texts = [*(panel["targets"][0]["expr"] for panel in panels), *(rule["expr"] for rule in rules)]
