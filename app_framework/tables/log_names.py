@@ -23,7 +23,7 @@ def name_log(table: str) -> LogName:
     """Return the name of a table's log. Like the database, it ignores case.
 
     >>> name_log("Plans"), name_log("plans für 2030")
-    ('_rows-plans', '_rows-plans_f_r_2030-0000000000000000')
+    ('_rows-plans', '_rows-plans_f_r_2030-134751dc0fd7916e')
     """
     name = table.casefold()
     if not _PLAIN.fullmatch(name):
