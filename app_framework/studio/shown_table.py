@@ -6,11 +6,9 @@ workbook has the numbers of the page, also if the data has changed since.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable
 from contextlib import suppress
 from datetime import date, datetime, time
-from decimal import Decimal
 from typing import Literal
 
 from pydantic import Field
@@ -24,7 +22,8 @@ from app_framework.web.errors import InvalidBodyError, NotInWorkbookError, TooMa
 
 VALUES_MAX = 2_000_000
 """The most values in the JSON of a table. That is more than other bodies have, because it cannot come in parts."""
-_NUMBER = re.compile(r"-?\d{1,400}(\.\d{1,400})?")
+_TIMES = {"date": date.fromisoformat, "time": time.fromisoformat, "timestamp": datetime.fromisoformat}
+_NUMBERS = ("int", "decimal", "double", "float", "hugeint")
 
 
 class ShownColumn(RequestBody):
@@ -64,14 +63,14 @@ class ShownTable(RequestBody):
         """Return the workbook.
 
         Raises:
-            InvalidBodyError: a line has not one value for each column.
+            InvalidBodyError: a line has not one value for each column, or a measure of numbers has another value.
             NotInWorkbookError: a worksheet cannot contain the table.
         """
         width = len(self.columns)
         lines = [len(line) for line in self.heads] + [len(row.values) for row in self.rows]
         if not self.heads or {*lines} != {width}:
             raise InvalidBodyError(f"every line needs {width} values, one for each column", field="rows")
-        read = [_reader_of(column.type) for column in self.columns]
+        read = [*map(_reader_of, self.columns)]
         return workbook_of_table(
             self.name,
             [CellColumn("", column.role, column.type, column.format) for column in self.columns],
@@ -82,25 +81,26 @@ class ShownTable(RequestBody):
         )
 
 
-def _reader_of(type_: str) -> Callable[[object], object]:
-    """Return the function that reads a value of a type from JSON. Texts such as ``Total`` stay texts.
-
-    >>> _reader_of("date")("2025-02-01"), _reader_of("int64")("1152921504606846977"), _reader_of("date")("Total")
-    (datetime.date(2025, 2, 1), 1152921504606846977, 'Total')
-    """
-    kind = type_.partition("[")[0] if not type_.endswith("[]") else ""
-    times = {"date": date.fromisoformat, "time": time.fromisoformat, "timestamp": datetime.fromisoformat}
+def _reader_of(column: ShownColumn) -> Callable[[object], object]:
+    """Return the function that reads the values of a column. Labels among members, such as ``Total``, stay texts."""
+    kind = column.type.partition("[")[0] if not column.type.endswith("[]") else ""
+    has_amounts = column.role == "measure" and kind.lstrip("u").startswith(_NUMBERS)
 
     def read(value: object) -> object:
-        if not isinstance(value, str):
-            # JSON has no sign that 12345678901234567000 is a double, of which a spreadsheet keeps as much as the page.
-            is_double = kind.startswith(("double", "float")) and type(value) is int
-            return float(value) if is_double else value  # type: ignore[arg-type]
-        if kind in times:
+        if has_amounts and value is not None:
+            return _read_amount(value)
+        if kind in _TIMES and isinstance(value, str):
             with suppress(ValueError):
-                return times[kind](value)
-        elif kind.lstrip("u").startswith(("int", "decimal", "double", "float", "hugeint")) and _NUMBER.fullmatch(value):
-            return Decimal(value) if "." in value else int(value)
-        return value
+                return _TIMES[kind](value)
+        # JSON has no sign that 12345678901234567000 is a double, of which a spreadsheet keeps as much as the page.
+        return _read_amount(value) if kind in ("double", "float") and type(value) is int else value
 
     return read
+
+
+def _read_amount(value: object) -> float:
+    """Return a number as a spreadsheet keeps it. As a text it would have more digits, and every sum would skip it."""
+    try:
+        return float(str(value))
+    except ValueError:
+        raise InvalidBodyError(f"{str(value)[:40]!r} is not a number", field="rows") from None

@@ -1,7 +1,7 @@
 """Answers as workbooks for Excel and LibreOffice.
 
 Texts stay texts, also if they look like formulas. Dates are dates, and numbers have the formats of the model. Excel
-keeps 15 digits of a number, so an integer or decimal with more digits is written as text.
+keeps 15 digits of a number, so an integer or decimal that would lose units or cents is written as text.
 """
 
 from __future__ import annotations
@@ -260,9 +260,9 @@ def _sheet_name(text: str) -> str:
 
 
 def _is_exact(number: int | Decimal) -> bool:
-    """Return whether Excel keeps all digits of a number."""
+    """Return whether Excel keeps the digits of a number down to its hundredths."""
     exact = Decimal(number)  # `normalize` would round it to 28 digits
-    return exact.is_finite() and not any(exact.as_tuple().digits[DIGITS_MAX:])
+    return exact.is_finite() and not any(exact.as_tuple().digits[DIGITS_MAX : max(0, exact.adjusted() + 3)])
 
 
 def _is_in_calendar(value: date | time) -> bool:

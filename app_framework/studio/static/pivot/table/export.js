@@ -4,7 +4,7 @@ import { addressOfPath, request } from "../../request.js";
 import { describeMissing, describePeriods } from "../query/answer.js";
 import { measuresOf } from "../model/derived.js";
 import { describeFilter, describeOnly } from "../model/filter.js";
-import { NOT_AVAILABLE, writerOf } from "../model/format.js";
+import { NOT_AVAILABLE, isNumeric, writerOf } from "../model/format.js";
 import { nameOfTop, toHash } from "../model/layout.js";
 import { withoutComparison } from "../period/comparison.js";
 import { rowsQuery, wholeQuery } from "../query/flat_query.js";
@@ -77,12 +77,20 @@ const aboutOf = ({ cube, grid, layout, answers, at, fields }) => [
 
 const typeOf = ({ role, type, format, ranges }) => ({ role, type: ranges ? "string" : type, format: format ?? null });
 
+// The page keeps long numbers as texts, which a spreadsheet would not add up. Only a member that would lose digits stays one.
+const inWorkbook = (value, { role, type }) => {
+  if (Array.isArray(value)) return JSON.stringify(value);
+  if (typeof value !== "string" || !isNumeric(type) || value === "" || !Number.isFinite(Number(value))) return value;
+  return role === "measure" || value.replace(/\D/g, "").replace(/^0+|0+$/g, "").length <= 15 ? Number(value) : value;
+};
+
 // Returns the table as a workbook, which the node writes. `shown` is what the page shows.
 export const workbookOf = async (table, shown) => {
   const { layout, fields } = table;
   const levels = layout.rows.map((name) => typeOf(fields.get(name)));
   const columns = [...levels, ...table.columns.map(({ measure }) => typeOf(fields.get(layout.values[measure])))];
-  const document = { name: shown.cube.caption, columns, heads: headsOf(table), rows: valuesOf(table), about: Object.fromEntries(aboutOf({ ...shown, layout, fields })) };
+  const rows = valuesOf(table).map((row) => ({ ...row, values: row.values.map((value, at) => inWorkbook(value, columns[at])) }));
+  const document = { name: shown.cube.caption, columns, heads: headsOf(table), rows, about: Object.fromEntries(aboutOf({ ...shown, layout, fields })) };
   const answer = await request(`/studio/cubes/${encodeURIComponent(shown.cube.name)}/workbook`, { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify(document) });
   if (!answer.ok) throw new RefusedError(await answer.json(), answer.status);
   return answer.blob();
