@@ -1,4 +1,4 @@
-"""Warnings about sums of joined tables, which count each value once for every row that refers to it."""
+"""Warnings about aggregations of joined tables, which count each value once for every row that refers to it."""
 
 from __future__ import annotations
 
@@ -9,14 +9,16 @@ from app_framework.olap.builder.row_formulas import split_formulas
 from app_framework.olap.model.cube_model import AggregateMeasure, CubeModel
 from app_framework.olap.model.dimension import Path
 
-SUMS = frozenset({"sum", "sum_product", "square_sum", "long", "short"})
+UNCHANGED = frozenset({"min", "max", "single_value", "first", "last", "count_distinct", "approx_count_distinct"})
+"""The aggregations whose result does not depend on how often a row is repeated."""
+WITH_CURE = frozenset({"sum", "avg", "count", "median", "stddev", "variance"})
 
 
 def describe_repeated_sums(model: CubeModel, definitions: Definitions) -> Iterator[str]:
-    """Yield a warning for each sum in some definitions whose columns all lie behind one reference."""
+    """Yield a warning for each aggregation in some definitions whose columns all lie behind one reference."""
     for name, part in split_formulas(definitions).items():
         measure = model.measures.get(name)
-        if not isinstance(measure, AggregateMeasure) or measure.kind not in SUMS or not measure.joins:
+        if not isinstance(measure, AggregateMeasure) or measure.kind in UNCHANGED or not measure.joins:
             continue
         path = min(measure.joins, key=len)
         while any(each[: len(path)] != path for each in measure.joins):
@@ -24,11 +26,11 @@ def describe_repeated_sums(model: CubeModel, definitions: Definitions) -> Iterat
         reference = model.joins.joins[path].reference
         if reference is not None and _is_repeated(model, path):
             each, keys = f"{part.owner}_each", [".".join((*path, key)) for key in reference.target_columns]
-            cure = {each: f"max({measure.text})", "total": {"per": keys, "of": each, "aggregate": "sum"}}
+            cure = {each: f"max({measure.text})", "total": {"per": keys, "of": each, "aggregate": measure.kind}}
             yield (
                 f"{part.owner}: {measure.kind}({measure.text}) counts a row of {reference.target} once for each row of"
                 f" {model.joins.base.name} that refers to it. To count it once, use `per`"
-                + (f": define(**{cure})" if measure.kind == "sum" else ".")
+                + (f": define(**{cure})" if measure.kind in WITH_CURE else ".")
             )
 
 

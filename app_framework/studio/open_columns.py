@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Container, Iterator, Mapping, Sequence
 from contextlib import suppress
 from itertools import zip_longest
 from typing import TYPE_CHECKING
@@ -20,7 +20,7 @@ from app_framework.olap.model.hidden_columns import (
 )
 
 if TYPE_CHECKING:
-    from app_framework.olap.model.dimension import Level
+    from app_framework.olap.model.dimension import Level, Path
 
 
 def list_open_columns(manager: Manager, cube: str) -> list[dict[str, object]]:
@@ -46,8 +46,9 @@ def _describe_columns(model: CubeModel) -> Iterator[dict[str, object]]:
                 levels.setdefault(column, name)
                 if level.order.listed or level.order.key:
                     ordered.add(column)
-    aggregations = _find_aggregations(model)
     for column, fields in readers.items():
+        per = _find_row_levels(model, column[0], levels)
+        aggregations = _find_aggregations(model, fields, per)
         path, plain = (*column[0], column[1]), [name for name, each in fields.items() if each.is_plain]
         parts = [
             name
@@ -62,6 +63,7 @@ def _describe_columns(model: CubeModel) -> Iterator[dict[str, object]]:
                 "related": [name for name in parts if name not in plain] if column in levels else [],
                 "has_own_order": column in ordered,
                 "level": levels.get(column),
+                "per": per,
                 "measures": {aggregations[name]: name for name in reversed(fields) if name in aggregations},
             }
 
@@ -71,12 +73,31 @@ def _name_level(model: CubeModel, level: Level) -> str:
     return min((name for name in level.names if len(model.find_levels(name)) == 1), key=len, default=level.full_name)
 
 
-def _find_aggregations(model: CubeModel) -> dict[str, str]:
-    """Return the kind of each measure that does nothing but aggregate a column."""
-    return {
-        each.name: each.kind
-        for each in (model.definition.measures if model.definition else ())
-        if isinstance(model.measures.get(each.name), AggregateMeasure)
-        and is_column_name(each.argument)
-        and not each.options
-    }
+def _find_row_levels(model: CubeModel, path: Path, levels: Mapping[ColumnKey, str]) -> list[str]:
+    """Return the levels whose members are the rows of a joined table; none if the model has no such levels."""
+    join = model.joins.joins.get(path)
+    if join is None or (reference := join.reference) is None:
+        return []
+    keys = [(path, reference.target_columns), (path, join.table.key)]
+    keys += [] if reference.latest else [(path[:-1], reference.source_columns)]
+    found = ([levels[table, name] for name in key] for table, key in keys if all((table, n) in levels for n in key))
+    return next(filter(None, found), [])
+
+
+def _find_aggregations(model: CubeModel, names: Container[str], per: Sequence[str]) -> dict[str, str]:
+    """Return the kind of each of some measures that only aggregates a column, with each row of its table once."""
+    written = {each.name: each for each in (model.definition.measures if model.definition else ())}
+
+    def read_kind(name: str) -> str:
+        each, is_aggregate = written.get(name), isinstance(model.measures.get(name), AggregateMeasure)
+        return each.kind if each and is_aggregate and is_column_name(each.argument) and not each.options else ""
+
+    kinds = {}
+    for name, each in written.items():
+        if name not in names:
+            continue
+        if each.kind == "per" and read_kind(each.argument) == "max" and each.options["per"] in (per, tuple(per)):
+            kinds[name] = str(each.options["aggregate"])
+        elif kind := read_kind(name):
+            kinds[name] = f"repeated {kind}" if per and kind in ("sum", "avg") else kind
+    return kinds

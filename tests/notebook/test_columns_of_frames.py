@@ -145,6 +145,15 @@ def test_a_sum_behind_a_reference_warns_with_a_cure_that_works(cube: OpenedCube)
     assert [*cube.query("total")] == [(3000,)]
 
 
+def test_per_in_a_formula_counts_each_joined_row_once(cube: OpenedCube) -> None:
+    for kind in ("avg", "count", "median", "stddev"):
+        with pytest.warns(UserWarning, match=rf"{kind}\(shops.budget\) counts a row of shops"):
+            cube.query("x", define={"x": {"formula": f"{kind}(shops.budget)"}})
+    cube.define(once="sum(max(shops.budget) per shops.shop)")
+    define = {"x": {"formula": '1 + AVG(max(budget) PER "shops.shop") + count(distinct budget)'}}
+    assert [*cube.query(["once", "x"], define=define)] == [(3000, 1503)]
+
+
 def test_odd_columns_are_converted_or_left_out_by_name(capsys: pytest.CaptureFixture[str]) -> None:
     odd: dict[str, tuple[Any, list[object]]] = {
         "wait": (pd.to_timedelta([1.5, None], "s"), [1.5, None]),

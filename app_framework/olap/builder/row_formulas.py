@@ -2,14 +2,16 @@
 
 Each call of an aggregation becomes an ordinary measure. This module only finds where the calls begin and end. Their
 arguments and the rest of the formula are then parsed and checked like any other expression.
+A call such as ``avg(max(customers.age) per customer)`` becomes a measure with `per` over the inner call.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import count
+from types import MappingProxyType
 
 from app_framework.database.model.quoting import quote
 from app_framework.olap.model.aggregation import FORMULA
@@ -22,6 +24,9 @@ _TOKEN = re.compile(
     r"|(?<![\w.])(?P<kind>sum|avg|average|mean|min|max|median|stddev|variance|count|count_distinct)\s*\(",
     re.IGNORECASE | re.DOTALL,
 )
+_NAME = r'"(?:[^"]|"")+"|[\w.]+'
+_PER = re.compile(rf"\s*per\s+((?:{_NAME})(?:\s*,\s*(?:{_NAME}))*)", re.IGNORECASE)
+_HIDDEN: Body = MappingProxyType({"visible": False})
 _DISTINCT = re.compile(r"distinct\b\s*", re.IGNORECASE)
 
 
@@ -43,7 +48,8 @@ class Part:
 class _Call:
     start: int
     end: int
-    aggregate: Body
+    kind: str
+    argument: str
 
 
 def split_formulas(definitions: Mapping[str, Body]) -> dict[str, Part]:
@@ -60,17 +66,31 @@ def split_formulas(definitions: Mapping[str, Body]) -> dict[str, Part]:
         text, shown = body.get(FORMULA), {key: value for key, value in body.items() if key != FORMULA}
         if not isinstance(text, str) or shown.keys() - SHOWN or not (calls := [*_find_calls(text)]):
             parts[name] = Part(name, body)
-        elif text[calls[0].start : calls[0].end] == text.strip():
-            parts[name] = Part(name, body, {**calls[0].aggregate, **shown})
-        else:
-            free = (each for number in count(1) if (each := f"{name}_part_{number}").casefold() not in taken)
-            pieces, position = [], 0
-            for call, own in zip(calls, free, strict=False):
-                parts[own] = Part(name, {FORMULA: text[call.start : call.end]}, {**call.aggregate, "visible": False})
-                pieces += [text[position : call.start], quote(own)]
-                position = call.end
-            parts[name] = Part(name, {FORMULA: " ".join([*pieces, text[position:]]), **shown})
+            continue
+        free = (each for number in count(1) if (each := f"{name}_part_{number}").casefold() not in taken)
+        if text[calls[0].start : calls[0].end] == text.strip():
+            parts |= _split_call(calls[0], name, Part(name, body), shown, free)
+            continue
+        pieces, position = [], 0
+        for call, own in zip(calls, free, strict=False):
+            parts |= _split_call(call, own, Part(name, {FORMULA: text[call.start : call.end]}), _HIDDEN, free)
+            pieces += [text[position : call.start], quote(own)]
+            position = call.end
+        parts[name] = Part(name, {FORMULA: " ".join([*pieces, text[position:]]), **shown})
     return parts
+
+
+def _split_call(call: _Call, name: str, part: Part, shown: Body, free: Iterator[str]) -> dict[str, Part]:
+    """Return the measure for a call, after the one that it aggregates for each member of some levels."""
+    inner = next(_find_calls(call.argument), None)
+    if inner is None or inner.start or not (per := _PER.fullmatch(call.argument, inner.end)):
+        return {name: replace(part, aggregate={call.kind: call.argument, **shown})}
+    levels = [each[1:-1].replace('""', '"') if each[0] == '"' else each for each in re.findall(_NAME, per[1])]
+    of = next(free)
+    return {
+        of: Part(part.owner, {FORMULA: call.argument[: inner.end]}, {inner.kind: inner.argument, **_HIDDEN}),
+        name: Part(part.owner, {"per": levels, "of": of, "aggregate": call.kind, **shown}),
+    }
 
 
 def _find_calls(text: str) -> Iterator[_Call]:
@@ -85,5 +105,5 @@ def _find_calls(text: str) -> Iterator[_Call]:
             kind, argument = opening["kind"].lower(), text[opening.end() : token.start()].strip()
             if kind == "count" and (distinct := _DISTINCT.match(argument)):
                 kind, argument = "count_distinct", argument[distinct.end() :]
-            yield _Call(opening.start(), token.end(), {"avg" if kind in ("average", "mean") else kind: argument})
+            yield _Call(opening.start(), token.end(), "avg" if kind in ("average", "mean") else kind, argument)
             opening = None

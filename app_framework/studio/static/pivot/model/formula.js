@@ -18,6 +18,14 @@ export const piecesOf = (formula) => {
   }
   return pieces;
 };
+
+// Returns the parts of a call such as avg(max(age) per customer) as {outer, inner, levels}; null for any other piece.
+export const splitPer = (piece) => {
+  const outer = piece.slice(0, piece.indexOf("(") + 1);
+  const [before, inner, ...rest] = piecesOf(piece.slice(outer.length));
+  const levels = rest.join("");
+  return isOverRows(piece) && !before.trim() && /^\s*per\s/i.test(levels) ? { outer, inner, levels } : null;
+};
 const tokensOf = (formula) => piecesOf(formula).flatMap((piece) => (isOverRows(piece) ? piece : piece.match(TOKENS) ?? []));
 
 // Returns those of some names that a formula mentions.
@@ -28,7 +36,7 @@ export const namesIn = (formula, names) => {
 
 // Returns whether a formula only adds, subtracts and scales measures for which `addsUp(name)` is true.
 export const isLinear = (formula, addsUp) => {
-  let shape = tokensOf(formula).map((token) => (/^\.?\d/.test(token) ? "1" : "+-*/(),".includes(token) ? token : /^coalesce$/i.test(token) ? "c" : /^(sum|count)\s*\((?!\s*distinct\b)/i.test(token) || addsUp(unquoted(token)) ? "M" : "?")).join("");
+  let shape = tokensOf(formula).map((token) => (/^\.?\d/.test(token) ? "1" : "+-*/(),".includes(token) ? token : /^coalesce$/i.test(token) ? "c" : (/^(sum|count)\s*\((?!\s*distinct\b)/i.test(token) && !splitPer(token)) || addsUp(unquoted(token)) ? "M" : "?")).join("");
   for (let before = ""; before !== shape;) {
     before = shape;
     shape = shape.replace(/c\(M,1\)/, "M").replace(/(?<![c?])\(([1M])\)/, "$1").replace(/(?<!\/)1[*/]1/, "1").replace(/(?<!\/)(M[*/]1|1\*M)/, "M").replace(/(^|\()[-+]([1M])/, "$1$2").replace(/(^|\()([1M])[-+]\2(?![*/])/, "$1$2");

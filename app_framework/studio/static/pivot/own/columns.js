@@ -1,5 +1,5 @@
 // The columns that formulas over rows read, and the translation of what people type into the names of the node.
-import { isOverRows, piecesOf } from "../model/formula.js";
+import { isOverRows, piecesOf, splitPer } from "../model/formula.js";
 import { inFormula } from "./completion.js";
 
 const NAME = /'(?:[^']|'')*'|(?<![.\p{L}\p{N}_])(?:"((?:[^"]|"")*)"|\[([^\]]*)\]|([\p{L}_][\p{L}\p{N}_]*))(?![\p{L}\p{N}_.]|\s*\()|"(?:[^"]|"")*"/gu;
@@ -28,6 +28,8 @@ export const translate = (typed, measures, columns) => {
   const sums = measures.filter(({ name, kind }) => kind === "sum" && !columns.some(({ fields }) => fields.some((field) => field.name === name))).map(({ name }) => inFormula(name));
   return piecesOf(typed.trim().replace(/^=\s*/, "")).map((piece) => {
     if (!isOverRows(piece)) return replaceNames(piece, ofCells);
+    const per = splitPer(piece);
+    if (per) return per.outer + replaceNames(per.inner, ofRows) + per.levels;
     const summed = /^sum\s*\((.*)\)$/is.exec(replaceNames(piece, ofCells))?.[1]?.trim();
     return sums.includes(summed) ? summed : replaceNames(piece, ofRows);
   }).join("");

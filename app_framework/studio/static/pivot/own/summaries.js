@@ -1,6 +1,6 @@
 // Summarizes a column without a typed formula. A summary is a measure of the model, or else an ordinary formula of the layout.
 import { baseOf } from "../model/derived.js";
-import { TOKENS, piecesOf, quoted, unquoted } from "../model/formula.js";
+import { TOKENS, piecesOf, quoted, splitPer, unquoted } from "../model/formula.js";
 import { put, remove } from "../model/layout.js";
 import { definitionsOf } from "../query/scope.js";
 
@@ -12,10 +12,13 @@ import { definitionsOf } from "../query/scope.js";
  * @property {string[]} related further visible fields that read only this column, such as the year of a date
  * @property {boolean} has_own_order whether the model orders its values, as in S, M, L
  * @property {string | null} level the level with its values, which the list of fields may leave out
+ * @property {string[]} per the levels whose members are the rows of its table, if it is a joined one
  * @property {Record<string, string>} measures the measures of the model that aggregate it, by aggregation
  */
 
 const SUMMARIES = { sum: "Sum", avg: "Average", min: "Minimum", max: "Maximum", count_distinct: "Distinct count" };
+const WEIGHTED = ["sum", "avg"]; // the summaries that change if a row is repeated
+const CHANGED_BY_REPETITION = /^(sum|avg|average|mean|median|stddev|variance|count(?!\s*\(\s*distinct\b))\s*\(/i;
 const NUMBERS = ["integer", "decimal", "float", "boolean"];
 const CAPTION_MAX = 40;
 
@@ -23,9 +26,10 @@ const CAPTION_MAX = 40;
 const listColumns = (cube) => (cube.open_columns ?? []).filter(({ family }) => family !== "array" && family !== "other");
 
 /** @param {Column} column */
-const writeFormula = ({ path, family }, kind) => {
+const writeFormula = ({ path, family, per }, kind) => {
   const name = path.map(quoted).join(".");
-  return `${kind}(${family === "boolean" && kind !== "count_distinct" ? `CAST(${name} AS INTEGER)` : name})`;
+  const value = family === "boolean" && kind !== "count_distinct" ? `CAST(${name} AS INTEGER)` : name;
+  return per.length && WEIGHTED.includes(kind) ? `${kind}(max(${value}) per ${per.map(quoted).join(", ")})` : `${kind}(${value})`;
 };
 
 // Returns the column behind a field or a summary, if it has one.
@@ -58,7 +62,7 @@ export const listSummaries = ({ family, has_own_order: hasOwnOrder }) => {
 const chooseName = (column, kind, fields) => {
   const caption = [...nameColumn(column, fields).replace(/[.,~"\s]+/g, " ")].slice(0, CAPTION_MAX).join("").trim();
   // Exports and dashboards lack the warning of the page, so the name carries it.
-  const wanted = `${SUMMARIES[kind]} of ${caption}${kind === "sum" && column.path.length > 1 ? " (repeated per row)" : ""}`;
+  const wanted = `${SUMMARIES[kind]} of ${caption}${WEIGHTED.includes(kind) && column.path.length > 1 && !column.per.length ? " (repeated per row)" : ""}`;
   const taken = new Set([...fields.keys()].map((each) => each.toLowerCase()));
   let name = wanted;
   for (let number = 2; taken.has(name.toLowerCase()); number += 1) name = `${wanted} ${number}`;
@@ -97,10 +101,10 @@ const findNamed = (expression, columns) => {
   });
 };
 
-// Returns the warning about the reader's sums that read only joined tables; an empty text if the table has none.
+// Returns the warning about the reader's sums, averages and counts that read only joined tables; an empty text if the table has none.
 export const describeRepeatedSums = (cube, { values }) => {
   const formulas = Object.values(definitionsOf(values.map(baseOf), cube.fields)).map(({ formula = "" }) => formula);
-  const sums = formulas.flatMap(piecesOf).filter((piece) => /^sum\s*\(/i.test(piece)).map((piece) => findNamed(piece, listColumns(cube)));
+  const sums = formulas.flatMap(piecesOf).map((piece) => splitPer(piece)?.inner ?? piece).filter((piece) => CHANGED_BY_REPETITION.test(piece)).map((piece) => findNamed(piece, listColumns(cube)));
   const names = new Set(sums.filter((columns) => columns.every(({ path }) => path.length > 1)).flat().map(({ path }) => path.join(".")));
-  return names.size ? `The sum of ${[...names].join(" and ")} may be too high: it counts a value of a joined table once for each row that refers to it. To count each value once, add a measure with \u201cper\u201d to the model.` : "";
+  return names.size ? `This table counts ${[...names].join(" and ")} once for each row that refers to it, which changes sums, averages and counts. To count each row of a joined table once, use \u201cper\u201d with the level of its key, as in avg(max(column) per level).` : "";
 };
