@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
-from itertools import islice
+from itertools import islice, pairwise
 from math import isclose, isfinite, ulp
 from operator import add, sub
 from typing import Literal, NamedTuple
@@ -26,6 +26,8 @@ NUMBERS_MAX = 12
 """The most columns whose numbers are added up."""
 ENDS_MAX = 8
 """The most rows with totals above or below a table."""
+KEYS_MIN = 4
+"""The fewest numbers that show that their column is a key."""
 GAPS_TRIED = 30
 OUTLINE_ROWS_MAX = 20_000
 """The most rows among which subtotals without any sign are found."""
@@ -111,7 +113,7 @@ class TotalFinder:
                 self._texts.append(place)
             if (not is_number or place == 0) and 2 * kinds[""] < len(cells):
                 self._names.append(place)
-        chosen = [*numbers.items()]
+        chosen = [each for each in numbers.items() if not _is_key(sample, each[0], is_alone=len(numbers) == 1)]
         del chosen[NUMBERS_MAX // 2 : -NUMBERS_MAX // 2]
         self._numbers = chosen
 
@@ -221,6 +223,27 @@ class TotalFinder:
             is_large = any(value > most > 0 for value, most in zip(each.values[1:], scan.largest, strict=False))
             if each not in certain and is_called and is_placed and is_large and labels[each.labels] == 1:
                 yield each.record, "looks like a total, but the other rows do not add up to it"
+
+
+def _is_key(sample: Sequence[CsvRecord], place: int, *, is_alone: bool) -> bool:
+    """Return whether a column numbers the rows. That branch 6 follows the branches 1, 2 and 3 is no sign of a total.
+
+    Args:
+        sample: some rows.
+        place: the place of the column.
+        is_alone: whether no other column has numbers.
+    """
+    cells = [cell.removesuffix(".0") for each in sample if (cell := each.cells[place].strip()) not in _EMPTY]
+    if len(cells) < KEYS_MIN or not all(cell.isdecimal() and len(cell) < 20 for cell in cells):
+        return False
+    numbers = [*map(int, cells)]
+    ordered = sorted({*numbers})
+    if len(ordered) < len(numbers):
+        return False
+    is_even = len({after - before for before, after in pairwise(ordered)}) == 1
+    is_dense = len(ordered) > KEYS_MIN + 1 and ordered[-1] - ordered[0] < 2 * len(ordered)
+    ends_with_sum = isclose(numbers[-1], sum(numbers[:-1]), rel_tol=5e-3)
+    return is_even or is_dense or (place == 0 and numbers == ordered and not (is_alone and ends_with_sum))
 
 
 def _confirmed(scan: _Scan) -> set[_Suspect]:
