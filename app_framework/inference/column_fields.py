@@ -80,40 +80,43 @@ class _ColumnAdder:
     def _add_values(self, table: ReferredTable, role: ColumnRole) -> tuple[str, dict[str, Any]]:
         """Add the level with the values of a column. It is hidden if other fields show this column."""
         column, text = role.column, table.expression(role.column)
-        stem, shown = _name_column(table, role)
+        stem, hierarchy, shown = _name_column(table, role)
         is_date = table.table.write_date(role, text) in self._dates
         if is_date or column.name in table.keys or not (table.path or role.role in (Use.OMITTED, Use.ID)):
             name = self._names.choose(f"{stem}_values")
             level: dict[str, Any] = {"expression": text, "caption": f"{shown} values", "visible": False}
-            self._add_level(self._find_dimension(VALUES, "to group and filter by the names of columns"), name, level)
+            dimension = self._find_dimension(VALUES, "to group and filter by the names of columns")
+            self._add_level(dimension, f"{hierarchy} values", name, level)
         else:
             name = self._names.choose(stem, owner="" if table.path else column.name)
             level = {"column": text, "caption": shown}
-            self._add_level(self._find_heading(table), name, level)
+            self._add_level(self._find_heading(table), hierarchy, name, level)
         return name, level
 
     def _add_parts(self, table: ReferredTable, role: ColumnRole) -> None:
         """Add the parts of a date that the first view lacks."""
-        column, (stem, shown) = role.column, _name_column(table, role)
+        column, (stem, hierarchy, shown) = role.column, _name_column(table, role)
         date = table.table.write_date(role, table.expression(column))
         if date in self._dates:
             dimension, known = self._dates[date]
-            stem, shown = column.name, dimension
+            stem, hierarchy, shown = column.name, dimension, dimension
         else:
-            dimension, known = choose_heading(shown, self._cube.dimensions), []
+            dimension, known = choose_heading(hierarchy, self._cube.dimensions), []
             levels = {self._names.choose(f"{stem}_{part}"): part for part in STANDARD}
-            self._cube.dimensions[dimension] = {"date": date, "levels": levels}
+            self._cube.dimensions[dimension] = {**_caption_of(hierarchy, shown), "date": date, "levels": levels}
             self._taken.update(levels)
         has_time = column.type.family in ("timestamp", "zoned") or column.kind == "decimal"
         for word, part in (("weekday", PARTS["weekday_name"]), ("hour", PARTS["hour"])):
             if word not in known and (has_time or (not part.timed and column.grain == "day")):
                 order = {"order": [*part.members]} if part.members else {}
                 level = {"expression": part.expression(date), "caption": f"{shown} {word}", **order}
-                self._add_level(dimension, self._names.choose(f"{stem}_{word}"), level)
+                self._add_level(dimension, f"{hierarchy} {word}", self._names.choose(f"{stem}_{word}"), level)
 
     def _find_heading(self, table: ReferredTable) -> str:
         if table.path:
-            return self._find_dimension(caption(table.title), f"from {table.table.profile.name}")
+            name = self._find_dimension(caption(table.title), f"from {table.table.profile.name}")
+            self._cube.dimensions[name] = {"caption": table.heading, **self._cube.dimensions[name]}
+            return name
         return self._find_dimension(OTHERS, "not a part of the first view")
 
     def _find_dimension(self, heading: str, reason: str) -> str:
@@ -123,19 +126,26 @@ class _ColumnAdder:
             self._cube.dimensions[name], self._cube.reasons["dimensions", name] = {"hierarchies": {}}, reason
         return self._dimensions[heading]
 
-    def _add_level(self, dimension: str, name: str, level: dict[str, Any]) -> None:
+    def _add_level(self, dimension: str, hierarchy: str, name: str, level: dict[str, Any]) -> None:
         """Add a level as a hierarchy of its own."""
         dimensions = self._cube.dimensions
         if "hierarchies" not in dimensions[dimension]:
-            dimensions[dimension] = {"hierarchies": {dimension: dimensions[dimension]}}
+            body = dimensions[dimension]
+            shown = _caption_of(dimension, body.get("caption", dimension))
+            dimensions[dimension] = {**shown, "hierarchies": {dimension: body}}
         hierarchies = dimensions[dimension]["hierarchies"]
-        hierarchies[choose_heading(level["caption"], hierarchies)] = {"levels": {name: level}}
+        body = {**_caption_of(hierarchy, level["caption"]), "levels": {name: level}}
+        hierarchies[choose_heading(hierarchy, hierarchies)] = body
         self._taken.add(name)
 
 
-def _name_column(table: ReferredTable, role: ColumnRole) -> tuple[str, str]:
-    """Return the stem of the names of a column's levels, and its caption."""
-    label = role.column.label
+def _caption_of(name: str, text: str) -> dict[str, str]:
+    return {} if text == name else {"caption": text}
+
+
+def _name_column(table: ReferredTable, role: ColumnRole) -> tuple[str, str, str]:
+    """Return the stem of the names of a column's levels, the name of its hierarchy, and its caption."""
+    column = role.column
     if not table.path:
-        return role.column.name, caption(label)
-    return f"{table.title}_{label}", table.write_caption(role.column)
+        return column.name, caption(column.label), caption(column.label)
+    return f"{table.title}_{column.label}", table.name_hierarchy(column), table.write_caption(column)

@@ -116,8 +116,8 @@ def _rename_headings(cube: InferredCube, path: Path, before: str, after: str) ->
     if path[0] == "dimensions":
         dimension = cube.dimensions[path[1]]
         for name, body in [(path[1], dimension), *list_hierarchies(dimension).items()]:
-            if name in (before, f"{before} by month"):
-                body["caption"] = after + name.removeprefix(before)
+            if (shown := body.get("caption", name)) in (before, f"{before} by month"):
+                body["caption"] = after + shown.removeprefix(before)
 
 
 def _aggregate(cube: InferredCube, name: str, before: str, wanted: FieldSettings) -> dict[str, Any]:

@@ -136,14 +136,27 @@ class ReferredTable:
     path: Path  # the names of the references that lead to it
     keys: tuple[str, ...]  # its columns to which the last of them refers
     is_one_of_several: bool = False  # whether the cube reaches the same table in another way, too
+    taken: Collection[str] = ()  # the captions of the columns of all other tables in the cube, in lower case
 
     @property
     def title(self) -> str:
         """The name of its rows: `nation`, or `customer_nation` if suppliers have nations, too."""
         return "_".join(map(singular, self.path[-2:] if self.is_one_of_several else self.path[-1:]))
 
+    @property
+    def heading(self) -> str:
+        """Its name for people: `Nations`, or `Nations of customers` if suppliers have nations, too."""
+        if self.is_one_of_several and len(self.path) > 1:
+            return f"{caption(self.path[-1])} of {caption(self.path[-2]).lower()}"
+        return caption(self.path[-1])
+
     def write_caption(self, column: ColumnProfile) -> str:
-        """Return the caption of one of its columns, such as `Customer city`."""
+        """Return the caption of one of its columns: `City`, or `City (Customers)` if another table has one, too."""
+        text = caption(column.label)
+        return f"{text} ({self.heading})" if text.casefold() in self.taken else text
+
+    def name_hierarchy(self, column: ColumnProfile) -> str:
+        """Return the name of the hierarchy of one of its columns in queries, such as `Customer city`."""
         label = column.label
         return f"{caption(self.title)} {label}" if " " in label else caption(f"{self.title}_{label}")
 
@@ -333,8 +346,9 @@ class _Builder:
         for column in texts[:REFERRED_LEVELS_MAX]:
             text = referred.write_caption(column)
             level = {"column": referred.expression(column), "caption": text}
-            hierarchies[text] = {"levels": {self._name(f"{name}_{column.label}"): level}}
-        document: dict[str, object] = {"hierarchies": hierarchies} if hierarchies else {}
+            levels = {self._name(f"{name}_{column.label}"): level}
+            hierarchies[referred.name_hierarchy(column)] = {"caption": text, "levels": levels}
+        document: dict[str, object] = {"caption": referred.heading, "hierarchies": hierarchies} if hierarchies else {}
         reason: dict[Path, str] = {(): f"from {referred.table.profile.name}"}
         return _Dimension(caption(name), document, reason, Use.LEVEL, 0)
 

@@ -14,7 +14,7 @@ from math import floor, prod
 
 from app_framework.database.model.quoting import names, quote
 from app_framework.database.model.schema import Reference
-from app_framework.inference.column_words import CODES, ROW_NUMBERS, singular, split_name
+from app_framework.inference.column_words import CODES, ROW_NUMBERS, caption, singular, split_name
 from app_framework.inference.model import ReferredTable, TableRoles
 from app_framework.inference.profile import ColumnProfile, Reader
 from app_framework.inference.roles import Use
@@ -128,7 +128,7 @@ def list_rejected(
         if {one, other} <= in_cube:  # equal names and texts are common, and nobody misses a table
             candidates = [each for each in candidates if each.evidence is _Evidence.TABLE_NAME]
         candidates.sort(key=lambda each: (each.evidence, bool(each.obstacle), not _is_id(each.key)))
-        found = next(filter(None, (_reject(reader, each, references) for each in candidates)), None)
+        found = next(filter(None, (_reject(reader, each, references, len(tables)) for each in candidates)), None)
         if (found is None or not found.can_be_declared) and other not in in_cube:
             for each in _together(reader, *pair):
                 if (each.found or 0) < FOUND_MIN:
@@ -137,10 +137,12 @@ def list_rejected(
     return sorted(rejected, key=lambda each: each.reference.source not in in_cube)
 
 
-def _reject(reader: Reader, candidate: _Candidate, references: Sequence[FoundReference]) -> RejectedReference | None:
+def _reject(
+    reader: Reader, candidate: _Candidate, references: Sequence[FoundReference], tables: int
+) -> RejectedReference | None:
     """Return a candidate with the reason against it; None if nobody would expect it."""
     rival, is_named = _find_rival(candidate, references), candidate.evidence is _Evidence.TABLE_NAME
-    if rival and not is_named:
+    if not is_named and (rival or (tables > 2 and split_name(candidate.column.name) == ("id",))):
         return None
     reference = _reference(candidate.source, (candidate.column,), candidate.target, (candidate.key,), 0).reference
     if candidate.obstacle:
@@ -179,7 +181,18 @@ def referred_tables(
                 found.append(ReferredTable(by_name[reference.target], way, reference.target_columns))
                 waiting.append((reference.target, way))
     ways = Counter(each.path[-1] for each in found)
-    return [replace(each, is_one_of_several=ways[each.path[-1]] > 1) for each in found[:REFERRED_TABLES_MAX]]
+    del found[REFERRED_TABLES_MAX:]
+    captions = sum(map(_count_captions, found), _count_captions(ReferredTable(base, (), ())))
+    return [
+        replace(each, is_one_of_several=ways[each.path[-1]] > 1, taken=captions - _count_captions(each))
+        for each in found
+    ]
+
+
+def _count_captions(table: ReferredTable) -> Counter[str]:
+    """Return the captions of a table's columns in lower case. Its key is hidden."""
+    columns = table.table.profile.columns.values()
+    return Counter(caption(each.label).casefold() for each in columns if each.name not in table.keys)
 
 
 def reach_tables(references: Iterable[FoundReference], start: str) -> set[str]:

@@ -50,7 +50,7 @@ def test_names_agree_without_prefixes_and_with_the_name_of_the_table(infer: Infe
     cube = application.cube
     assert cube.dimensions["Placed"]["hierarchies"]["Placed"]["date"] == "orders.placed"
     assert cube.dimensions["Customer"]["hierarchies"]["Customer country"]["levels"] == {
-        "customer_country": {"column": "orders.customers.country", "caption": "Customer country"}
+        "customer_country": {"column": "orders.customers.country", "caption": "Country"}
     }
 
 
@@ -148,3 +148,21 @@ def test_a_short_table_about_some_rows_does_not_become_the_main_table(infer: Inf
     )
     assert application.cube.name == "orders"
     assert "returns has rows for at most 9 of the 100 rows of orders" in summary(application)
+
+
+@pytest.mark.slow
+def test_a_column_gets_the_name_of_its_table_only_beside_a_twin(infer: Infer) -> None:
+    cube = infer(
+        sales={"status_id": [1, 2] * 9, "shop_id": [1, 2, 3] * 6, "city": ["Ulm", "Hof"] * 9},
+        status={"status_id": [1, 2], "status": ["open", "paid"], "name": ["a", "b"]},
+        shops={"shop_id": [1, 2, 3], "shop_type": [*"xxy"], "name": [*"cde"], "City": ["Ulm", "Ulm", "Hof"]},
+    ).cube
+    assert {each.name: each.caption for each in cube.definition.levels if each.visible and "id" not in each.name} == {
+        "city": "City",
+        "statu_status": "Status",
+        "statu_name": "Name (Status)",
+        "shop_shop_type": "Shop type",
+        "shop_name": "Name (Shops)",
+        "shop_City": "City (Shops)",
+    }
+    assert cube.dimensions["Statu"]["caption"] == "Status"
