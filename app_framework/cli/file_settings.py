@@ -25,7 +25,7 @@ SET: Callable[[Callable[..., Any]], Callable[..., Any]] = click.option(
 _OPTION = re.compile(r"(?:(?P<files>.+?):)??\s*(?P<name>[\w-]+)(?:\.(?P<column>[^=]+))?\s*=(?P<value>.*)", re.DOTALL)
 _SETTING = r"`([a-z-]+): ([^`]+)`"
 _ADVICE = re.compile(rf"{_SETTING}(?: and {_SETTING})*")
-_LISTS = ("header", "null_values", "skip_totals")
+_LISTS = ("header", "null_values", "null_words", "skip_totals")
 _FLAGS = ("true", "false", "yes", "no", "on", "off", "0", "1")
 _HARMLESS = ("encoding", "convert-texts")
 """The settings that change nothing in the files that do not need them."""

@@ -6,6 +6,7 @@ import logging
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from math import isinf
 from pathlib import Path
 from typing import Any
 
@@ -15,7 +16,7 @@ from app_framework.cli.file_settings import options_in, with_options
 from app_framework.cli.output import description_list
 from app_framework.database.errors import ModelError
 from app_framework.database.files.formats import format_of_files
-from app_framework.database.files.settings import ALL_SHEETS
+from app_framework.database.files.settings import ALL_SHEETS, SHEET_SEPARATOR
 from app_framework.database.loading.table_loader import WARNED_TABLE
 from app_framework.database.model.schema import Table
 from app_framework.inference.application import InferredApplication
@@ -117,7 +118,8 @@ def summary(
             decisions.append((head, ", ".join(f"{' '.join(name.split())} ({text})" for name, text in columns.items())))
     lines.append(description_list(decisions))
     unused = _unused_tables(application, for_python=for_python)
-    if told := [*unused, *application._warnings, *_drop_settled(application, warnings)]:
+    infinite = _describe_infinite(application, for_python=for_python)
+    if told := [*unused, *infinite, *application._warnings, *_drop_settled(application, warnings)]:
         # Not wrapped, so that options can be copied.
         lines += ["", *(f"warning: {text}" for text in told[:WARNINGS_MAX])]
         lines += [f"and {len(told) - WARNINGS_MAX:,} more warnings"] * (len(told) > WARNINGS_MAX)
@@ -125,11 +127,12 @@ def summary(
 
 
 def _drop_settled(application: InferredApplication, warnings: Iterable[str]) -> list[str]:
-    """Return each warning once, without those about columns that were read a second time as numbers."""
+    """Return each warning once, without those about columns that were read a second time with another type."""
     settled = tuple(
         f"table {table.name}: " * (len(application.tables) > 1) + f"column {name!r} is text"
         for table in application.tables
-        for name in table.columns
+        for name, column in application.profiles[table.name].columns.items()
+        if name in table.columns or column.type.family != "text"
     )
     return [text for text in dict.fromkeys(warnings) if not text.startswith(settled)]
 
@@ -164,7 +167,21 @@ def _unused_tables(application: InferredApplication, *, for_python: bool) -> Ite
             keys = (name for name, each in table.columns.items() if each.is_unique and name.isidentifier())
             example = f"{application.cube.name if len(reached) == 1 else 'TABLE'}.COLUMN -> {table.name}."
             cure = f"Join them with {option.format(example + next(keys, 'KEY'))}, or {otherwise}"
-            yield f"{opening}, because no column has the name or the texts of their key. {cure}"
+            yield f"{opening}, because no name or text in another table points to them. {cure}"
+
+
+def _describe_infinite(application: InferredApplication, *, for_python: bool) -> Iterator[str]:
+    """Yield a warning for each column with an infinite number, which answers show like a missing one."""
+    option = "settings='null-values=Infinity,-inf'" if for_python else "--set null-values=Infinity,-inf"
+    for table in application.tables:
+        has_texts = table.source is not None and format_of_files(table.source.format) != "parquet"
+        cure = f"name them as the file writes them, such as {option}" if has_texts else "replace them by missing values"
+        for name, column in application.profiles[table.name].columns.items():
+            if any(map(isinf, column.range)):
+                yield (
+                    f"column {name!r} of {table.name} has Infinity. Such a value, and every sum or average with it, is"
+                    f" shown as missing. To leave these values out, {cure}"
+                )
 
 
 def _size(table: Table, profile: TableProfile) -> str:
@@ -206,14 +223,21 @@ def _decisions(application: InferredApplication, *, for_python: bool) -> Iterato
 
 
 def _sheets(tables: Iterable[Table]) -> Iterator[tuple[str, list[str]]]:
-    """Yield the spreadsheets among the files with their sheets, the one that was read first."""
+    """Yield the spreadsheets among the files, each with the sheets that were read as one text, and then the others."""
+    read: dict[Path, list[str]] = {}
     for source in (table.source for table in tables if table.source and table.source.format == "xlsx"):
+        if source.settings.sheet != ALL_SHEETS:
+            read.setdefault(Path(source.files[0]), []).extend(
+                filter(None, source.settings.sheet.split(SHEET_SEPARATOR))
+            )
+    for path, chosen in read.items():
         from app_framework.database.parsing.spreadsheet import sheet_names
 
-        for path in map(Path, source.files[:1] if source.settings.sheet != ALL_SHEETS else ()):
-            names = sheet_names(path) if path.is_file() else [""]
-            read = source.settings.sheet or names[0]
-            yield path.name, [read, *(name for name in names if name != read)]
+        names = sheet_names(path) if path.is_file() else [""]
+        yield (
+            path.name,
+            [", ".join(chosen or names[:1]), *(name for name in names if name not in (chosen or names[:1]))],
+        )
 
 
 def _levels(name: str, dimension: Mapping[str, Any]) -> str:
@@ -222,6 +246,6 @@ def _levels(name: str, dimension: Mapping[str, Any]) -> str:
         return f"{name} (a tree of {dimension['levels']} levels)"
     levels = dimension.get("levels", {})
     if "date" in dimension:
-        return f"{name} ({', '.join(levels.values())})"
+        return f"{dimension.get('caption', name)} ({', '.join(levels.values())})"
     shown = [level["caption"] for level in levels.values() if level.get("visible", True)]
     return name if name.endswith(" by month") else " > ".join(shown)

@@ -60,15 +60,16 @@ class FileProperties(ConfigProperties):
     )
     date_format: str = Field(default="", description="Format of dates, such as `%d.%m.%y`.")
     null_values: tuple[str, ...] = Field(default=(), description="Strings that mean a missing value, such as `N/A`.")
-    null_words: bool | None = Field(
+    null_words: bool | tuple[str, ...] | None = Field(
         default=None,
         description="Whether words such as `NA`, `n/a` and `null` are missing values among numbers and dates, in CSV "
-        "and spreadsheets. Default: `true`.",
+        "and spreadsheets, or a list of further such words. Default: `true`.",
     )
     path: str = Field(default="", description="Path to the list of rows in JSON, with dots between the names.")
     sheet: str = Field(
         default="",
-        description="Name of the sheet in a spreadsheet, or `*` for all. Default: the only one with a table.",
+        description="Name of the sheet in a spreadsheet, several names such as `May/June`, or `*` for all. Default: "
+        "the only one with a table.",
     )
     range: str = Field(
         default="",

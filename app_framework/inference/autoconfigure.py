@@ -15,7 +15,7 @@ from app_framework.database.model.schema import Table
 from app_framework.database.properties import DatabaseProperties
 from app_framework.inference.application import INFERENCE_S_MAX, InferredApplication, infer_with_declarations
 from app_framework.inference.declarations import Declarations
-from app_framework.inference.exponents import choose_number_types
+from app_framework.inference.exponents import DUMPED_NULL, choose_number_types, has_dumped_nulls
 from app_framework.inference.profile import Reader
 from app_framework.olap.model.definition import CubeDefinition
 
@@ -82,10 +82,15 @@ class InferenceConfiguration:
 
 
 def _add_types(reader: Reader, database: Database, properties: DatabaseProperties) -> DatabaseProperties | None:
-    """Return the properties with types for numbers that were read as text, None if there are none."""
+    """Return the properties with which numbers and dates are not read as text; None if none were."""
     typed = {}
     for table in properties.declared():
-        if types := choose_number_types(reader, table, database.tables[table.name].columns.values()):
-            declared = properties.tables[table.name]
+        declared, columns = properties.tables[table.name], database.tables[table.name].columns.values()
+        words: tuple[str, ...] = ()
+        if declared.source is not None and has_dumped_nulls(reader, table, columns):
+            words = (DUMPED_NULL,)
+            source = declared.source.model_copy(update={"null_words": words})
+            declared = typed[table.name] = declared.model_copy(update={"source": source})
+        if types := choose_number_types(reader, table, columns, words):
             typed[table.name] = declared.model_copy(update={"columns": declared.columns | types})
     return properties.model_copy(update={"tables": properties.tables | typed}) if typed else None

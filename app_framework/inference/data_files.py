@@ -19,7 +19,7 @@ from app_framework.database.files.formats import (
     LakeFormat,
     format_of,
 )
-from app_framework.database.files.settings import RECOGNISED, FileSettings
+from app_framework.database.files.settings import RECOGNISED, SHEET_SEPARATOR, FileSettings
 from app_framework.database.files.source_file import LOCK, is_remote
 from app_framework.database.lakes.folder import Folder
 from app_framework.database.model.schema import Table
@@ -27,7 +27,7 @@ from app_framework.database.model.source import MissingFileError, Source, shown
 from app_framework.database.parsing.csv_layout import column_name
 from app_framework.inference.file_choices import FileChoice, choice_for, settings_for
 from app_framework.inference.file_groups import DataFile, columns_of, group_files, has_other_columns, remarks_on
-from app_framework.inference.file_heads import read_head
+from app_framework.inference.file_heads import read_head, read_sheet_heads
 
 NAME_CHARS_MAX = 60
 TABLES_MAX = 50
@@ -66,23 +66,20 @@ def open_tables(names: Sequence[str], choices: Sequence[FileChoice]) -> OpenedTa
     names = [name for name in names if name not in lakes]
     paths = {file if is_remote(file) else Path(file).resolve(): file for name in names for file in _files(name)}
     formats = {file: _format(file) for file in paths.values()}
-    if unused := next((each for each in choices if not any(map(each.concerns, [*formats, *lakes]))), None):
+    files = [each for file, written in formats.items() for each in _describe(file, written, choices, len(formats) > 1)]
+    known = [*formats, *lakes, *(each.label for each in files)]
+    if unused := next((each for each in choices if not any(map(each.concerns, known))), None):
         raise FileRefusedError(f"a setting is for {unused.files!r}, which is not among the files")
-
-    def described(file: str, written: FileFormat) -> DataFile:
-        settings = settings_for(written, choice_for([file], choices).settings)
-        return DataFile(file, written, read_head(file, written, settings) if len(formats) > 1 else None)
-
-    groups = group_files([described(file, written) for file, written in formats.items()])
+    groups = group_files(files)
     if (count := len(groups) + len(lakes)) > TABLES_MAX:
         raise FileRefusedError(f"these are {count} tables, at most {TABLES_MAX} can be opened together")
     opened = OpenedTables([], {}, [*islice(remarks_on(groups), REMARKS_MAX), *_closed_folders(names)])
     short = [Path(file).name for file in formats]
     for group in groups:
-        name = _unique(_table_name([file.name for file in group]), opened.first_files)
+        name = _unique(_name_sheets(group[0].sheets) or _table_name([file.name for file in group]), opened.first_files)
         opened.tables.append(_table(name, group, choices, [each for each in groups if each is not group]))
-        first = group[0].name
-        opened.first_files[name] = Path(first).name if short.count(Path(first).name) == 1 else first
+        first = group[0]
+        opened.first_files[name] = Path(first.label).name if short.count(Path(first.name).name) == 1 else first.label
     for place, kind in lakes.items():
         name = _unique(
             table_name(place if is_remote(place) else str(Path(place).resolve())) or "data", opened.first_files
@@ -92,6 +89,18 @@ def open_tables(names: Sequence[str], choices: Sequence[FileChoice]) -> OpenedTa
         opened.tables.append(Table(name, Source(kind, (_pattern(place),), settings=settings), columns=choice.columns))
         opened.first_files[name] = place
     return opened
+
+
+def _describe(file: str, written: FileFormat, choices: Sequence[FileChoice], is_one_of_several: bool) -> list[DataFile]:
+    """Return a file, or each table of a workbook whose sheets have different columns."""
+    settings = settings_for(written, choice_for([file], choices).settings)
+    heads = read_sheet_heads(file, settings) if written == "xlsx" and not settings.sheet else {}
+    alike: dict[object, list[str]] = {}
+    for sheet, head in heads.items():
+        alike.setdefault(head.columns if head else sheet, []).append(sheet)
+    if len(alike) > 1:
+        return [DataFile(file, written, heads[sheets[0]], tuple(sheets)) for sheets in alike.values()]
+    return [DataFile(file, written, read_head(file, written, settings) if is_one_of_several else None)]
 
 
 def _find_lakes(name: str) -> Iterator[tuple[str, LakeFormat]]:
@@ -111,8 +120,10 @@ def _table(
 ) -> Table:
     """Return a table without the settings that can only be meant for other tables."""
     files, written = [file.name for file in group], group[0].format
-    choice = choice_for(files, choices)
+    choice = choice_for([*files, *(file.label for file in group)], choices)
     settings = settings_for(written, choice.settings, [other[0].format for other in others])
+    if group[0].sheets:
+        settings = replace(settings, sheet=SHEET_SEPARATOR.join(group[0].sheets))
     if others and settings.encoding and all(not is_remote(file) and is_utf_8(Path(file)) for file in files):
         settings = replace(settings, encoding="")
     if has_other_columns(group) and "allow_missing_columns" in FORMATS[written].settings:
@@ -197,6 +208,15 @@ def _table_name(files: Sequence[str]) -> str:
         return names[0] or "data"
     common = re.sub(r"[\d_]+$", "", commonprefix(names))  # noqa: RUF071 - names, not paths
     return common if len(common) > 2 else table_name(str(Path(files[0]).absolute().parent)) or "data"
+
+
+def _name_sheets(sheets: Sequence[str]) -> str:
+    """Return the name of a table: that of its sheet, or what several have in common; empty if that is nothing."""
+    names = [re.sub(r"\W+", "_", sheet).strip("_") for sheet in sheets]
+    if len(names) == 1:
+        return names[0]
+    common = re.sub(r"[\d_]+$", "", commonprefix(names))  # noqa: RUF071 - names, not paths
+    return common if len(common) > 2 else ""
 
 
 def _pattern(file: str) -> str:

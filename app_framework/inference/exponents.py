@@ -1,6 +1,6 @@
-"""Types for columns in which numbers such as ``668e6`` stand among ordinary ones, as R writes round numbers.
+"""Types and settings for columns of numbers or dates that sources read as text.
 
-Sources read such a column as text, because ``12E3`` may be a code.
+R writes round numbers as ``668e6``, but ``12E3`` may be a code. Database dumps mark missing values with a backslash.
 """
 
 # ruff: noqa: S608 - names are quoted, texts are literals
@@ -9,23 +9,46 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from app_framework.database.files.formats import format_of_files
+from app_framework.database.files.formats import FORMATS, format_of_files
 from app_framework.database.model.quoting import literal, quote
 from app_framework.database.model.schema import Column, Table
-from app_framework.database.parsing.notation import matches, missing_words
+from app_framework.database.parsing.notation import kind_of, matches, missing_words
 from app_framework.inference.column_words import CODES, has_word, split_name
 from app_framework.inference.profile import Reader
+
+DUMPED_NULL = r"\N"
+SAMPLE_TEXTS = 200
 
 _WHOLE = "-?(?:0|[1-9][0-9]{0,17})"
 _NUMBER = f"{_WHOLE}(?:[.,][0-9]+)?(?:[eE][+-]?[0-9]{{1,2}})?"
 
 
-def choose_number_types(reader: Reader, table: Table, columns: Iterable[Column]) -> dict[str, str]:
-    """Return a type for each column of a loaded table that is text only because of its exponents."""
+def has_dumped_nulls(reader: Reader, table: Table, columns: Iterable[Column]) -> bool:
+    """Return whether a column of a loaded table is text only because of `DUMPED_NULL`."""
+    source = table.source
+    if source is None or source.settings.null_words is not True:
+        return False
+    declared = {name.casefold() for name in table.columns}
+    for column in columns if "null_words" in FORMATS[format_of_files(source.format)].settings else ():
+        if column.type.family == "text" and column.name.casefold() not in declared:
+            name, rows = quote(column.name), f"FROM {quote(table.name)}"
+            if reader.rows(f"SELECT 1 {rows} WHERE {name} = {literal(DUMPED_NULL)} LIMIT 1"):
+                others = reader.rows(
+                    f"SELECT {name} {rows} WHERE {name} <> {literal(DUMPED_NULL)} LIMIT {SAMPLE_TEXTS}"
+                )
+                if {kind_of(str(text)) for (text,) in others} - {""} in ({"number"}, {"date"}):
+                    return True
+    return False
+
+
+def choose_number_types(
+    reader: Reader, table: Table, columns: Iterable[Column], words: Iterable[str] = ()
+) -> dict[str, str]:
+    """Return a type for each column that is text only because of its exponents and further words for missing values."""
     if table.source is None or format_of_files(table.source.format) == "parquet":
         return {}
     declared = {name.casefold() for name in table.columns}
-    missing = ", ".join(map(literal, sorted(missing_words(table.source.settings.null_words))))
+    missing = ", ".join(map(literal, sorted({*missing_words(table.source.settings.null_words), *words})))
     types = {}
     for column in columns:
         if column.type.family == "text" and column.name.casefold() not in declared:

@@ -30,20 +30,26 @@ class DataFile:
     name: str  # its path or address
     format: FileFormat
     head: FileHead | None  # None if its columns are not known
+    sheets: tuple[str, ...] = ()  # those with this table, in a workbook with several tables
 
     @property
-    def series(self) -> tuple[FileFormat, str]:
-        """The format, and the place and name without numbers, months and suffixes."""
+    def label(self) -> str:
+        """Its name in settings, such as `shop.xlsx#sales` for a sheet."""
+        return f"{self.name}#{self.sheets[0]}" if self.sheets else self.name
+
+    @property
+    def series(self) -> tuple[FileFormat, str, tuple[str, ...]]:
+        """The format, the place and name without numbers, months and suffixes, and the sheets."""
         path = PurePath(self.name.partition("?")[0].casefold())
         path = path.with_suffix("") if path.suffix in COMPRESSED else path
-        return self.format, _PERIOD.sub("", str(path.parent / path.stem))
+        return self.format, _PERIOD.sub("", str(path.parent / path.stem)), self.sheets
 
 
 def group_files(files: Sequence[DataFile]) -> list[list[DataFile]]:
     """Return the files by table, in their order."""
     same: dict[object, list[DataFile]] = {}
     for file in files:
-        same.setdefault((file.format, file.head.columns) if file.head else file.series, []).append(file)
+        same.setdefault((file.format, file.head.columns, file.sheets) if file.head else file.series, []).append(file)
     groups: list[list[DataFile]] = []
     # Files with unknown columns come last, so that they join a table and do not connect two.
     for group in sorted(same.values(), key=lambda each: each[0].head is None):
@@ -83,9 +89,12 @@ def remarks_on(groups: Sequence[Sequence[DataFile]]) -> Iterator[str]:
             yield f"{_shown(lacking)} lacks columns of other files, so its rows have no value for {missing}"
         for earlier in groups[:number]:
             if columns and columns == columns_of(earlier):
+                cause = "their formats differ. Save them in one format"
+                if earlier[0].format == group[0].format:
+                    cause = "their sheets have other names. Give them the same names"
                 yield (
                     f"{_shown(earlier[0])} and {_shown(group[0])} have the same columns, but are separate tables"
-                    " because their formats differ. Save them in one format to see all rows together"
+                    f" because {cause} to see all rows together"
                 )
             elif group[0].series == earlier[0].series and columns & columns_of(earlier):
                 odd = ", ".join(sorted(columns ^ columns_of(earlier))[:5])
@@ -97,7 +106,7 @@ def remarks_on(groups: Sequence[Sequence[DataFile]]) -> Iterator[str]:
 
 def _belong_together(first: Sequence[DataFile], second: Sequence[DataFile]) -> bool:
     """Return whether files with different columns are one table, to which columns were added over time."""
-    if first[0].format != second[0].format:
+    if (first[0].format, first[0].sheets) != (second[0].format, second[0].sheets):
         return False
     one, other = columns_of(first), columns_of(second)
     shared, every = len(one & other), len(one | other)
@@ -108,4 +117,4 @@ def _belong_together(first: Sequence[DataFile], second: Sequence[DataFile]) -> b
 
 
 def _shown(file: DataFile) -> str:
-    return Path(file.name).name
+    return Path(file.label).name

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from contextlib import closing
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import islice
 from pathlib import Path
 from pkgutil import resolve_name
@@ -51,6 +51,20 @@ def read_head(file: str, written: FileFormat, settings: FileSettings) -> FileHea
             return _of_rows(SourceFile(path, file), written, settings, Path(folder))
     except (FileRefusedError, DatabaseError, OSError):
         return None
+
+
+def read_sheet_heads(file: str, settings: FileSettings) -> dict[str, FileHead | None]:
+    """Return the beginning of each sheet of a local workbook with several tables, and nothing for any other file."""
+    from app_framework.database.parsing.spreadsheet import table_sheets  # it needs libraries for archives
+
+    if is_remote(file):
+        return {}
+    try:
+        with TemporaryDirectory(prefix="app-framework-") as folder:
+            sheets = table_sheets(Path(file), Path(folder) / "workbook.zip", file)
+    except FileRefusedError:
+        return {}
+    return {each: read_head(file, "xlsx", replace(settings, sheet=each)) for each in sheets if len(sheets) > 1}
 
 
 def _of_parquet(path: Path) -> FileHead:

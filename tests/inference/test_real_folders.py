@@ -5,15 +5,19 @@ from __future__ import annotations
 import asyncio
 import gzip
 import json
+from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
 import xlsxwriter
+import yaml
 
+from app_framework import open_cube
 from app_framework.database import Database, DatabaseLimits, Source, Table
 from app_framework.database.files.settings import FileSettings
 from app_framework.inference import infer_application, tables_of_files
 from app_framework.inference.data_files import open_tables
+from app_framework.inference.file_choices import FileChoice
 from tests.inference.conftest import Infer, open_files, write
 
 
@@ -148,3 +152,49 @@ def test_dates_of_eight_digits_are_a_calendar(infer: Infer) -> None:
     levels = cube.dimensions["Day"]["hierarchies"]["Day"]["levels"]
     assert levels == {"day_year": "year", "day_month": "month", "day_day": "day"}
     assert "avg_sent" in cube.measures
+
+
+@pytest.mark.slow
+def test_sheets_with_different_columns_are_tables_that_can_be_joined(tmp_path: Path) -> None:
+    sheets: dict[str, list[list[object]]] = {
+        "Sales 1": [["item_id", "amount"], [1, 5], [2, 7]],
+        "Sales 2": [["item_id", "amount"], [1, 9], [1, 4]],
+        "Items": [["item_id", "kind"], [1, "tea"], [2, "cup"], [3, "pot"]],
+    }
+    with xlsxwriter.Workbook(file := tmp_path / "shop.xlsx") as book:
+        for name, rows in sheets.items():
+            sheet = book.add_worksheet(name)
+            for number, row in enumerate(rows):
+                sheet.write_row(number, 0, row)
+    assert [str(each.reference) for each in open_files(file).references] == ["Sales.item_id -> Items.item_id"]
+    opened = open_tables([str(file)], [FileChoice("shop.xlsx#Items", FileSettings(skip_last_rows=1))])
+    assert {name: len(found) for name, found in loaded(opened.tables).items()} == {"Sales": 4, "Items": 2}
+
+
+@pytest.mark.parametrize("keys", [range(1, 8), range(10, 80, 10), (2, 1, 3, 5, 4, 6, 8), (1, 2, 3, 4, 5, 6, 19)])
+def test_a_key_makes_no_row_a_total(tmp_path: Path, keys: Sequence[int]) -> None:
+    floors, counties = ["a", "b", "a", "", "", "c", "b"], ["x", "y", "z", "", "w", "", ""]
+    file = write(tmp_path / "branches.csv", {"branch": keys, "town": [*"ABCDEFG"], "floor": floors, "county": counties})
+    assert len(loaded(tables_of_files([str(file)]))["branches"]) == 7
+
+
+@pytest.mark.slow
+def test_missing_values_of_a_dump_are_recognised_and_infinity_is_named(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    columns: dict[str, list[object]] = {
+        "amount": [1.5, r"\N", 7],
+        "day": ["2024-01-05", "2024-02-01", r"\N"],
+        "code": ["a", r"\N", "b"],
+        "ratio": [0.5, "Infinity", 2],
+    }
+    file = write(tmp_path / "dump.csv", columns)
+    with open_cube(str(file)) as cube:
+        assert [*cube.query("amount", "day_year")] == [(2024, 1.5), (None, 7)]
+        assert r"\N" in cube.query("amount", "code")["code"]
+        saved = yaml.safe_load(cube.save(tmp_path / "saved").read_text())
+    assert saved["database"]["tables"]["dump"]["source"]["null-words"] == [r"\N"]
+    (warning,) = capsys.readouterr().out.split("warning: ")[1:]
+    assert warning.startswith("column 'ratio' of dump has Infinity")
+    declared = Table("dump", Source("csv", (str(file),), settings=FileSettings(null_words=True, convert_texts=True)))
+    assert loaded([declared])["dump"][0][0] == "1.5"

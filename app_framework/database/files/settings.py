@@ -7,6 +7,8 @@ from typing import Any
 
 ALL_SHEETS = "*"
 """The value of `sheet` for all sheets that have a table. The name of a sheet cannot have this sign."""
+SHEET_SEPARATOR = "/"
+"""The sign between several names in `sheet`. No name can have it either."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,7 +29,8 @@ class FileSettings:
     skip_last_rows: int | None = None
     date_format: str = ""  # how dates are written, in the notation of ``strftime``: ``%d.%m.%y``
     null_values: tuple[str, ...] = ()  # texts that mean a missing value, besides the empty text
-    null_words: bool | None = None  # whether words such as ``NA`` are missing values among numbers and dates
+    # Whether words such as ``NA`` are missing values among numbers and dates, or further words that are.
+    null_words: bool | tuple[str, ...] | None = None
     path: str = ""  # the path to the list of rows in a JSON document: ``data.items``
     sheet: str = ""  # the sheet of a spreadsheet; by default the only one with a table
     range: str = ""  # the cells of the table: ``B3:F200`` or ``B:F``; by default all

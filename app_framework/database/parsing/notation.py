@@ -20,8 +20,10 @@ ERROR_WORDS = frozenset({"NaN", "nan", "#REF!", "#VALUE!", "#DIV/0!", "#NAME?", 
 """The results of calculations that failed. They mean a missing value only if the setting `null_words` is on."""
 
 
-def missing_words(setting: bool | None) -> frozenset[str]:
+def missing_words(setting: bool | tuple[str, ...] | None) -> frozenset[str]:
     """Return the texts that mean a missing value with a value of the setting `null_words`."""
+    if isinstance(setting, tuple):
+        return missing_words(True) | {*setting}
     return {None: NULL_WORDS, True: NULL_WORDS | ERROR_WORDS, False: frozenset[str]()}[setting] | {""}
 
 

@@ -169,7 +169,8 @@ def _without(cell: str, sheet: CalamineSheet, area: CellRange) -> str:
 def table_sheets(path: Path, copy: Path, file: str) -> list[str]:
     """Return the sheets that have a table. `copy` is a new file for an archive that has to be packed again."""
     with _opened(path, copy, file) as book:
-        return [sheet.name for sheet in _tables(book)]
+        names = _names(book)  # a single sheet need not be read
+        return names if len(names) == 1 else [sheet.name for sheet in _tables(book)]
 
 
 def sheet_names(path: Path) -> list[str]:

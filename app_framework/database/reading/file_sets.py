@@ -12,7 +12,7 @@ from pathlib import Path
 from app_framework.database.files.encoding import is_utf_8
 from app_framework.database.files.errors import FileRefusedError
 from app_framework.database.files.formats import FORMATS, FileFormat, check_format
-from app_framework.database.files.settings import ALL_SHEETS, FileSettings
+from app_framework.database.files.settings import ALL_SHEETS, SHEET_SEPARATOR, FileSettings
 from app_framework.database.files.source_file import SourceFile
 from app_framework.database.parsing.prepared_file import PreparedFile
 
@@ -33,11 +33,14 @@ def file_parts(
         is_one_of_several: whether the settings are also meant for other files than each of these.
     """
     for file in files:
-        if written == "xlsx" and settings.sheet == ALL_SHEETS:
+        if written == "xlsx" and (settings.sheet == ALL_SHEETS or SHEET_SEPARATOR in settings.sheet):
             from app_framework.database.parsing.spreadsheet import table_sheets  # it needs libraries for archives
 
             check_format(file.path, written, file.name)
-            for sheet in table_sheets(file.path, folder / "workbook.zip", file.name):
+            named = [*dict.fromkeys(settings.sheet.split(SHEET_SEPARATOR))]
+            for sheet in (
+                table_sheets(file.path, folder / "workbook.zip", file.name) if named == [ALL_SHEETS] else named
+            ):
                 name = f"{file.name}, sheet {sheet!r}".removeprefix(", ")
                 part = replace(file, name=name, folder={**file.folder, SHEET_COLUMN: sheet})
                 yield part, replace(settings, sheet=sheet)
