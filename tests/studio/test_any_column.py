@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -12,6 +11,7 @@ import httpx
 import pandas as pd
 import pytest
 from playwright.sync_api import Browser, Page, expect
+from python_calamine import load_workbook
 
 from app_framework import open_cube
 from app_framework.notebook.opened_cube import OpenedCube
@@ -19,6 +19,7 @@ from app_framework.testing import ContextRunner
 from tests.chromium import needs_chromium, window
 from tests.studio.actions import views
 from tests.studio.actions.accessibility import complaints
+from tests.studio.actions.overview import open_overview, tile
 from tests.studio.pivot_page import Pivot
 from tests.studio.scripts import run_scripts
 from tests.studio.shop import AUTO
@@ -95,7 +96,7 @@ def test_the_listed_fields_lead_to_every_column_with_the_numbers_of_pandas(url: 
         assert found[name].pop("groups") == column.nunique(dropna=False), name
         assert len(found[name]) == (5 if pd.api.types.is_numeric_dtype(column) else 1 if name == "size" else 3), name
         for kind, value in found[name].items():
-            wanted = column.agg(PANDAS[kind])
+            wanted = (SHOPS[name] if name in ("city", "budget") else column).agg(PANDAS[kind])
             assert type(wanted)(value) == (pytest.approx(wanted) if kind == "avg" else wanted), (name, kind)
 
 
@@ -156,14 +157,45 @@ def test_a_latest_time_is_shown_beside_compared_numbers(page: Page, url: str) ->
     pivot.shows(["Total", "1,290.50", "450.00", "840.50", "186.8%", "12/26/2025 00:00:00 +01:00"])
 
 
-def test_a_sum_behind_a_reference_warns(page: Page, url: str) -> None:
-    pivot, warning = Pivot(page, url).open(values=["amount"]), page.get_by_test_id("repeated")
-    choose_for_field(pivot, "Shop budget", "Summarize by", "Sum")
-    expect(warning).to_contain_text(re.compile(r"shops\.budget.*\u201cper"))
-    assert pivot.heads[-1] == "Sum of Shop budget (repeated per row)"
-    for formula, warns in {"max(budget)": False, "1 + sum(2 * budget)": True, "sum(budget * price)": False}.items():
+def test_a_summary_counts_each_joined_row_once_and_a_formula_warns(page: Page, url: str) -> None:
+    pivot, warning = Pivot(page, url).open(rows=["paid"], values=["quantity"]), page.get_by_test_id("repeated")
+    choose_for_field(pivot, "Budget", "Summarize by", "Average")
+    pivot.shows(["Total", "150", "1,500"], ["false", "50", "1,000"], ["true", "100", "1,500"])
+    expect(warning).to_be_hidden()
+    warning_of = dict.fromkeys(["1 + sum(2 * budget)", "avg(budget)", "count(city)", "median(budget)"], True)
+    warning_of |= dict.fromkeys(["max(budget)", "count(distinct city)", "sum(budget * price)"], False)
+    for formula, warns in warning_of.items():
         pivot.open(values=["x"], define={"x": {"formula": formula}})
         expect(warning).to_be_visible(visible=warns)
+
+
+def test_a_column_has_one_number_of_decimals_and_stands_near_its_labels(page: Page, url: str) -> None:
+    pivot = Pivot(page, url).open(rows=["size"], values=["x"], define={"x": {"formula": "max(price) / 2"}})
+    pivot.shows(["Total", "50.00"], ["S", "1.25"], ["M", "5.00"], ["L", "50.00"])
+    assert pivot.table.evaluate("table => table.offsetWidth") < 400
+    pivot.choose_for_value("x")
+    expect(page.get_by_role("menuitem", name="Add rank")).to_be_visible()
+    expect(page.get_by_role("menuitem", name="Add running total")).to_have_count(0)
+    page.keyboard.press("Escape")
+
+
+def test_every_change_reaches_a_workbook_as_a_number(page: Page, url: str) -> None:
+    period = {"range": {"from": "2025-01-01", "to": "2025-12-31"}, "compare": "year"}
+    define = {"x": {"formula": "exp(sum(amount) / 9) / 7"}, "long": {"formula": "sum(id) * 1234567890123457"}}
+    pivot = Pivot(page, url).open(rows=["product"], values=[*define], define=define, period=period)
+    page.get_by_role("button", name="Export").click()
+    with page.expect_download() as download:
+        pivot.choose("Table for Excel")
+    _, *rows = load_workbook(download.value.path()).get_sheet_by_index(0).to_python()
+    assert {type(value) for row in rows for value in row[1:]} == {float}
+
+
+def test_a_selected_member_stays_in_its_ranking(page: Page, url: str) -> None:
+    open_overview(page, url, levels=["product"], where={"product": ["Product 0"]})
+    bars = tile(page, "Product").get_by_role("button")
+    expect(bars.last).to_have_text("Product 0 61.50 3%")
+    expect(bars.last).to_have_attribute("aria-pressed", "true")
+    expect(bars).to_have_count(8)
 
 
 def test_a_hidden_column_is_not_offered(url: str) -> None:

@@ -68,7 +68,8 @@ const load = async (signal, hasNewData) => {
   }
   const [layout, ranked, lists] = [layoutOf(state.measures), layoutOf([rankedBy()]), [...rankings.values()]];
   const { queries, read } = planFigures(cube, layout, state.period, plan);
-  const ofLists = lists.map((each) => ({ cube, query: each.queryFor(ranked) }));
+  const withChoice = lists.filter((each) => each.queryOfChosen(ranked));
+  const ofLists = [...lists.map((each) => each.queryFor(ranked)), ...withChoice.map((each) => each.queryOfChosen(ranked))].map((query) => ({ cube, query }));
   let answers = [];
   // On a large cube, the key figures of a click do not wait for the lists.
   if (isSlow && !hasNewData) {
@@ -82,7 +83,7 @@ const load = async (signal, hasNewData) => {
   signal.throwIfAborted();
   isSlow = answers.some(({ elapsed_ms: elapsed }) => elapsed > SLOW_MS);
   showFigures(read(answers.slice(0, queries.length)));
-  lists.forEach((each, at) => each.show(answers[queries.length + at], ranked));
+  lists.forEach((each, at) => each.show(answers[queries.length + at], ranked, withChoice.includes(each) ? answers[queries.length + lists.length + withChoice.indexOf(each)] : null));
   const marked = answers.find(({ partial }) => partial);
   say("problem", marked ? `These numbers are partial. ${describeMissing(marked)}` : "");
   root.dataset.ready = "";

@@ -2,7 +2,7 @@
 import { el } from "../pivot/dom.js";
 import { entryOf } from "../pivot/model/entries.js";
 import { membersOf } from "../pivot/model/filter.js";
-import { writerOf } from "../pivot/model/format.js";
+import { writerOf, writerOfColumn } from "../pivot/model/format.js";
 import { sharedBy } from "../pivot/query/scope.js";
 
 const TOP = 7;
@@ -32,19 +32,30 @@ export class Ranking {
     return { measures: [measure], levels: [this.field.name], order: [{ by: measure, descending: true }], limit: TOP + 1, ...totals, ...sharedBy({ ...layout, where }, this.cube) };
   }
 
-  // Shows an answer or an error.
-  show(answer, layout) {
+  // Returns the query for the selected members, which may be outside the top; null if there are none.
+  queryOfChosen(layout) {
+    const chosen = chosenIn(entryOf(layout.where, this.field.name));
+    if (!chosen.length) return null;
+    const { totals: _, ...query } = this.queryFor(layout);
+    return { ...query, ...sharedBy(layout, this.cube), limit: chosen.length };
+  }
+
+  // Shows an answer or an error, and below the top those selected members that it lacks.
+  show(answer, layout, ofChosen) {
     const focused = [...this.list.querySelectorAll("button")].find((each) => each === document.activeElement)?.value;
     const measure = this.cube.fields.get(layout.values[0]);
     const rows = answer.rows?.filter((_, at) => !answer.grouping?.[at]) ?? [];
     const whole = Number(answer.rows?.find((_, at) => answer.grouping?.[at])?.[1]);
-    const values = rows.slice(0, TOP).map(([, value]) => Number(value));
+    const chosen = chosenIn(entryOf(layout.where, this.field.name));
+    const top = rows.slice(0, TOP);
+    const found = [...top, ...(ofChosen?.rows ?? []), ...(ofChosen?.rows ? chosen.map((member) => [member, null]) : [])];
+    const shown = found.filter(([member], at) => at < top.length || found.findIndex(([other]) => String(other) === String(member) && (other === null) === (member === null)) === at);
+    const values = shown.map(([, value]) => Number(value));
     const [least, most] = [Math.min(0, ...values), Math.max(0, ...values)];
     // With losses among the members, shares would not add up to the whole.
     const hasShares = measure.additive && whole > 0 && least === 0 && values.reduce((sum, value) => sum + value, 0) <= whole * (1 + 1e-9);
-    const chosen = chosenIn(entryOf(layout.where, this.field.name));
-    const [name, write] = [this.field, measure].map(writerOf);
-    this.list.replaceChildren(...rows.slice(0, TOP).map(([member, value], at) => {
+    const [name, write] = [writerOf(this.field), writerOfColumn(measure, () => values)];
+    this.list.replaceChildren(...shown.map(([member, value], at) => {
       const bar = el("span", { class: values[at] < 0 ? "bar loss" : "bar" });
       Object.assign(bar.style, { left: `${(100 * (Math.min(0, values[at]) - least)) / (most - least || 1)}%`, width: `${(100 * Math.abs(values[at])) / (most - least || 1)}%` });
       const label = el("span", { class: member === null ? "member missing" : "member" }, bar, el("span", {}, name(member) || "(empty)"));

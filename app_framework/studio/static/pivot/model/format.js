@@ -48,11 +48,8 @@ const numberFormat = (pattern) => {
 
 // Without a format, a double has two decimal places, or three digits that count if it is small.
 const isNumber = (value) => value !== null && value !== "" && Number.isFinite(Number(value));
-const writeDouble = (value) => {
-  const size = Math.abs(Number(value));
-  const most = size === 0 || size >= 1 ? 2 : Math.min(20, 2 - Math.floor(Math.log10(size)));
-  return write(value, { before: "", after: "", grouped: true, percent: false, whole: 1, least: 0, most });
-};
+const placesFor = (size) => (size === 0 || size >= 1 ? 2 : Math.min(20, 2 - Math.floor(Math.log10(size))));
+const writeDouble = (value) => write(value, { before: "", after: "", grouped: true, percent: false, whole: 1, least: 0, most: placesFor(Math.abs(Number(value))) });
 
 const named = (options) => {
   let format = null; // making one takes as long as writing hundreds of dates
@@ -151,6 +148,17 @@ export const writerOf = (field) => {
   const scale = Number(/^decimal\(\d+, ?(\d+)\)/.exec(type)?.[1] ?? 0);
   const exact = { before: "", after: "", grouped: true, percent: false, whole: 1, least: scale, most: scale };
   return over((value) => (isNumber(value) ? write(value, exact) : plain(value)));
+};
+
+// Returns the function that writes a column of a measure. Without a format, all of its values get the decimal places that a typical
+// one may have, unless none needs them. `listValues` returns them.
+export const writerOfColumn = (field, listValues) => {
+  if (field.format || !isNumeric(field.type) || !/^(double|float)/.test(field.type)) return writerOf(field);
+  const sizes = Float64Array.from(listValues().filter((value) => isNumber(value) && Number(value)), Math.abs).sort();
+  const most = placesFor(sizes[sizes.length >> 1] ?? 0);
+  let places = 0;
+  while (places < most && sizes.some((size) => !Number.isInteger(size) && Number(size.toFixed(places)) !== Number(size.toFixed(most)))) places += 1;
+  return writerOf({ ...field, format: `#,##0${places ? "." : ""}${"0".repeat(places)}` });
 };
 
 export const isNumeric = (type) => !type.endsWith("[]") && (INTEGER.test(type) || /^(double|float|decimal)/.test(type));

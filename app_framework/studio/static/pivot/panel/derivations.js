@@ -14,6 +14,9 @@ const alongTime = (base, layout, fields) => {
   return kinds.map((kind) => [`Add ${ALONG[kind][0]}`, `${base}~${kind}:${(date ?? shown).name}`]);
 };
 
+// A total runs along time. It would not accumulate in a table without times, or in one that ranks them by a value.
+const isInOrderOfTime = ({ rows, columns, sort }, fields) => [...columns, ...(sort?.by ? [] : rows)].some((level) => isTime(fields.get(level)));
+
 // Only a measure that adds up has shares. The different customers of a year are a part of those of all years, too: their retention.
 const sharesOf = (base, { rows, columns }, fields) => {
   const { additive, kind } = fields.get(base);
@@ -27,7 +30,7 @@ const sharesOf = (base, { rows, columns }, fields) => {
 export const derivationsOf = (name, layout, fields) => {
   const base = baseOf(name);
   const type = fields.get(base)?.type ?? "";
-  const along = alongTime(base, layout, fields);
+  const along = alongTime(base, layout, fields).filter(([, each]) => !each.startsWith(`${base}~running:`) || isInOrderOfTime(layout, fields));
   const asked = ([, each]) => !layout.values.includes(each);
   const last = along.filter(([, each]) => each.startsWith(`${base}~closing:`));
   if (type.endsWith("[]")) return [...Object.entries(OF_ARRAYS).map(([kind, [caption]]) => [`Add ${caption}`, `${base}~${kind}`]), ...last].filter(asked);

@@ -4,7 +4,7 @@ import { baseOf, comparisonOf } from "../model/derived.js";
 import { captionOfLevels, nameInOutline, namesOf } from "../tree/outline.js";
 import { el } from "../dom.js";
 import { putOnClipboard } from "./clipboard.js";
-import { isNumeric, writerOf } from "../model/format.js";
+import { isNumeric, writerOf, writerOfColumn } from "../model/format.js";
 import { stylersOf } from "./styles.js";
 import { isVector, makeVectorDrawer } from "./vector.js";
 
@@ -63,7 +63,7 @@ export class Table {
     Object.assign(this, { grid, layout, fields });
     this.columns = grid.shownColumns(layout, layout.values.map((name) => comparisonOf(name, fields)));
     this.rows = grid.shownRows(layout);
-    this.write = layout.values.map((name) => writerOf(fields.get(name)));
+    this.write = layout.values.map((name, measure) => writerOfColumn(fields.get(name), () => this.#listValues(measure)));
     this.drawVector = layout.values.map((name) => (isVector(fields.get(name)) ? makeVectorDrawer(fields.get(name)) : null));
     this.numeric = layout.values.map((name) => isNumeric(fields.get(name).type));
     this.name = [layout.rows, layout.columns].map((names) => names.map((name) => writerOf(fields.get(name))));
@@ -76,6 +76,11 @@ export class Table {
     this.#row = Math.min(this.#row ?? 0, this.rows.length - 1);
     this.#column = Math.min(this.#column ?? 0, this.columns.length - 1);
     this.#draw();
+  }
+
+  #listValues(measure) {
+    const rows = this.rows.map(({ row, others }) => others ?? row);
+    return this.columns.filter((column) => column.measure === measure).flatMap((column) => rows.map((row) => this.grid.value(row, column)));
   }
 
   focus() {
