@@ -342,7 +342,8 @@ async def _check_and_migrate(
     """Run the missing migrations, after the checks of those components that can only be created afterwards."""
     missing = await migrations.missing()
     if missing and not is_restored:  # the other files of a restore are not there yet
-        context.check()
+        if not context.overridden:  # a test may have replaced what the settings describe
+            context.check()
         await context.events.publish(MigrationDue())
     await migrations._prepare("on-start")
     if missing and not await migrations.missing():  # `af run --reload` runs none
