@@ -18,7 +18,7 @@ from clickhouse_connect.driver.exceptions import ClickHouseError, OperationalErr
 from clickhouse_connect.driver.httputil import check_env_proxy, get_pool_manager
 from sqlglot import exp
 
-from app_framework._internal.system.authorities import create_web_context, describe_certificate_error
+from app_framework._internal.system.authorities import create_system_context, describe_certificate_error
 from app_framework._internal.text.time_zones import is_offset
 from app_framework.database.errors import EngineError, QueryTimeoutError
 from app_framework.engines.clickhouse_sql import TRANSLATOR, ZONE
@@ -91,6 +91,7 @@ class ClickHouse(CellEngine):
     def __init__(self, settings: EngineSettings) -> None:
         super().__init__(settings)
         self._client: Any = None
+        self._pool = _create_pool(settings.url)
         self._fixed: dict[str, object] = {}  # the settings of all queries
         self._opening = Lock()
 
@@ -158,6 +159,8 @@ class ClickHouse(CellEngine):
         """Close all connections."""
         if self._client is not None:
             self._client.close()
+        if self._pool is not None:
+            self._pool.clear()
 
     @contextmanager
     def _errors(self, timeout_s: float = SILENCE_S) -> Iterator[Any]:
@@ -183,11 +186,11 @@ class ClickHouse(CellEngine):
                 options: dict[str, Any] = {
                     "password": self.settings.password,
                     "secure": self.settings.url.startswith("clickhouses:"),
+                    "pool_mgr": self._pool,
                     "autogenerate_session_id": False,  # a session would answer one query at a time
                     "form_encode_query_params": True,  # long lists in filters do not fit into an address
                     "send_receive_timeout": SILENCE_S,
                 }
-                options |= _trust_system(self.settings.url)
                 is_server = self.settings.url.startswith("clickhouse")
                 client = clickhouse_connect.get_client(dsn=self.settings.url, **options if is_server else {})
                 known = client.server_settings
@@ -201,14 +204,14 @@ class ClickHouse(CellEngine):
             return self._client
 
 
-def _trust_system(url: str) -> dict[str, Any]:
-    """Return the options with which a client trusts the operating system, unless its address has options for TLS."""
+def _create_pool(url: str) -> Any:
+    """Return connections that trust the operating system; None for an address without TLS, or with options for it."""
     parts = urlsplit(url)
     own = {"ca_cert", "verify", "client_cert", "server_host_name", "https_proxy"} & parse_qs(parts.query).keys()
     if parts.scheme != "clickhouses" or own:
-        return {}
+        return None
     proxy = check_env_proxy("https", parts.hostname or "", parts.port or 8443)
-    return {"pool_mgr": get_pool_manager(https_proxy=proxy, ssl_context=create_web_context())}
+    return get_pool_manager(https_proxy=proxy, ssl_context=create_system_context())
 
 
 def _quote_table(name: str) -> str:

@@ -21,7 +21,7 @@ import httpx
 
 from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework._internal.files.disk import replace_file
-from app_framework._internal.system.authorities import create_web_context
+from app_framework._internal.system.authorities import create_system_context, create_web_context, has_own_list
 from app_framework.login.claims import GOOGLE
 from app_framework.login.errors import ProviderAwayError, describe_refusal
 from app_framework.login.tokens import ProviderToken, signing_keys
@@ -63,7 +63,8 @@ class IdentityProvider:
     def __init__(self, issuer: str, file: Path) -> None:
         self.issuer = issuer
         self._file = file
-        self._client = httpx.AsyncClient(timeout=TIMEOUT_S, trust_env=True, verify=create_web_context())
+        trusted = create_system_context() if has_own_list() else create_web_context()
+        self._client = httpx.AsyncClient(timeout=TIMEOUT_S, trust_env=True, verify=trusted)
         self._addresses: Mapping[str, Any] = {}
         self._keys: KeySet | None = None
         self._read_s = self._warned_s = -math.inf

@@ -11,7 +11,7 @@ import pytest
 import yaml
 
 from app_framework import Application
-from app_framework.messaging import connection
+from app_framework.messaging import Messenger, connection
 from app_framework.messaging.server import free_port
 from app_framework.testing import ContextRunner
 from tests.acceptance.cluster import cluster, until
@@ -97,6 +97,19 @@ def test_a_server_with_tls_first_is_refused_with_the_cause(tmp_path: Path) -> No
         assert "(handshake_first), begin its address with tls://" in plain.fails().description
         untrusted = make_node(tmp_path, server, servers=[f"tls://127.0.0.1:{server.port}"])
         assert "its certificate is not trusted" in untrusted.fails().description
+
+
+def test_a_connection_with_tls_first_comes_back_after_a_restart(tmp_path: Path) -> None:
+    certificates = Certificates.made(tmp_path)
+    with company_server(tmp_path, more=write_tls(certificates, is_first=True)) as server:
+        settings = {**server.settings, "nats.ssl.trust-certificate": str(certificates.authority), "server.port": 0}
+        with ContextRunner.of(Application("shop")).properties(settings).run() as node:
+            assert server.process is not None
+            server.process.kill()
+            server.process.wait()
+            until(lambda: not node[Messenger].connected, "the connection is lost")
+            with run_server(server.file):
+                until(lambda: node[Messenger].connected, "it is back")
 
 
 def test_an_account_without_room_is_refused_with_the_cause(tmp_path: Path) -> None:

@@ -38,11 +38,10 @@ def create_web_context() -> ssl.SSLContext:
     Small images have no authorities, and Windows fetches most of its own only when another program needs them.
     """
     context = create_system_context()
-    if not _has_own_list():
-        with suppress(ImportError):
-            import certifi
+    with suppress(ImportError):
+        import certifi
 
-            context.load_verify_locations(certifi.where())
+        context.load_verify_locations(certifi.where())
     return context
 
 
@@ -67,10 +66,11 @@ def _load_distribution_bundle(context: ssl.SSLContext) -> None:
     """Add the authorities of Linux for a Python that brings its own OpenSSL and its own list, as that of conda does."""
     bundle = next((each for each in BUNDLES if each.is_file()), None)
     loaded = ssl.get_default_verify_paths().cafile
-    if bundle is not None and not _has_own_list() and not (loaded and bundle.samefile(loaded)):
+    if bundle is not None and not has_own_list() and not (loaded and bundle.samefile(loaded)):
         with suppress(OSError):  # it may be empty
             context.load_verify_locations(bundle)
 
 
-def _has_own_list() -> bool:
+def has_own_list() -> bool:
+    """Return whether a variable of OpenSSL names the authorities."""
     return bool(os.environ.get("SSL_CERT_FILE") or os.environ.get("SSL_CERT_DIR"))

@@ -9,7 +9,7 @@ from typing import Any
 from urllib.parse import quote, unquote_to_bytes, urlsplit
 from urllib.request import HTTPRedirectHandler, HTTPSHandler, Request, build_opener
 
-from app_framework._internal.system.authorities import create_web_context
+from app_framework._internal.system.authorities import create_system_context
 
 _AUTHORIZATION = "Authorization"
 
@@ -39,7 +39,7 @@ class _SystemTrust(HTTPSHandler):
 
     def https_open(self, req: Request) -> HTTPResponse:
         """Return the answer to a request."""
-        return self.do_open(HTTPSConnection, req, context=create_web_context())
+        return self.do_open(HTTPSConnection, req, context=create_system_context())
 
 
 class _Redirects(HTTPRedirectHandler):

@@ -127,7 +127,8 @@ def test_a_configured_authority_replaces_those_of_the_system(
     trusted = TlsFiles(None, authorities=own).client_context().get_ca_certs(binary_form=True)
     assert trusted == [ssl.PEM_cert_to_DER_cert(own.read_text())]
     monkeypatch.setenv("SSL_CERT_FILE", str(own))
-    assert authorities.create_web_context().get_ca_certs(binary_form=True) == trusted
+    assert authorities.create_system_context().get_ca_certs(binary_form=True) == trusted
+    assert {*authorities.create_web_context().get_ca_certs(binary_form=True)} > {*trusted}
 
 
 def test_macos_checks_with_its_keychain(monkeypatch: pytest.MonkeyPatch) -> None:
