@@ -292,17 +292,20 @@ class DatabaseCore:
         """Make a checkpoint without waiting for a pause. It compresses rows in memory, unless readers prevent it."""
         return self.submit_commit_job(lambda _: self.writer.make_checkpoint(), BACKGROUND_TIMEOUT_S)
 
-    def add_references(self, cursor: Cursor, references: Sequence[str | Reference]) -> None:
-        """Check references against all rows, and add them. Call this inside a job of the writer.
+    def add_references(
+        self, cursor: Cursor, references: Sequence[str | Reference], dropped: Sequence[Reference] = ()
+    ) -> None:
+        """Check references against all rows, and add them in the place of `dropped`. Call this in a job of the writer.
 
         Raises:
             ModelError: one of them has mistakes; none was added.
         """
         check = ReferenceCheck(self.tables, self.tables)
-        checked = check.read([*self.references, *references])
+        kept = [each for each in self.references if each not in dropped]
+        checked = check.read([*kept, *references])
         if problems := [*check.problems, *check_rows(cursor, self.tables, (), check.references)]:
             raise ModelError(problems)
-        history = HistoryCheck(cursor, self.tables, (), check.references[len(self.references) :])
+        history = HistoryCheck(cursor, self.tables, (), check.references[len(kept) :])
         if problems := [*history.check_branches(self.snapshots.branches.values())]:
             raise ModelError(problems)
         last, reason = history.find_last_violation(self.snapshots.kept)

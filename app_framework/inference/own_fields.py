@@ -1,4 +1,4 @@
-"""Measures and ranges that somebody has added on the pivot page, as a part of an inferred cube."""
+"""The user's own fields as a part of an inferred cube: formulas and ranges from a page, and definitions from Python."""
 
 from __future__ import annotations
 
@@ -7,20 +7,23 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from decimal import Decimal
 from itertools import pairwise
-from typing import Any
+from typing import Any, TypeAlias
 
-from app_framework.errors import UserError
-from app_framework.inference.application import InferredApplication
+from app_framework.inference.corrections import CorrectionError
+from app_framework.inference.definitions import Definitions, define_fields
 from app_framework.inference.model import InferredCube, lead_with_amount
 from app_framework.olap.builder.row_formulas import split_formulas
 
 REASON = "added in the Studio"
 
+OwnDefinition: TypeAlias = "PageFormula | NumberRanges | Mapping[str, Any]"
 
-class NoRangesError(UserError):
-    """Raised when a field cannot be grouped into ranges."""
 
-    code = "INVALID_REQUEST"
+@dataclass(frozen=True, slots=True)
+class PageFormula:
+    """A measure from a page. It comes before the inferred ones, so that the overview begins with it."""
+
+    body: Mapping[str, str]  # its formula, perhaps with a format
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,35 +58,56 @@ class NumberRanges:
         return {"column": f"{lower} || ' \N{EN DASH} ' || ({lower} + {self.width - step})", "order": {"by": lower}}
 
 
-def add_own_fields(
-    application: InferredApplication, formulas: Mapping[str, dict[str, str]], ranges: Mapping[str, NumberRanges]
-) -> InferredApplication:
-    """Return an application whose cube also has some formulas, and a dimension for each of some ranges.
+def add_own_fields(cube: InferredCube, own: Mapping[str, OwnDefinition]) -> tuple[InferredCube, dict[str, str]]:
+    """Return a cube with some fields, and the name that each of them has in queries.
 
     Raises:
-        NoRangesError: the cube has no column for one of the ranges.
+        CorrectionError: the cube has no column for one of the ranges, or a field would replace a part of a date.
     """
-    cube = application.cube
-    measures = {name: dict(part.declaration) for name, part in split_formulas(formulas).items()}
-    dimensions, reasons = dict(cube.dimensions), cube.reasons | {("measures", name): REASON for name in formulas}
-    # Saved views define their ranges under the caption, so the level needs another name.
-    taken = {
-        name.casefold()
-        for name in (*cube.measures, *measures, *ranges, *(each.name for each in cube.definition.levels))
-    }
-    for caption, each in ranges.items():
+    cube, names = define_fields(cube, _list_definitions(own)), {name: name for name in own}
+    leading = [name for name, each in own.items() if isinstance(each, PageFormula)]
+    measures = {name: cube.measures[name] for name in leading} | cube.measures
+    dimensions, reasons = dict(cube.dimensions), cube.reasons | {("measures", name): REASON for name in leading}
+    # Links and views may define ranges under the caption, so the level needs another name.
+    taken = {name.casefold() for name in (*measures, *own, *(each.name for each in cube.definition.levels))}
+    for caption, each in own.items():
+        if not isinstance(each, NumberRanges):
+            continue
         name, dimension = re.sub(r"\W+", "_", caption.lower()).strip("_") or "ranges", caption
         while name.casefold() in taken:
             name += "_"
         while dimension.casefold() in map(str.casefold, dimensions):
             dimension += " ranges"
         taken.add(name.casefold())
-        dimensions[dimension] = {
-            "levels": {name: {"caption": caption, **each.write_level(_find_column(cube, each.of))}}
-        }
-        reasons["dimensions", dimension] = REASON
-    extended = replace(cube, dimensions=dimensions, measures={**cube.measures, **measures}, reasons=reasons)
-    return replace(application, cube=lead_with_amount(extended))
+        level = {"caption": caption, **each.write_level(_find_column(cube, each.of, caption))}
+        dimensions[dimension], reasons["dimensions", dimension], names[caption] = (
+            {"levels": {name: level}},
+            REASON,
+            name,
+        )
+    return lead_with_amount(replace(cube, dimensions=dimensions, measures=measures, reasons=reasons)), names
+
+
+def describe_field(own: OwnDefinition) -> dict[str, object] | None:
+    """Return a definition as a link has it; None if it has more than the dialogs of a page can show."""
+    if isinstance(own, NumberRanges):
+        sizes = {"bounds": [*map(float, own.bounds)]} if own.width is None else {"width": float(own.width)}
+        return {"ranges": own.of, **sizes}
+    body = own.body if isinstance(own, PageFormula) else own
+    return dict(body) if isinstance(body.get("formula"), str) and body.keys() <= {"formula", "format"} else None
+
+
+def list_owners(own: Mapping[str, OwnDefinition]) -> dict[str, str]:
+    """Return the field that each defined name belongs to. A formula has a hidden measure for each aggregation."""
+    return {name: part.owner for name, part in split_formulas(_list_definitions(own)).items()}
+
+
+def _list_definitions(own: Mapping[str, OwnDefinition]) -> Definitions:
+    return {
+        name: each.body if isinstance(each, PageFormula) else each
+        for name, each in own.items()
+        if not isinstance(each, NumberRanges)
+    }
 
 
 def _list_levels(cube: InferredCube) -> dict[str, Any]:
@@ -91,10 +115,10 @@ def _list_levels(cube: InferredCube) -> dict[str, Any]:
     return {name: level for each in hierarchies if "tree" not in each for name, level in each["levels"].items()}
 
 
-def _find_column(cube: InferredCube, name: str) -> str:
+def _find_column(cube: InferredCube, name: str, ranges: str) -> str:
     """Return the expression over the rows that a level or a measure reads."""
     body = _list_levels(cube).get(name) or cube.measures.get(name)
     for key in ("column", "expression", "sum", "avg") if isinstance(body, dict) else ():
         if body and key in body:
             return str(body[key]) if re.fullmatch(r'[\w."]+', body[key]) else f"({body[key]})"
-    raise NoRangesError(f"{name!r} has no column of numbers to group into ranges.")
+    raise CorrectionError(f"{name!r} has no column of numbers to group into ranges. Edit or delete {ranges!r}.")

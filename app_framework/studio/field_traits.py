@@ -40,6 +40,9 @@ class CubeDate:
     names: tuple[str, ...]  # the names under which a query can filter this level
     unit: str  # the finest unit of time that it has
     day: str  # the first day of this unit, as an expression over levels
+    has_days: (
+        bool  # whether measures can run along its days, which separate columns of year, month and day do not allow
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,7 +84,8 @@ def _read_traits(dates: DateLevels, *, keeps_keys: bool) -> FieldTraits:
         finest = min(candidates, key=lambda each: (UNITS.index(each.unit), len(each.levels)))
         last = finest.levels[-1]
         names = tuple(name for name in reversed(last.names) if len(model.find_levels(name)) == 1)
-        described.append(CubeDate(last.full_name, names, finest.unit, _write_day(finest)))
+        has_days = finest.unit == "day" and (last.type.family == "date" or last.day is not None)
+        described.append(CubeDate(last.full_name, names, finest.unit, _write_day(finest), has_days))
         for level in members[key]:
             traits[level.full_name]["date"] = last.full_name
     return FieldTraits(traits, _find_sources(model), tuple(described))

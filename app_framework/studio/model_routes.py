@@ -26,21 +26,41 @@ if TYPE_CHECKING:
 
 INFERRED: Any = "app_framework.inference.application:InferredApplication"
 """Named, so that the first page does not wait until the modules of components that it lacks are imported."""
+OPENED: Any = "app_framework.studio.opened_model:OpenedModel"
 
 
-def add_model_routes(router: APIRouter, context: ApplicationContext, views_file: Path | None) -> None:
-    """Add the routes."""
-    models: dict[str, OpenedModel] = {}
+class OpenedModels:
+    """The models of the cubes of opened files. Each is made when it is first needed."""
 
-    def find_model(cube: str) -> OpenedModel:
-        if cube not in models:
-            application = next((each for each in context.all(INFERRED) if each.cube.name == cube), None)
+    def __init__(self, context: ApplicationContext) -> None:
+        self._context = context
+        self._models: dict[str, OpenedModel] = {}
+
+    def find(self, cube: str) -> OpenedModel:
+        """Return the model of a cube.
+
+        Raises:
+            HTTPException: the cube is a declared one.
+        """
+        if cube not in self._models:
+            application = next((each for each in self._context.all(INFERRED) if each.cube.name == cube), None)
             if application is None:
                 raise HTTPException(404, f"Cube {cube!r} is not that of opened files.")
             from app_framework.studio.opened_model import OpenedModel
 
-            models[cube] = next(iter(context.all(OpenedModel)), None) or OpenedModel(application)
-        return models[cube]
+            self._models[cube] = next(iter(self._context.all(OpenedModel)), None) or OpenedModel(application)
+        return self._models[cube]
+
+    def describe_own(self, cube: str) -> dict[str, dict[str, object]]:
+        """Return the fields that the user has added to the model of a cube."""
+        known = (*self._models.values(), *self._context.all(OPENED))  # a notebook has its model from the start
+        return next((each.describe_own() for each in known if each.application.cube.name == cube), {})
+
+
+def add_model_routes(
+    router: APIRouter, context: ApplicationContext, models: OpenedModels, views_file: Path | None
+) -> None:
+    """Add the routes."""
 
     @router.get(CUBES_PAGE + "/{cube}/columns")
     async def list_columns(cube: str, request: Request, manager: Autowired[Manager]) -> Response:
@@ -49,27 +69,27 @@ def add_model_routes(router: APIRouter, context: ApplicationContext, views_file:
         return json_page({"columns": list_open_columns(manager, cube)})
 
     @router.get(CUBES_PAGE + "/{cube}/application")
-    async def show_fields(cube: str) -> Response:
-        """Return the fields of opened files that can be corrected."""
-        return json_page({"fields": find_model(cube).describe()})
+    async def show_model(cube: str) -> Response:
+        """Return the model of opened files: its tables, its joins, those that were rejected, and its fields."""
+        return json_page(models.find(cube).describe())
 
     @router.patch(CUBES_PAGE + "/{cube}/application")
-    async def correct_fields(cube: str, corrections: JsonBody[Corrections], manager: Autowired[Manager]) -> Response:
-        """Correct fields of opened files, and return all of them."""
-        model = find_model(cube)
+    async def correct_model(cube: str, corrections: JsonBody[Corrections], manager: Autowired[Manager]) -> Response:
+        """Correct the model of opened files, and return it."""
+        model = models.find(cube)
         await asyncio.shield(model.correct(corrections, manager))  # the cube must not change without the application
-        return json_page({"fields": model.describe()})
+        return json_page(model.describe())
 
     @router.post(CUBES_PAGE + "/{cube}/application")
     async def save(cube: str, wanted: JsonBody[ApplicationToSave], manager: Autowired[Manager]) -> Response:
         """Save the cube of opened files as an application in a folder, and return the file."""
-        model = find_model(cube)
+        model = models.find(cube)
         from app_framework.inference.saved_application import folder_below
 
         folder = folder_below(context.environment.directory, wanted.folder)
         file = await asyncio.to_thread(
             lambda: model.save(
-                wanted.extend(model.application, manager), folder, overwrite=wanted.overwrite, views=views_file
+                model.extend(wanted.define, manager), folder, overwrite=wanted.overwrite, views=views_file
             )
         )
         warning = {"warning": text} if (text := model.describe_unsaved()) else {}

@@ -1,49 +1,101 @@
-"""The model of opened files with the corrections that were made on the page, and the fields that Python defined."""
+"""The one model of opened files: the guesses, with everything that the user has chosen on a page or in Python."""
 
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Mapping
 from contextlib import closing
-from dataclasses import asdict, replace
+from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from app_framework.database.errors import ModelError
 from app_framework.inference.corrections import CorrectionError, FieldSettings, correct_cube, list_fields
-from app_framework.inference.definitions import Definitions, define_fields
+from app_framework.inference.main_date import choose_main_date
+from app_framework.inference.own_fields import OwnDefinition, PageFormula, add_own_fields, describe_field, list_owners
+from app_framework.inference.references import RejectedReference
 from app_framework.inference.saved_application import save_application
-from app_framework.olap import Cube, CubeQuery, Manager
+from app_framework.inference.structure import change_references, declare_references, restructure
+from app_framework.olap import Cube, CubeQuery, Manager, QueryError
 from app_framework.olap.builder.row_formulas import split_formulas
+from app_framework.studio.field_traits import find_traits
+from app_framework.studio.saving import FIELDS_MAX, Correction, Corrections, OwnField
 
 if TYPE_CHECKING:
+    from app_framework.database.model.schema import Reference
     from app_framework.inference.application import InferredApplication
+    from app_framework.inference.definitions import Definitions
     from app_framework.inference.model import InferredCube
-    from app_framework.studio.saving import Corrections, OwnField
+
+FieldPath = tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class _Model:
+    """The guesses and the choices from which the cube is built."""
+
+    inferred: InferredApplication  # for the present main table and joins
+    main_table: str = ""  # "" until the user chooses it
+    main_date: str = ""  # the name of one of its levels; "" until the user chooses it
+    removed: tuple[Reference, ...] = ()
+    own: Mapping[str, OwnDefinition] = field(default_factory=dict)
+    settings: Mapping[FieldPath, Mapping[str, Any]] = field(default_factory=dict)  # only those that were changed
+
+
+@dataclass(frozen=True, slots=True)
+class _Built:
+    """The cube of a model."""
+
+    cube: InferredCube
+    fields: Mapping[FieldPath, FieldSettings]
+    own: Mapping[str, str]  # for each of the user's fields, its name in queries
 
 
 class OpenedModel:
     """Keeps the running cube and the application that would be saved the same.
 
     Attributes:
-        application: the inferred application with all corrections.
+        application: the inferred application with all changes.
     """
 
     def __init__(self, inferred: InferredApplication) -> None:
         self.application = inferred
-        self._inferred = self._defined = inferred.cube  # without and with the definitions, both without corrections
-        self._definitions: Definitions = {}
-        self._fields = list_fields(inferred.cube)
+        self._model, self._built = _Model(inferred), _Built(inferred.cube, list_fields(inferred.cube), {})
         self._changing = asyncio.Lock()
 
-    def describe(self) -> list[dict[str, object]]:
-        """Return the settings of each field, with its path and the names that stand for it in queries."""
-        names: dict[tuple[str, ...], list[str]] = {
+    def describe(self) -> dict[str, object]:
+        """Return everything that *Edit model* shows. A field has its path, and its names in queries."""
+        application, definition = self.application, self.application.cube.definition
+        names: dict[FieldPath, list[str]] = {
             ("dimensions", dimension.name): [level.name for each in dimension.hierarchies for level in each.levels]
-            for dimension in self._defined.definition.dimensions
+            for dimension in definition.dimensions
         }
-        return [
-            {"path": path, "names": names.get(path, path[-1:]), **asdict(each)} for path, each in self._fields.items()
-        ]
+        parts = list_owners(self._model.own).keys() - self._model.own.keys()
+        rejected = {each.reference: each for each in application._rejected}
+        rejected |= {each: RejectedReference(each, "you have removed it", True) for each in self._model.removed}
+        return {
+            "main_table": definition.base,
+            "tables": [
+                {"name": name, "rows": each.rows, "columns": [*each.columns]}
+                for name, each in application.profiles.items()
+            ],
+            "joins": [{"join": str(each.reference), "reason": each.reason} for each in application.references],
+            "rejected": [
+                {"join": str(each.reference), "reason": each.reason, "can_be_accepted": each.can_be_declared}
+                for each in rejected.values()
+            ],
+            "own": self.describe_own(),
+            "fields": [
+                {"path": path, "names": names.get(path, path[-1:]), **asdict(each)}
+                for path, each in self._built.fields.items()
+                if path[-1] not in parts
+            ],
+        }
+
+    def describe_own(self) -> dict[str, dict[str, object]]:
+        """Return the user's fields: the name of each in queries, and its definition if a page can edit that."""
+        own, names = self._model.own, self._built.own
+        return {name: {"field": names[name], "body": describe_field(each)} for name, each in own.items()}
 
     async def correct(self, corrections: Corrections, manager: Manager) -> None:
         """Apply all corrections to the running cube, or none of them.
@@ -52,20 +104,21 @@ class OpenedModel:
             CorrectionError: one is impossible, or would break a field that the user has added.
         """
         async with self._changing:
-            fields = dict(self._fields)
-            for each in corrections.fields:
-                if (path := tuple(each.path)) not in fields:
-                    raise CorrectionError(f"The cube has no field {'.'.join(path)!r}.")
-                given = each.model_dump(exclude={"path"}, exclude_none=True)
-                cleared = {"level": None, "per": None} if each.aggregation else {}
-                fields[path] = FieldSettings(**asdict(fields[path]) | cleared | given)
+            running = manager.cube(self.application.cube.name)
+            assert isinstance(running, Cube), "opened files are in the database of this node"
+            model = self._correct_fields(self._model, corrections, manager)
             try:
-                cube = correct_cube(self._defined, fields)
-                await asyncio.to_thread(self._check_own_fields, cube, corrections.define, manager)
-                await manager.replace(cube.definition)
+                model = await _correct_structure(model, corrections, running)
+                built = _build(model)
+                await asyncio.to_thread(self._check_linked_fields, built.cube, corrections.define, running)
+                await self._adopt(model, built, manager)
             except ModelError as error:
-                raise CorrectionError(" ".join(problem.sentence for problem in error.problems)) from None
-            self._fields, self.application = fields, replace(self.application, cube=cube)
+                sentences = [f"{owner}: " * bool(owner) + text for owner, text in _find_owners(error, model)]
+                broken = {owner for owner, _ in _find_owners(error, model)} - {"", *corrections.own}
+                advice = [f"Edit or delete {' and '.join(map(repr, sorted(broken)))} first."] * bool(broken)
+                raise CorrectionError(" ".join([*advice, *sentences])) from None
+            finally:  # after a refusal, these are the earlier references
+                await declare_references(running.database, self.application.references)
 
     async def define(self, given: Definitions, manager: Manager) -> None:
         """Add or replace measures and levels, all or none of them. The corrections of other fields stay.
@@ -74,24 +127,28 @@ class OpenedModel:
             CorrectionError: one has a mistake, or would break another field.
         """
         async with self._changing:
-            definitions, before = {**self._definitions, **given}, list_fields(self._defined)
-            corrected = {
-                path: each for path, each in self._fields.items() if each != before[path] and path[-1] not in given
-            }
+            model = _with_own(self._model, given)
             try:
-                defined = define_fields(self._inferred, definitions)
-                fields = {path: corrected.get(path, each) for path, each in list_fields(defined).items()}
-                cube = correct_cube(defined, fields)
-                await manager.replace(cube.definition)
+                await self._adopt(model, _build(model), manager)
             except ModelError as error:
-                owners = {name: f"{part.owner}: " for name, part in split_formulas(definitions).items()}
-                lines = (
-                    next((owners[key] for key in each.path[::-1] if key in owners), "") + each.sentence
-                    for each in error.problems
-                )
+                lines = (f"{owner}: " * bool(owner) + text for owner, text in _find_owners(error, model))
                 raise CorrectionError("\n".join([*lines, "Nothing was changed."])) from None
-            self._definitions, self._defined = definitions, defined
-            self._fields, self.application = fields, replace(self.application, cube=cube)
+
+    def extend(self, linked: Mapping[str, OwnField], manager: Manager) -> InferredApplication:
+        """Return the application with the fields that a link defines. The model stays as it is.
+
+        Raises:
+            QueryError, CorrectionError: the cube could not start with one of them.
+        """
+        cube = self.application.cube
+        described = manager.describe(cube.name)
+        own = {name: each.to_definition(described) for name, each in linked.items()}
+        formulas = {name: each.body for name, each in own.items() if isinstance(each, PageFormula)}
+        query = {"measures": [*formulas], "define": formulas}
+        if formulas and (problems := manager.cube(cube.name).check(manager.read(cube.name, query))):
+            raise QueryError.of(problems)
+        extended = add_own_fields(cube, own)[0]
+        return replace(self.application, cube=replace(extended, measures=cube.measures | extended.measures))
 
     def save(self, application: InferredApplication, folder: Path, *, overwrite: bool, views: Path | None) -> Path:
         """Save this application, or one with further fields, as `save_application` does."""
@@ -101,15 +158,32 @@ class OpenedModel:
         """Return a warning about work that a saved application lacks, or an empty text."""
         return ""
 
-    def _check_own_fields(self, cube: InferredCube, own: dict[str, OwnField], manager: Manager) -> None:
-        """Refuse a cube in which a formula or ranges would stop working."""
-        running = manager.cube(cube.name)
-        assert isinstance(running, Cube), "opened files are in the database of this node"
-        for name, field in own.items():
-            before, after = (each.measures.get(field.ranges or "", {}) for each in (self.application.cube, cube))
+    async def _adopt(self, model: _Model, built: _Built, manager: Manager) -> None:
+        await manager.replace(built.cube.definition)
+        self._model, self._built, self.application = model, built, replace(model.inferred, cube=built.cube)
+
+    def _correct_fields(self, model: _Model, corrections: Corrections, manager: Manager) -> _Model:
+        """Return a model with other settings of fields, other fields of the user, or another main date."""
+        cube = self.application.cube
+        for each in corrections.fields:
+            if tuple(each.path) not in self._built.fields:
+                raise CorrectionError(f"The cube has no field {'.'.join(each.path)!r}.")
+            model = _with_settings(model, each)
+        if corrections.main_date is not None:
+            if not any(corrections.main_date in each.names for each in find_traits(manager, cube.name).dates):
+                raise CorrectionError(f"The cube has no date {corrections.main_date!r}.")
+            model = replace(model, main_date=corrections.main_date.rpartition(".")[2])
+        described = manager.describe(cube.name)
+        own = {name: each.to_definition(described) if each else None for name, each in corrections.own.items()}
+        return _with_own(model, own)
+
+    def _check_linked_fields(self, cube: InferredCube, linked: Mapping[str, OwnField], running: Cube) -> None:
+        """Refuse a cube in which a formula or ranges of a link would stop working."""
+        for name, own in linked.items():
+            before, after = (each.measures.get(own.ranges or "", {}) for each in (self.application.cube, cube))
             if "closing" in after and "closing" not in before:
                 raise CorrectionError(f"A closing balance has no ranges. Delete {name!r} first.")
-        formulas = {name: {"formula": each.formula} for name, each in own.items() if each.formula is not None}
+        formulas = {name: {"formula": each.formula} for name, each in linked.items() if each.formula is not None}
         if not formulas:
             return
         with closing(Cube.of(cube.definition, running.database)) as corrected:
@@ -119,3 +193,57 @@ class OpenedModel:
                     raise CorrectionError(
                         f"Edit or delete {part.owner!r} first. With this change, {problems[0].detail}"
                     )
+
+
+async def _correct_structure(model: _Model, corrections: Corrections, running: Cube) -> _Model:
+    """Return a model with another main table or other joins, which the database has from now on."""
+    if corrections.main_table is None and not corrections.join and not corrections.unjoin:
+        return model
+    before, main_table = model.inferred, corrections.main_table or model.main_table
+    references = change_references(before.references, corrections.join, corrections.unjoin)
+    await declare_references(running.database, references)
+    inferred = await restructure(running.database, before, references, main_table)
+    known = [*model.removed, *(each.reference for each in before.references)]
+    removed = tuple(each for each in known if all(each != kept.reference for kept in references))
+    is_gone = all(level.name != model.main_date for level in inferred.cube.definition.levels)
+    main_date = "" if is_gone and corrections.main_date is None else model.main_date
+    return replace(model, inferred=inferred, main_table=main_table, main_date=main_date, removed=removed)
+
+
+def _build(model: _Model) -> _Built:
+    cube, own = add_own_fields(model.inferred.cube, model.own)
+    if model.main_date:
+        cube = choose_main_date(cube, model.main_date)
+    fields = {
+        path: replace(each, **model.settings.get(_identify(model, path), {}))
+        for path, each in list_fields(cube).items()
+    }
+    return _Built(correct_cube(cube, fields), fields, own)
+
+
+def _identify(model: _Model, path: FieldPath) -> FieldPath:
+    """Return the key of a field's settings. Another main table has other fields, and a join may move a level."""
+    return model.inferred.cube._base or model.inferred.cube.name, "level" if len(path) > 2 else path[0], path[-1]
+
+
+def _with_settings(model: _Model, correction: Correction) -> _Model:
+    key = _identify(model, tuple(correction.path))
+    cleared = {"level": None, "per": None} if correction.aggregation else {}
+    given = correction.model_dump(exclude={"path"}, exclude_none=True)
+    return replace(model, settings={**model.settings, key: {**model.settings.get(key, {}), **cleared, **given}})
+
+
+def _with_own(model: _Model, given: Mapping[str, OwnDefinition | None]) -> _Model:
+    """Return a model with further fields of the user, and without those that are None. Both lose their settings."""
+    own = {name: each for name, each in {**model.own, **given}.items() if each is not None}
+    if sum(not isinstance(each, Mapping) for each in own.values()) > FIELDS_MAX:
+        raise CorrectionError(f"Pages can add at most {FIELDS_MAX} fields to a model. Delete some first.")
+    return replace(model, own=own, settings={key: each for key, each in model.settings.items() if key[-1] not in given})
+
+
+def _find_owners(error: ModelError, model: _Model) -> list[tuple[str, str]]:
+    """Return each problem with the field of the user that has it, or with an empty name."""
+    owners = list_owners(model.own)
+    return [
+        (next((owners[key] for key in each.path[::-1] if key in owners), ""), each.sentence) for each in error.problems
+    ]

@@ -31,7 +31,7 @@ from app_framework.olap.model.level_names import level_names, named_levels
 from app_framework.olap.scenarios.level import BRANCH_LEVEL, BRANCHES_MAX
 from app_framework.security.access_rules import VIEWS_DATABASE
 from app_framework.studio.field_traits import FieldTraits, describe_branch_level, find_traits
-from app_framework.studio.model_routes import INFERRED, add_model_routes
+from app_framework.studio.model_routes import INFERRED, OpenedModels, add_model_routes
 from app_framework.studio.overview import choose_fields, find_spans
 from app_framework.studio.periods.plan import PeriodRequest, plan_period
 from app_framework.studio.perspective_layout import describe_columns, read_queries
@@ -68,8 +68,14 @@ def cubes_router(context: ApplicationContext, properties: StudioProperties) -> A
     """Return the routes of the pages and their JSON forms."""
     router = APIRouter(include_in_schema=False)
     add_file_routes(router, properties.views_file)
-    add_model_routes(router, context, properties.views_file)
+    models = OpenedModels(context)
+    add_model_routes(router, context, models, properties.views_file)
     first = RecentValues[object, dict[str, object]](LAYOUTS_MAX)  # by the fingerprint of the model
+
+    def describe_page(manager: Manager, cube: str, described: Mapping[str, Any]) -> dict[str, Any]:
+        seen = {*level_names(described), *(each["name"] for each in described["measures"])}
+        own = {name: each for name, each in models.describe_own(cube).items() if each["field"] in seen}
+        return {**describe_fields(described, find_traits(manager, cube)), **_settings(context, properties), "own": own}
 
     async def first_layout(manager: Manager, cube: str, described: Mapping[str, Any]) -> dict[str, object]:
         model = cube, described["model"]
@@ -91,8 +97,7 @@ def cubes_router(context: ApplicationContext, properties: StudioProperties) -> A
         """Return the pivot table of a cube, or its fields as JSON."""
         described = manager.describe(cube)
         document = {
-            **describe_fields(described, find_traits(manager, cube)),
-            **_settings(context, properties),
+            **describe_page(manager, cube, described),
             "first": await first_layout(manager, cube, described),
             "branches": (await manager.members(cube, BRANCH_LEVEL, limit=BRANCHES_MAX))[1:],
         }
@@ -121,7 +126,7 @@ def cubes_router(context: ApplicationContext, properties: StudioProperties) -> A
     ) -> Response:
         """Return the overview of a cube, or as JSON its fields with the days on which it has data."""
         access = access_of(request)
-        fields = describe_fields(manager.describe(cube), find_traits(manager, cube)) | _settings(context, properties)
+        fields = describe_page(manager, cube, manager.describe(cube))
         chosen = choose_fields(manager, fields)
         if form != "json" and not chosen["measures"]:
             return redirect(request, cube_url(cube), 307)
@@ -251,7 +256,13 @@ def describe_fields(cube: Mapping[str, Any], traits: FieldTraits) -> dict[str, A
         ],
         "measures": [describe_measure(measure) for measure in cube["measures"]],
         "dates": [
-            {"name": names[date.level], "names": date.names, "unit": date.unit, "day": date.day}
+            {
+                "name": names[date.level],
+                "names": date.names,
+                "unit": date.unit,
+                "day": date.day,
+                "has_days": date.has_days,
+            }
             for date in traits.dates
         ],
     }

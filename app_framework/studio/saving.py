@@ -1,4 +1,4 @@
-"""The requests to correct the model of opened files and to save it, with the fields that were added on the page."""
+"""The requests to correct the model of opened files, and to save it."""
 
 from __future__ import annotations
 
@@ -9,16 +9,17 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal, Self
 
 from pydantic import Field, field_validator, model_validator
 
-from app_framework.olap import Manager, QueryError
 from app_framework.olap.http.query_address import type_in
 from app_framework.web.content.request_body import FieldError, RequestBody
 
 if TYPE_CHECKING:
-    from app_framework.inference.application import InferredApplication
+    from app_framework.inference.own_fields import NumberRanges, PageFormula
 
 FOLDER_CHARS_MAX = 1_000
 FIELDS_MAX = 200
+JOINS_MAX = 50
 Bound = Annotated[float, Field(gt=-1e15, lt=1e15)]
+Text = Annotated[str, Field(min_length=1, max_length=1_000)]
 
 
 class OwnField(RequestBody):
@@ -36,6 +37,19 @@ class OwnField(RequestBody):
         if (self.formula is None) == (self.ranges is None) or (self.ranges is not None and not are_ranges):
             raise FieldError("a field has a formula, or ranges with a width or with ascending bounds")
         return self
+
+    def to_definition(self, cube: Mapping[str, Any]) -> PageFormula | NumberRanges:
+        """Return the field as a model keeps it. `cube` is the description of the cube."""
+        from app_framework.inference.own_fields import NumberRanges, PageFormula
+
+        if self.ranges is None:
+            return PageFormula(self.model_dump(include={"formula", "format"}, exclude_none=True))
+        return NumberRanges(
+            self.ranges,
+            is_whole="int" in type_in(cube, self.ranges),
+            width=None if self.width is None else _to_decimal(self.width),
+            bounds=[*map(_to_decimal, self.bounds)],
+        )
 
 
 class Correction(RequestBody):
@@ -57,44 +71,23 @@ class Correction(RequestBody):
 
 
 class Corrections(RequestBody):
-    """Corrections of a model, and the user's own fields that have to keep working."""
+    """Changes of a model. Everything else stays."""
 
-    fields: list[Correction] = Field(max_length=FIELDS_MAX)
-    define: dict[str, OwnField] = Field({}, max_length=FIELDS_MAX)
+    main_table: Text | None = None
+    main_date: Text | None = None  # the name of one of the dates of the page
+    join: list[Text] = Field([], max_length=JOINS_MAX)
+    unjoin: list[Text] = Field([], max_length=JOINS_MAX)
+    own: dict[Text, OwnField | None] = Field({}, max_length=FIELDS_MAX)  # null deletes a field
+    fields: list[Correction] = Field([], max_length=FIELDS_MAX)
+    define: dict[str, OwnField] = Field({}, max_length=FIELDS_MAX)  # the fields of a link, which have to keep working
 
 
 class ApplicationToSave(RequestBody):
-    """The folder of a new application, and the fields to add to its cube."""
+    """The folder of a new application, and the fields of a link, which its cube gets too."""
 
     folder: str = Field(max_length=FOLDER_CHARS_MAX)
     overwrite: bool = False
     define: dict[str, OwnField] = Field({}, max_length=FIELDS_MAX)
-
-    def extend(self, application: InferredApplication, manager: Manager) -> InferredApplication:
-        """Return an application with the fields.
-
-        Raises:
-            QueryError, NoRangesError: the cube could not start with one of them.
-        """
-        from app_framework.inference.own_fields import NumberRanges, add_own_fields
-
-        cube, fields = application.cube.name, self.define.items()
-        formulas = {name: each.model_dump(exclude_defaults=True) for name, each in fields if each.formula is not None}
-        query = {"measures": [*formulas], "define": formulas}
-        if formulas and (problems := manager.cube(cube).check(manager.read(cube, query))):
-            raise QueryError.of(problems)
-        described: Mapping[str, Any] = manager.describe(cube)
-        ranges = {
-            name: NumberRanges(
-                each.ranges,
-                is_whole="int" in type_in(described, each.ranges),
-                width=None if each.width is None else _to_decimal(each.width),
-                bounds=[*map(_to_decimal, each.bounds)],
-            )
-            for name, each in fields
-            if each.ranges is not None
-        }
-        return add_own_fields(application, formulas, ranges)
 
 
 def _to_decimal(number: float) -> Decimal:

@@ -1,8 +1,9 @@
 // The overview of a cube: key figures with their trends, and the top members of its main levels. One request has all its numbers.
 import { copyText, el, one, openForm, openMenu } from "../pivot/dom.js";
 import { entryOf } from "../pivot/model/entries.js";
+import { fieldsOf } from "../pivot/model/fields.js";
 import { isNumeric, writeDays } from "../pivot/model/format.js";
-import { EMPTY, toHash } from "../pivot/model/layout.js";
+import { EMPTY, fromHash, toHash } from "../pivot/model/layout.js";
 import { PeriodControl } from "../pivot/period/control.js";
 import { PeriodError } from "../pivot/period/period.js";
 import { describeAway, describeMissing } from "../pivot/query/answer.js";
@@ -17,16 +18,23 @@ import { LiveLoader } from "./live.js";
 import { Ranking, toggleMember } from "./ranking.js";
 
 const [MEASURES_MAX, LEVELS_MAX] = [8, 12];
+const MEASURES_FIRST = 4;
 const SLOW_MS = 200; // of one query on the node
 
 const root = document.querySelector("[data-overview]");
 const cube = withFields(JSON.parse(root.dataset.overview));
-const DEFAULTS = { where: {}, period: cube.dates.length ? COMPARED : {}, ...cube.overview, by: null };
-const measures = cube.measures.filter(({ visible, type }) => visible && isNumeric(type));
-const levels = [...cube.fields.values()].filter(({ role, visible, slicing, measured }) => role === "level" && visible && !slicing && !measured);
+// `define` has the fields of the link, as in a pivot table. Those that add up come first, like the reader's measures in a model.
+const defaultsFor = (define) => {
+  const sums = [...fieldsOf(cube, define).values()].filter(({ definition, additive }) => definition && additive).map(({ name }) => name);
+  const measures = [...sums, ...cube.overview.measures].slice(0, MEASURES_FIRST);
+  return { where: {}, period: cube.dates.length ? COMPARED : {}, ...cube.overview, measures, by: null, define: {} };
+};
+const listMeasures = (fields) => [...fields.values()].filter(({ role, visible, type }) => role === "measure" && visible && isNumeric(type));
+const listLevels = (fields) => [...fields.values()].filter(({ role, visible, slicing, measured }) => role === "level" && visible && !slicing && !measured);
+const addressOf = (next) => writeState(next, defaultsFor(next.define));
 const [figures, rankings] = [new Map(), new Map()];
 const known = new Map(); // the answers on the page
-let state = DEFAULTS;
+let state = defaultsFor({});
 let [plan, planned] = [null, null]; // the plan of the period, and the state that it is for
 let isSlow = false;
 
@@ -39,7 +47,7 @@ const rankedBy = () => (state.measures.includes(state.by) ? state.by : state.mea
 // The layout of a pivot table with the page's filters and period.
 const layoutOf = (values, more = {}) => {
   const { compare, grain, ...period } = state.period;
-  return { ...EMPTY, values, where: state.where, period: Object.keys(period).length ? period : null, ...more };
+  return { ...EMPTY, values, where: state.where, define: state.define, period: Object.keys(period).length ? period : null, ...more };
 };
 const overTime = (values) => {
   const layout = withTrend(cube, layoutOf(values), state.period, state.period.grain ?? plan?.trend.grain);
@@ -94,7 +102,7 @@ const fail = (error) => {
   if (error.status === undefined && !(error instanceof PeriodError)) console.error(error);
   for (const { figure } of figures.values()) figure.clear();
   for (const each of rankings.values()) each.show({ message: "" }, layoutOf([rankedBy()]));
-  const reset = !error.isPassing && location.hash.length > 1 ? [" ", el("button", { type: "button", onclick: () => change(DEFAULTS) }, "Reset")] : [];
+  const reset = !error.isPassing && location.hash.length > 1 ? [" ", el("button", { type: "button", onclick: () => change(defaultsFor({})) }, "Reset")] : [];
   say("problem", `${describeAway(error)}${error.isPassing ? " Retrying automatically." : ""}`, ...reset);
   root.dataset.ready = "";
 };
@@ -107,7 +115,7 @@ one("filters").before(control.element);
 
 // Makes a place have one part for each name, and keeps those that it has.
 const arrange = (place, parts, names, create) => {
-  if (names.join("\n") === [...parts.keys()].join("\n")) return;
+  if (parts.size && names.join("\n") === [...parts.keys()].join("\n")) return;
   const next = names.map((name) => [name, parts.get(name) ?? create(name)]);
   parts.clear();
   for (const [name, part] of next) parts.set(name, part);
@@ -122,8 +130,10 @@ const createFigure = (name) => {
 const createRanking = (level) => new Ranking(cube, level, (member) => filters.set(level, toggleMember(entryOf(state.where, level), member)));
 
 const change = (next, { keepAddress = false } = {}) => {
+  if (JSON.stringify(next.define) !== JSON.stringify(state.define)) rankings.clear();
   state = next;
-  if (!keepAddress) history.pushState(null, "", writeState(state, DEFAULTS));
+  cube.fields = fieldsOf(cube, state.define);
+  if (!keepAddress) history.pushState(null, "", addressOf(state));
   say("told", "");
   filters.update(state.where);
   control.update(state.period);
@@ -148,7 +158,7 @@ const showLinks = () => {
 
 const customize = () => {
   const choices = (legend, fields, chosen) => el("fieldset", {}, el("legend", {}, legend), el("div", { class: "choices" }, fields.map(({ name, caption }) => el("label", {}, el("input", { type: "checkbox", value: name, checked: chosen.includes(name) }), ` ${caption}`))));
-  const parts = [choices("Key figures", measures, state.measures), choices("Top members of", levels, state.levels)];
+  const parts = [choices("Key figures", listMeasures(cube.fields), state.measures), choices("Top members of", listLevels(cube.fields), state.levels)];
   openForm("Customize the overview", parts, "Apply", () => {
     const [ownMeasures, ownLevels] = parts.map((part) => [...part.querySelectorAll(":checked")].map(({ value }) => value));
     if (!ownMeasures.length || ownMeasures.length > MEASURES_MAX) throw new Error(`Select 1 to ${MEASURES_MAX} key figures.`);
@@ -167,15 +177,38 @@ const toDashboard = () => {
   location.assign(addressOfPath("/studio/dashboards") + writeState({ ...state, cards }, { cards: [], where: {}, period: COMPARED }));
 };
 
+// The dialogs of fields change a layout, whose values are the key figures and whose rows are the levels of the lists.
+const stateOf = ({ values, rows, where, define }) => ({ ...state, measures: values.length ? values : defaultsFor(define).measures, levels: rows, where, define });
+const asPivot = {
+  get layout() {
+    return layoutOf(state.measures, { rows: state.levels });
+  },
+  write: (layout) => addressOf(stateOf(layout)),
+  show: (layout) => {
+    for (const kept of [figures, rankings, known]) kept.clear(); // a name may have another meaning now
+    change(stateOf(layout));
+  },
+};
+
+// A new measure becomes the first key figure. It takes the place of the last one, unless the reader has chosen them.
+const addMeasure = async () => {
+  const most = state.measures.join() === defaultsFor(state.define).measures.join() ? MEASURES_FIRST : MEASURES_MAX;
+  (await import("../pivot/own/kept_fields.js")).openMeasure(cube, asPivot.layout, undefined, (next) => {
+    const added = next.values.slice(-1).filter((name) => listMeasures(fieldsOf(cube, next.define)).some((field) => field.name === name));
+    asPivot.show({ ...next, values: [...added, ...state.measures].slice(0, most) });
+  });
+};
+
 const copyLink = async () => {
   await copyText(location.href);
   say("told", "Link copied.");
 };
 const acts = {
   customize,
-  more: (button) => openMenu(button, "More", [["Customize\u2026", customize], ["Copy link", copyLink], ["Turn into a dashboard", toDashboard], ["Print", () => print()], null, ["Reset", () => change(DEFAULTS)]]),
-  save: async () => (await import("../pivot/views/application.js")).saveAsApplication(cube, null, (text) => say("told", text)),
-  model: async () => (await import("../pivot/own/model_dialog.js")).editModel(cube, null),
+  measure: addMeasure,
+  more: (button) => openMenu(button, "More", [["Customize\u2026", customize], ["New measure\u2026", addMeasure], ["Copy link", copyLink], ["Turn into a dashboard", toDashboard], ["Print", () => print()], null, ["Reset", () => change({ ...defaultsFor(state.define), define: state.define })]]),
+  save: async () => (await import("../pivot/views/application.js")).saveAsApplication(cube, asPivot.layout, (text) => say("told", text)),
+  model: async () => (await import("../pivot/own/model_dialog.js")).editModel(cube, asPivot),
 };
 document.addEventListener("click", ({ target }) => {
   const button = target.closest?.("[data-act]");
@@ -187,13 +220,14 @@ document.querySelector("[data-cubes]")?.addEventListener("change", ({ target }) 
 const open = () => {
   // `/studio/cubes` leads here, and its links may have the layout of a pivot table.
   if (/[#&](rows|columns|values|layout)=/.test(location.hash)) return location.replace(pageOf(cube.name) + location.hash);
-  let [found, problem] = [DEFAULTS, ""];
+  let [found, problem] = [defaultsFor({}), ""];
   try {
-    const read = readState(location.hash, DEFAULTS);
+    const define = fromHash(toHash({ ...EMPTY, define: readState(location.hash, found).define }))?.define ?? {};
+    const [read, fields] = [{ ...readState(location.hash, defaultsFor(define)), define }, fieldsOf(cube, define)];
     const keep = (names, fields, most) => [...new Set(names)].filter((name) => fields.some((field) => field.name === name)).slice(0, most);
-    found = { ...read, measures: keep(read.measures, measures, MEASURES_MAX), levels: keep(read.levels, levels, LEVELS_MAX) };
+    found = { ...read, measures: keep(read.measures, listMeasures(fields), MEASURES_MAX), levels: keep(read.levels, listLevels(fields), LEVELS_MAX) };
     if (found.measures.length < read.measures.length || found.levels.length < read.levels.length) problem = "Some fields in this link are not in this cube, or there are too many.";
-    if (!found.measures.length) found.measures = DEFAULTS.measures;
+    if (!found.measures.length) found.measures = cube.overview.measures;
   } catch {
     problem = "The settings in this link cannot be read; showing the default overview.";
   }

@@ -13,15 +13,12 @@ import { Follower } from "./query/follow.js";
 import { printWhole } from "./table/print.js";
 import { OpenView } from "./views/open_view.js";
 
+export { loadColumns } from "./own/columns.js";
+
 const TOPS = [5, 10, 20, 50];
+const loadOwn = () => import("./own/kept_fields.js");
 
 export class Controls {
-  // Adds the columns that the reader may aggregate to a cube. Without them, the menus offer only its fields.
-  static async loadColumns(cube) {
-    const answer = await request(`/studio/cubes/${encodeURIComponent(cube.name)}/columns`).then((each) => each.json()).catch(() => ({}));
-    cube.open_columns = answer.columns;
-  }
-
   // `page` has the cube, the table, the first layout, `layout` and `shown` as they are now, and the functions of page.js.
   constructor(page) {
     const { cube, table, change, tell } = page;
@@ -38,13 +35,14 @@ export class Controls {
       change,
       filter: (name) => this.#filter(name),
       measure: (name) => this.#editMeasure(name),
-      ranges: async (name) => (await import("./own/ranges_dialog.js")).editRanges(cube, page.layout, name, change),
-      deleteField: (name) => import("./own/changes.js").then(({ deleteField }) => change(deleteField(page.layout, name))).catch((error) => tell(error.message)),
+      ranges: async (name) => (await loadOwn()).openRanges(cube, page.layout, name, page.renew),
+      deleteField: (name) => loadOwn().then(({ deleteOwn }) => deleteOwn(cube, page.layout, name)).then(page.renew, (error) => tell(error.message)),
+      model: async (name) => (await import("./own/model_dialog.js")).editModel(cube, { get layout() { return page.layout; }, show: page.renew, write: toHash }, name),
     });
     this.period = new PeriodControl(cube, (next) => change(withPeriod(page.layout, next, cube)), { hasFold: false });
     one("time").replaceWith(this.period.element);
     this.openView = new OpenView(cube, {
-      show: async (view, base) => change({ ...(view.old ? await page.fromPerspective(view.old) : fromHash(view.layout)), view: view.name, base }),
+      show: async (view, base) => change({ ...(view.old ? await page.fromPerspective(view.old) : await page.besideModel(fromHash(view.layout))), view: view.name, base }),
       name: (view, base) => change({ ...page.layout, view, base }, { isStep: false }),
       say: tell,
     });
@@ -60,7 +58,7 @@ export class Controls {
     this.openView.update(layout);
     one("repeated").textContent = describeRepeatedSums(this.page.cube, layout);
     one("repeated").hidden = !one("repeated").textContent;
-    one("to-overview").hash = toHash({ ...EMPTY, where: layout.where, period: layout.period && { compare: "previous", ...layout.period } });
+    one("to-overview").hash = toHash({ ...EMPTY, where: layout.where, define: layout.define, period: layout.period && { compare: "previous", ...layout.period } });
     select(one("top"), layout.top ?? "", "");
     for (const option of one("top").options) if (option.value) option.text = `${nameOfTop(layout.top && layout.sort)} ${option.value}`;
     one("charts").value = layout.chart ?? "";
@@ -74,8 +72,7 @@ export class Controls {
   }
 
   async #editMeasure(name) {
-    const { editMeasure } = await import("./own/measure_dialog.js");
-    editMeasure(this.page.cube, this.page.layout, name, this.page.change);
+    await (await loadOwn()).openMeasure(this.page.cube, this.page.layout, name, this.page.renew);
   }
 
   async #filter(name) {

@@ -58,6 +58,13 @@ const change = (next, { isStep = true, keepAddress = false, about = "" } = {}) =
   else run();
 };
 
+// Shows a layout after a change of the reader's fields. If the model has them, the same layout may have other numbers.
+const renew = (next) => {
+  Object.assign(first, cube.first);
+  if (shown) shown.key = null;
+  change(next);
+};
+
 const run = async ({ isQuiet = false } = {}) => {
   clearTimeout(again);
   running?.abort();
@@ -214,13 +221,14 @@ document.addEventListener("visibilitychange", () => !document.hidden && isStale 
 
 const first = { ...EMPTY, ...cube.first };
 const fromPerspective = async (old) => (await import("./model/perspective.js")).converted(cube, old);
+const besideModel = async (found) => (Object.keys(found?.define ?? {}).some((name) => Object.hasOwn(cube.own, name)) ? (await import("./own/kept_fields.js")).separateFromModel(cube, found) : found);
 
 const open = async () => {
   let found = null;
   let about = "";
   try {
     const old = location.hash.startsWith("#layout=");
-    found = old ? await fromPerspective(location.hash) : fromHash(location.hash);
+    found = old ? await fromPerspective(location.hash) : await besideModel(fromHash(location.hash));
     if (old) history.replaceState(null, "", toHash(found));
   } catch (error) {
     if (!(error instanceof UnreadableLayoutError || error instanceof RefusedError)) throw error;
@@ -237,9 +245,9 @@ const open = async () => {
 addEventListener("popstate", open);
 const opened = open();
 
-const { Controls } = await import("./controls.js");
-await Promise.all([opened, Controls.loadColumns(cube)]);
-controls = new Controls({ cube, table, first, change, cancel, refresh, say, tell, fromPerspective, get layout() { return layout; }, get shown() { return shown; } });
+const { Controls, loadColumns } = await import("./controls.js");
+await Promise.all([opened, loadColumns(cube)]);
+controls = new Controls({ cube, table, first, change, renew, cancel, refresh, say, tell, fromPerspective, besideModel, get layout() { return layout; }, get shown() { return shown; } });
 controls.update(layout);
 if (shown) controls.follow(shown.layout);
 if (!running && layout.values.length) root.dataset.ready = "";

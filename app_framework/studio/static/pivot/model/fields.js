@@ -48,9 +48,10 @@ const findSums = (fields) => {
 };
 
 // Returns the fields of a cube. `define` has the measures and levels of a layout; they never replace one of the model.
-export const fieldsOf = ({ dimensions, measures, dates = [], branches }, define = {}) => {
+export const fieldsOf = ({ dimensions, measures, dates = [], branches, own = {} }, define = {}) => {
   const all = [...levelsOf(dimensions), ...measures.map((measure) => ({ ...measure, short: measure.caption, role: "measure" }))];
   const fields = new Fields(all.map((field) => [field.name, field]));
+  for (const { field, body } of Object.values(own)) if (body) Object.assign(fields.get(field), { isOwn: true, formula: body.formula });
   const add = (field) => fields.hasPlain(field.name) || fields.set(field.name, field);
   [...treesOf(dimensions), ...grainFields(dates, fields)].forEach(add);
   // A link may show branches before the first one is created.

@@ -1,4 +1,5 @@
 // The columns that formulas over rows read, and the translation of what people type into the names of the node.
+import { request } from "../../request.js";
 import { isOverRows, piecesOf, splitPer } from "../model/formula.js";
 import { inFormula } from "./completion.js";
 
@@ -6,6 +7,12 @@ const NAME = /'(?:[^']|'')*'|(?<![.\p{L}\p{N}_])(?:"((?:[^"]|"")*)"|\[([^\]]*)\]
 const KEYWORD = /^(and|as|case|distinct|else|end|false|in|is|like|not|null|or|then|true|when)$/i;
 
 const fold = (text) => text.trim().toLowerCase().replaceAll("_", " ");
+
+// Adds the columns that the reader may aggregate to a cube. Without them, the menus offer only its fields.
+export const loadColumns = async (cube) => {
+  const answer = await request(`/studio/cubes/${encodeURIComponent(cube.name)}/columns`).then((each) => each.json()).catch(() => ({}));
+  cube.open_columns = answer.columns;
+};
 
 // Returns the columns of a cube as {name, text, fields}. Without them, formulas need the exact names.
 export const readColumns = (cube) => (cube.open_columns ?? []).map(({ path, fields }) => ({ name: path.join("."), text: path.map(inFormula).join("."), fields: fields.map((name) => cube.fields.get(name)).filter(Boolean) }));

@@ -9,13 +9,17 @@ import { sharedBy } from "../query/scope.js";
 import { checkName, renameMeasure } from "./changes.js";
 import { readColumns, translate } from "./columns.js";
 import { completionOf, inFormula } from "./completion.js";
+import { makeProduct } from "./product.js";
 
 const PATIENCE_MS = 300;
 const FORMATS = { "": "General", "#,##0": "Whole number", "#,##0.00": "Number with two decimals", "0.0%": "Percent" };
 const UNNAMED = "new measure";
 
 // Asks for the grand total of a measure. A refusal is about the formula above it, so it needs neither its place nor its text.
-const askForTotal = async (model, layout, name, signal) => {
+const askForTotal = async (model, wanted, own, signal) => {
+  // A query cannot replace a measure of the model.
+  const isKept = Object.hasOwn(model.own, own);
+  const [name, layout] = isKept ? [UNNAMED, { ...wanted, define: { ...wanted.define, [UNNAMED]: wanted.define[own] } }] : [own, wanted];
   const cube = cubeFor(model, layout);
   const query = { measures: [name], ...sharedBy({ ...layout, rows: [], columns: [], values: [name], having: {} }, cube) };
   try {
@@ -61,14 +65,21 @@ export const editMeasure = (cube, layout, before, done) => {
     }
   };
   const labelled = (text, input) => el("div", { class: "labelled" }, el("label", { for: input.id }, text), input);
-  const content = [labelled("Name", name), labelled("Formula", formula), completionOf(formula, measures, columns), labelled("Format", format), note];
+  let suggested = ""; // a name that the reader has not typed follows the formula
+  const product = before === undefined && makeProduct(cube, (text, caption) => {
+    formula.value = text;
+    if (name.value === suggested) name.value = suggested = caption.slice(0, 80);
+    if (!format.value) format.value = "#,##0";
+    formula.dispatchEvent(new Event("input", { bubbles: true }));
+  });
+  const content = [labelled("Name", name), product, labelled("Formula", formula), completionOf(formula, measures, columns), labelled("Format", format), note];
   const dialog = openForm(before === undefined ? "New measure" : "Edit measure", content, before === undefined ? "Add" : "Save", async () => {
     const own = checkName(name.value, before, cube.fields);
     if (!formula.value.trim()) throw new Error("Enter a formula.");
     const next = withMeasure(own);
     const { type } = await askForTotal(cube, next, own);
     if (format.value && !isNumeric(type)) throw new Error("The result is not a number. Choose the format General.");
-    done(before === undefined ? put(next, own, "values") : next);
+    await done(before === undefined ? put(next, own, "values") : next);
   });
   dialog.addEventListener("input", () => {
     clearTimeout(later);

@@ -1,21 +1,14 @@
-// The dialog that corrects the model of opened files: names, hidden fields and aggregations. The node changes its cube.
-import { request } from "../../request.js";
+// The dialog that corrects the model of opened files: its structure, the reader's own fields, names and aggregations.
 import { el, openForm } from "../dom.js";
 import { loadStyles } from "../style_sheets.js";
 import { baseOf } from "../model/derived.js";
 import { captionOfDate } from "../model/fields.js";
-import { remove, toHash } from "../model/layout.js";
-import { collectFields } from "../views/application.js";
+import { remove } from "../model/layout.js";
+import { changeModel, deleteOwn, listLinked, openMeasure, openRanges, readModel, rereadCube } from "./kept_fields.js";
+import { listJoins, makeMainChoices, makeSelect } from "./structure.js";
 
 const AGGREGATIONS = { sum: "Sum", avg: "Average", closing: "Closing balance" };
 const PREFIXES = { sum: "", avg: "Average ", closing: "Closing " };
-
-const send = async (cube, options = {}) => {
-  const answer = await request(`/studio/cubes/${encodeURIComponent(cube.name)}/application`, options);
-  const { fields, detail } = await answer.json();
-  if (!answer.ok) throw new Error(detail);
-  return fields;
-};
 
 // Returns the caption of a measure with another aggregation, so that a sum is not called "Average stock".
 const suggestCaption = ({ caption, aggregation }, wanted) => {
@@ -24,8 +17,6 @@ const suggestCaption = ({ caption, aggregation }, wanted) => {
   if (noun.startsWith(PREFIXES[wanted])) return noun.replace(/^./u, (first) => first.toUpperCase());
   return PREFIXES[wanted] + noun.replace(/^\p{Lu}(?!.*\p{Lu})/u, (first) => first.toLowerCase());
 };
-
-const makeSelect = (label, choices, chosen) => el("select", { "aria-label": label }, choices.map(([value, text]) => new Option(text, value, false, value === chosen)));
 
 // Returns the controls for the aggregation of a measure, and a function that reads what has changed.
 const makeAggregation = (cube, field, caption) => {
@@ -51,7 +42,7 @@ const makeAggregation = (cube, field, caption) => {
 
 // Only changes are sent, so that those from another window stay.
 const makeLine = (cube, field) => {
-  const visible = el("input", { type: "checkbox", checked: field.visible, "aria-label": `Show ${field.caption}` });
+  const visible = el("input", { type: "checkbox", checked: field.visible, title: "Clear the box to hide this field", "aria-label": `Show ${field.caption}` });
   const caption = el("input", { type: "text", value: field.caption, required: true, maxlength: 200, autocomplete: "off", "aria-label": `Name of ${field.caption}` });
   const aggregation = field.aggregation ? makeAggregation(cube, field, caption) : null;
   const before = caption.value;
@@ -62,30 +53,119 @@ const makeLine = (cube, field) => {
 // Takes fields out of the table. Their filters stay in sight, because the numbers would change without them.
 const removeFields = (layout, names) => [...layout.rows, ...layout.columns, ...layout.values].filter((name) => names.includes(baseOf(name))).reduce(remove, layout);
 
-// Opens the dialog with all fields, or with the one that has a name. `layout` is null on the overview.
-export const editModel = async (cube, layout, name = "") => {
-  let fields;
+const describeOwn = (body, fields) => (body ? body.formula ?? `Ranges of ${fields.get(body.ranges)?.caption ?? body.ranges}` : "Defined in Python");
+
+class ModelDialog {
+  #isStale = false; // whether the page behind the dialog has an earlier model
+  /** @type {ReturnType<typeof makeLine>[]} */
+  #lines = [];
+  #readMain = () => ({});
+  #content = el("div", { class: "model" });
+  #status = el("p", { role: "status" }, "Changes apply to all pages while this cube is open. Save as application keeps them.");
+
+  // `page` has the `layout` that it shows, `show(layout)` to show another one, and `write(layout)` for its address.
+  constructor(cube, page, model, name) {
+    this.cube = cube;
+    this.page = page;
+    this.model = model;
+    const named = model.fields.filter(({ names }) => names.includes(cube.fields.get(name)?.levels?.[0] ?? name));
+    if (named.length) this.#drawFields(named);
+    else this.#draw();
+    this.dialog = openForm(named.length ? "Edit field" : "Edit model", [this.#status, this.#content], "Apply", () => this.#send({}));
+    this.dialog.addEventListener("close", () => this.#isStale && location.reload());
+  }
+
+  #drawFields(fields) {
+    this.#lines = fields.map((field) => makeLine(this.cube, field));
+    this.#content.replaceChildren(el("div", { class: "model-fields" }, el("ul", {}, this.#lines.map(({ element }) => element))));
+  }
+
+  #draw() {
+    const { cube, model } = this;
+    const main = makeMainChoices(cube, model);
+    const own = Object.entries(model.own).map(([name, { field, body }]) => ({ name, field, body }));
+    const findOwn = ({ path }) => own.find(({ field }) => field === path.at(-1));
+    this.#readMain = main.read;
+    this.#lines = model.fields.map((field) => makeLine(cube, findOwn(field)?.body ? { ...field, aggregation: null } : field));
+    const listLines = (key) => this.#lines.filter(({ field }) => field.path[0] === key && !findOwn(field)).map(({ element }) => element);
+    const kept = this.#lines.filter(({ field }) => findOwn(field)).map(({ field, element }) => this.#addActions(element, findOwn(field)));
+    const linked = Object.entries(listLinked(cube, this.page.layout)).map(([name, body]) => this.#addActions(el("li", {}, el("span"), el("span", {}, name)), { name, field: name, body }, " \u00b7 only in this link until you edit it"));
+    const joins = listJoins(model, (changes, done) => this.#attempt(() => this.#restructure(changes, done)));
+    const groups = [...joins, ["My fields", [...kept, ...linked]], ["Measures", listLines("measures")], ["Dimensions", listLines("dimensions")]];
+    const lists = groups.flatMap(([heading, items]) => (items.length ? [el("h3", {}, heading), el("ul", { "aria-label": heading }, items)] : []));
+    this.#content.replaceChildren(main.element, el("div", { class: "model-fields" }, lists));
+  }
+
+  #addActions(line, own, remark = "") {
+    const makeButton = (text, act) => el("button", { type: "button", "aria-label": `${text} ${own.name}`, onclick: () => this.#attempt(act) }, text);
+    const actions = el("div", { class: "actions" }, own.body && makeButton("Edit", () => this.#edit(own)), makeButton("Delete", () => this.#delete(own)));
+    line.append(actions, el("small", {}, describeOwn(own.body, this.cube.fields) + remark));
+    return line;
+  }
+
+  // Runs the action of a button, which takes effect at once. Until then, nothing else can be changed.
+  async #attempt(act) {
+    const problem = this.dialog.querySelector("[role=alert]");
+    problem.hidden = true;
+    this.#content.inert = true;
+    try {
+      await act();
+    } catch (error) {
+      Object.assign(problem, { hidden: false, textContent: error instanceof Error ? error.message : "" });
+    }
+    this.#content.inert = false;
+    if (this.dialog.open) this.dialog.querySelector("[type=submit]").focus();
+  }
+
+  #readChanges() {
+    const fields = this.#lines.filter(({ read }) => Object.keys(read()).length).map(({ field, read }) => ({ path: field.path, ...read() }));
+    return { ...this.#readMain(), ...(fields.length ? { fields } : {}) };
+  }
+
+  // Sends what was typed and chosen, together with further changes.
+  async #send(more) {
+    const { cube, page, model } = this;
+    const changes = { ...this.#readChanges(), ...more };
+    if (!Object.keys(changes).length) return;
+    this.model = await changeModel(cube, { ...changes, define: listLinked(cube, page.layout) });
+    this.#isStale = true;
+    const hidden = this.#lines.filter(({ read }) => read().visible === false).flatMap(({ field }) => field.names);
+    if (this.model.main_table !== model.main_table) history.pushState(null, "", location.pathname + location.search);
+    else if (hidden.length) history.replaceState(history.state, "", page.write(removeFields(page.layout, hidden)));
+  }
+
+  async #restructure(changes, done) {
+    await this.#send(changes);
+    this.cube = await rereadCube(this.cube);
+    this.#redraw(done);
+  }
+
+  async #edit({ field, body }) {
+    if (Object.keys(this.#readChanges()).length || this.#isStale) throw new Error("Click Apply first, and then edit this field.");
+    this.dialog.close();
+    await (body.formula === undefined ? openRanges : openMeasure)(this.cube, this.page.layout, field, this.page.show);
+  }
+
+  async #delete({ name, field }) {
+    this.page.show(await deleteOwn(this.cube, this.page.layout, field));
+    this.#lines = this.#lines.filter((line) => line.field.path.at(-1) !== field);
+    this.#content.querySelector(`[aria-label="${CSS.escape(`Delete ${name}`)}"]`).closest("li").remove();
+    this.#status.textContent = `\u201c${name}\u201d is deleted.`;
+  }
+
+  #redraw(done) {
+    this.#draw();
+    this.#status.textContent = `${done} The main table is ${this.model.main_table}.`;
+    this.dialog.querySelector("form > .line").lastChild.textContent = "Close"; // nothing is left to cancel
+  }
+}
+
+// Opens the dialog with the whole model, or with the field that has a name.
+export const editModel = async (cube, page, name = "") => {
   try {
-    [fields] = await Promise.all([send(cube), loadStyles("own/model.css")]);
+    const [model] = await Promise.all([readModel(cube), loadStyles("own/model.css")]);
+    new ModelDialog(cube, page, model, name);
   } catch (error) {
     openForm("Edit model", el("p", { role: "alert" }, error instanceof Error ? error.message : ""), "Reload", () => location.reload());
-    return;
   }
-  const named = fields.filter(({ names }) => names.includes(cube.fields.get(name)?.levels?.[0] ?? name));
-  const lines = (named.length ? named : fields).map((field) => makeLine(cube, field));
-  const groups = Object.entries({ measures: "Measures", dimensions: "Dimensions" }).flatMap(([key, heading]) => {
-    const items = lines.filter(({ field }) => field.path[0] === key).map(({ element }) => element);
-    return items.length ? [!named.length && el("h3", {}, heading), el("ul", {}, items)] : [];
-  });
-  const about = el("p", {}, "Clear a box to hide the field. Changes apply to all pages while this cube is open. Save as application keeps them.");
-  openForm(named.length ? "Edit field" : "Edit model", [about, el("div", { class: "model-fields" }, groups)], "Apply", async () => {
-    const changed = lines.filter(({ read }) => Object.keys(read()).length);
-    if (!changed.length) return;
-    const { define } = await collectFields(cube, layout);
-    const body = JSON.stringify({ fields: changed.map(({ field, read }) => ({ path: field.path, ...read() })), define: { ...define, ...layout?.define } });
-    await send(cube, { method: "PATCH", headers: { "Content-Type": "application/json" }, body });
-    const hidden = changed.filter(({ read }) => read().visible === false).flatMap(({ field }) => field.names);
-    if (layout && hidden.length) history.replaceState(history.state, "", toHash(removeFields(layout, hidden)));
-    location.reload();
-  });
 };

@@ -42,7 +42,7 @@ export const editRanges = async (cube, layout, name, done) => {
   const about = `Groups ${field.role === "measure" ? "the rows by their own value" : "the members"} of ${field.caption}.`;
   const note = el("p", { class: "preview", role: "status" }, about);
   const read = (typed) => Number(readNumber(typed, PLAIN));
-  const dialog = openForm(known ? "Edit ranges" : "Group into ranges", [labelled("Name", caption), kinds, ...parts, note], known ? "Save" : "Add", () => {
+  const dialog = openForm(known ? "Edit ranges" : "Group into ranges", [labelled("Name", caption), kinds, ...parts, note], known ? "Save" : "Add", async () => {
     const own = checkName(caption.value, before, cube.fields);
     const listed = () => [...new Set(bounds.value.split(POINT === "," ? /[;\s]+/ : /[,;\s]+/).filter(Boolean).map(read))].sort((a, b) => a - b);
     const body = { ranges: field.name, ...(parts[0].hidden ? { bounds: listed() } : { width: read(width.value) }) };
@@ -50,7 +50,7 @@ export const editRanges = async (cube, layout, name, done) => {
     const renamed = (names) => names.map((each) => (each === before ? own : each));
     const next = known ? forgetMembers(layout, before) : layout;
     const define = Object.fromEntries([...Object.entries(next.define).filter(([each]) => each !== before), [own, body]]);
-    done(known ? { ...next, define, rows: renamed(next.rows), columns: renamed(next.columns) } : put({ ...next, define }, own, "rows"));
+    await done(known ? { ...next, define, rows: renamed(next.rows), columns: renamed(next.columns) } : put({ ...next, define }, own, "rows"));
   });
   const closed = new AbortController();
   dialog.addEventListener("close", () => closed.abort());

@@ -2,16 +2,17 @@
 import { BRANCH, MASTER, showsBranches } from "../model/branches.js";
 import { ALONG, OF_ARRAYS, SHARES, baseOf, hierarchiesOf, isTime } from "../model/derived.js";
 import { isNumeric } from "../model/format.js";
+import { periodOf } from "../period/in_layout.js";
+import { dateOf } from "../period/period.js";
 
-// Returns the values along time, by the date that the table shows. Without a level of dates, a total runs along the finest time.
-const alongTime = (base, layout, fields) => {
-  const times = [...layout.columns, ...layout.rows].map((level) => fields.get(level)).filter(isTime);
-  const shown = times.at(-1);
-  const dates = [...fields.values()].filter(({ role, type, visible, span }) => role === "level" && type === "date" && visible && (span ?? "day") === "day");
-  const isOwn = (level) => (level.date ? level.date === shown.date : level.id === shown.id);
-  const date = shown ? dates.find(({ name }) => name === shown.name) ?? dates.find(isOwn) : dates.find((level) => level.date === layout.period?.date) ?? dates[0];
-  const kinds = date ? Object.keys(ALONG) : shown ? ["running"] : [];
-  return kinds.map((kind) => [`Add ${ALONG[kind][0]}`, `${base}~${kind}:${(date ?? shown).name}`]);
+// Returns the values along the date that the page shows above the table. If the table shows other times, a total runs along them.
+const alongTime = (base, layout, cube) => {
+  const { fields } = cube;
+  const shown = [...layout.columns, ...layout.rows].map((level) => fields.get(level)).findLast(isTime);
+  const date = dateOf(cube, periodOf(layout, cube));
+  const days = date?.has_days ? date : undefined;
+  const levelOf = (kind) => (kind === "running" && shown && !(days && shown.date === days.name) ? shown : days);
+  return Object.keys(ALONG).filter(levelOf).map((kind) => [`Add ${ALONG[kind][0]}`, `${base}~${kind}:${levelOf(kind).name}`]);
 };
 
 // A total runs along time. It would not accumulate in a table without times, or in one that ranks them by a value.
@@ -27,10 +28,11 @@ const sharesOf = (base, { rows, columns }, fields) => {
 };
 
 // Returns what a value can also be shown as: [[caption, name]].
-export const derivationsOf = (name, layout, fields) => {
+export const derivationsOf = (name, layout, cube) => {
+  const { fields } = cube;
   const base = baseOf(name);
   const type = fields.get(base)?.type ?? "";
-  const along = alongTime(base, layout, fields).filter(([, each]) => !each.startsWith(`${base}~running:`) || isInOrderOfTime(layout, fields));
+  const along = alongTime(base, layout, cube).filter(([, each]) => !each.startsWith(`${base}~running:`) || isInOrderOfTime(layout, fields));
   const asked = ([, each]) => !layout.values.includes(each);
   const last = along.filter(([, each]) => each.startsWith(`${base}~closing:`));
   if (type.endsWith("[]")) return [...Object.entries(OF_ARRAYS).map(([kind, [caption]]) => [`Add ${caption}`, `${base}~${kind}`]), ...last].filter(asked);

@@ -6,7 +6,6 @@ import { isNumeric } from "../model/format.js";
 import { describeFilter, describeOnly } from "../model/filter.js";
 import { hasRanges } from "../model/fields.js";
 import { PLACES, STYLES, move, put, remove, withFilter } from "../model/layout.js";
-import { rememberFields } from "../own/last_fields.js";
 import { addSummary, findColumn, listSummaries, listValueLevels, nameColumn } from "../own/summaries.js";
 import { filteredBy, isPlaced, putField, removeField } from "../tree/field.js";
 
@@ -17,7 +16,7 @@ const kindOf = ({ type, role, part, formula }) => (role === "measure" ? (formula
 
 export class FieldPanel {
   // `act.change(layout)` shows another layout, `act.filter(name)` edits a filter. `act.measure(name)` and `act.ranges(name)`
-  // edit or add a field of the reader, and `act.deleteField(name)` deletes one.
+  // edit or add a field of the reader, and `act.deleteField(name)` deletes one. `act.model(name)` edits the model or a field of it.
   constructor(cube, tree, shelves, act) {
     Object.assign(this, { cube, tree, shelves, act, isInferred: cube.inferred.includes(cube.name) });
     this.#build();
@@ -30,14 +29,14 @@ export class FieldPanel {
     const { dimensions, measures, fields } = this.cube;
     const search = el("input", { type: "search", placeholder: "Search fields", "aria-label": "Search fields", autocomplete: "off", oninput: () => this.#search(search.value) });
     const isOpen = [...fields.values()].filter(({ visible }) => visible).length <= FEW_FIELDS;
-    const shown = measures.filter(({ visible }) => visible);
+    const shown = measures.filter(({ visible, name }) => visible && !fields.get(name).isOwn);
     const folders = new Map();
     for (const measure of shown) folders.set(measure.folder ?? "", [...(folders.get(measure.folder ?? "") ?? []), measure.name]);
     const groups = [this.#group("Measures", [...folders].map(([folder, names]) => [folder, names]), true)];
     const singles = []; // dimensions with one level need no heading each
     for (const dimension of dimensions) {
       const hierarchies = dimension.hierarchies.filter(({ visible }) => visible);
-      const lists = hierarchies.map(({ caption, levels, tree }) => [caption, [...(tree ? [tree] : []), ...levels.filter(({ visible }) => visible).map(({ name }) => name)]]);
+      const lists = hierarchies.map(({ caption, levels, tree }) => [caption, [...(tree ? [tree] : []), ...levels.filter(({ visible, name }) => visible && !fields.get(name).isOwn).map(({ name }) => name)]]);
       const names = lists.flatMap(([, each]) => each);
       if (names.length === 1 && fields.get(names[0]).caption.toLowerCase() === dimension.caption.toLowerCase()) singles.push(names[0]);
       else if (names.length) groups.push(this.#group(dimension.caption, lists, isOpen, dimension.description));
@@ -49,7 +48,7 @@ export class FieldPanel {
     const adder = (text, act) => el("button", { type: "button", onclick: act }, text);
     const adders = el("div", { class: "adders" }, adder("New measure\u2026", () => this.act.measure()), [...fields.values()].some(hasRanges) && adder("New ranges\u2026", ({ currentTarget }) => this.#chooseNumber(currentTarget)));
     this.tree.replaceChildren(search, el("div", { class: "tree" }, ...groups.toSpliced(1, 0, this.own), this.nothing), adders);
-    if (this.isInferred) this.tree.append(el("div", { class: "adders" }, adder("Edit model\u2026", () => this.#editModel())));
+    if (this.isInferred) this.tree.append(el("div", { class: "adders" }, adder("Edit model\u2026", () => this.act.model())));
     rove(this.tree, "summary, .pick, .how, .adders button");
     rove(this.shelves, "button");
     search.addEventListener("keydown", (event) => {
@@ -77,11 +76,12 @@ export class FieldPanel {
   }
 
   #showOwn() {
-    const names = [...this.cube.fields.values()].filter(({ isOwn }) => isOwn).map(({ name }) => name);
-    this.own.hidden = !names.length;
-    if (JSON.stringify(names) === this.own.dataset.names) return;
-    this.own.dataset.names = JSON.stringify(names);
-    this.own.replaceChildren(this.own.firstChild, el("ul", {}, names.map((name) => this.#field(name))));
+    const own = [...this.cube.fields.values()].filter(({ isOwn, visible }) => isOwn && visible);
+    const key = JSON.stringify(own.map(({ name, caption }) => [name, caption]));
+    this.own.hidden = !own.length;
+    if (key === this.own.dataset.names) return;
+    this.own.dataset.names = key;
+    this.own.replaceChildren(this.own.firstChild, el("ul", {}, own.map(({ name }) => this.#field(name))));
   }
 
   #chooseNumber(button) {
@@ -92,8 +92,8 @@ export class FieldPanel {
   // The choices that make a field of the reader from a field, or edit it.
   #ownChoices(name) {
     const field = this.cube.fields.hasPlain(name) && this.cube.fields.get(name);
-    if (field.isOwn) return [["Edit\u2026", () => this.act[field.ranges ? "ranges" : "measure"](name)]];
-    const edit = field && this.isInferred ? [["Edit field\u2026", () => this.#editModel(field.grain ? field.date : name)]] : [];
+    if (field.isOwn) return [["Edit\u2026", () => this.act[field.role === "level" ? "ranges" : "measure"](name)]];
+    const edit = field && this.isInferred ? [["Edit field\u2026", () => this.act.model(field.grain ? field.date : name)]] : [];
     return field && hasRanges(field) ? [["Group into ranges\u2026", () => this.act.ranges(name)], ...edit] : edit;
   }
 
@@ -120,10 +120,6 @@ export class FieldPanel {
     if (!level || level.visible) return [];
     const places = ["rows", "columns"].map((place) => [`Add ${level.caption} to ${place}`, () => this.act.change(put(this.layout, level.name, place))]);
     return [null, ...places, [`Filter by ${level.caption}\u2026`, () => this.act.filter(level.name)]];
-  }
-
-  async #editModel(name) {
-    (await import("../own/model_dialog.js")).editModel(this.cube, this.layout, name);
   }
 
   #click(name) {
@@ -166,7 +162,6 @@ export class FieldPanel {
     const focus = this.shelves.contains(document.activeElement) ? document.activeElement.closest("[data-chip]")?.dataset.chip : null;
     this.layout = layout;
     this.#showOwn();
-    if (this.isInferred) rememberFields(this.cube, layout);
     for (const button of this.tree.querySelectorAll("[data-field]")) button.setAttribute("aria-pressed", isPlaced(layout, button.dataset.field, this.cube.fields));
     for (const place of PLACES) {
       const names = place === "filters" ? [...Object.keys(layout.where), ...Object.keys(layout.having)] : layout[place];
@@ -234,7 +229,7 @@ export class FieldPanel {
     if (place === "rows" && (this.layout.depth !== null || this.layout.toggled.length)) choices.push(["Expand all groups", change({ ...this.layout, depth: null, toggled: [] })]);
     if (role === "measure") {
       const { values } = this.layout;
-      for (const [text, derived] of derivationsOf(name, this.layout, this.cube.fields)) {
+      for (const [text, derived] of derivationsOf(name, this.layout, this.cube)) {
         choices.push([text, () => this.act.change(put(this.layout, derived, "values", values[at + 1] ?? null))]);
       }
       const { [name]: style, ...others } = this.layout.styles;

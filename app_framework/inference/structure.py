@@ -1,0 +1,75 @@
+"""Corrections of the structure of an inferred application: its main table and its joins."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from app_framework.database.database import Database, core_of
+from app_framework.database.model.schema import Reference, ReferenceSyntaxError
+from app_framework.errors import near_matches
+from app_framework.inference.application import INFERENCE_S_MAX, InferredApplication, build_application
+from app_framework.inference.corrections import CorrectionError
+from app_framework.inference.references import FoundReference, base_table, reach_tables
+
+
+def change_references(
+    references: Sequence[FoundReference], added: Sequence[str], removed: Sequence[str]
+) -> list[FoundReference]:
+    """Return references without some, and with others. A new one gets a free name, so that no path changes.
+
+    Raises:
+        CorrectionError: a text is no reference, or there is no such reference to remove.
+    """
+    if unknown := {*removed} - {str(each.reference) for each in references}:
+        raise CorrectionError(f"The model has no join `{min(unknown)}`.")
+    kept = [each for each in references if str(each.reference) not in removed]
+    for text in added:
+        try:
+            new = Reference.parse(text)
+        except ReferenceSyntaxError as error:
+            raise CorrectionError(str(error)) from None
+        if any(replace(each.reference, name=new.name) == new for each in kept):
+            continue  # another window has added it
+        while any((each.reference.source, each.reference.name) == (new.source, new.name) for each in kept):
+            new = replace(new, name="_".join((*new.source_columns, new.name)).replace(" ", "_"))
+        kept.append(FoundReference(new, None))
+    return kept
+
+
+async def declare_references(database: Database, references: Sequence[FoundReference]) -> None:
+    """Give a database these references, and no others.
+
+    Raises:
+        ModelError: the rows do not allow one of them; nothing was changed.
+    """
+    core, wanted = core_of(database), [each.reference for each in references]
+    dropped = [each for each in database.references if each not in wanted]
+    added = [each for each in wanted if each not in database.references]
+    if added or dropped:
+        await core.submit_commit_job(lambda cursor: core.add_references(cursor, added, dropped)).wait()
+
+
+async def restructure(
+    database: Database, application: InferredApplication, references: Sequence[FoundReference], main_table: str
+) -> InferredApplication:
+    """Return an application with other references or another main table. Its cube keeps the name that links have.
+
+    Without `main_table`, the main table changes only if a new reference leads to it from a better one.
+
+    Raises:
+        CorrectionError: there is no such table.
+    """
+    study, name = application._study, application.cube.name
+    assert study is not None
+    if not main_table:
+        present, best = application.cube.definition.base, base_table(study.roles, references).profile.name
+        is_new = present in reach_tables(references, best) - reach_tables(application.references, best)
+        main_table = best if is_new else present
+    if main_table not in application.profiles:
+        near = "".join(f" Did you mean {each!r}?" for each in near_matches(main_table, application.profiles)[:1])
+        raise CorrectionError(f"There is no table {main_table!r}.{near}")
+    built = await database.submit_job(
+        lambda reader: build_application(reader, database, study, references, main_table), INFERENCE_S_MAX
+    ).wait()
+    return replace(built, cube=replace(built.cube, name=name, _base=main_table))
