@@ -1,8 +1,7 @@
 // Summarizes a column without a typed formula. A summary is a measure of the model, or else an ordinary formula of the layout.
 import { baseOf } from "../model/derived.js";
-import { TOKENS, piecesOf, quoted, splitPer, unquoted } from "../model/formula.js";
+import { TOKENS, namesIn, piecesOf, quoted, splitPer, unquoted } from "../model/formula.js";
 import { put, remove } from "../model/layout.js";
-import { definitionsOf } from "../query/scope.js";
 
 /**
  * @typedef {object} Column
@@ -101,9 +100,17 @@ const findNamed = (expression, columns) => {
   });
 };
 
+// Returns the reader's formulas behind some measures, whether a link or the model has them.
+const listOwnFormulas = (names, fields) => {
+  const own = [...fields.values()].filter(({ isOwn, formula }) => isOwn && formula).map(({ name }) => name);
+  const needed = new Set(names.filter((name) => own.includes(name)));
+  for (const name of needed) for (const used of namesIn(fields.get(name).formula, own)) needed.add(used);
+  return [...needed].map((name) => fields.get(name).formula);
+};
+
 // Returns the warning about the reader's sums, averages and counts that read only joined tables; an empty text if the table has none.
 export const describeRepeatedSums = (cube, { values }) => {
-  const formulas = Object.values(definitionsOf(values.map(baseOf), cube.fields)).map(({ formula = "" }) => formula);
+  const formulas = listOwnFormulas(values.map(baseOf), cube.fields);
   const sums = formulas.flatMap(piecesOf).map((piece) => splitPer(piece)?.inner ?? piece).filter((piece) => CHANGED_BY_REPETITION.test(piece)).map((piece) => findNamed(piece, listColumns(cube)));
   const names = new Set(sums.filter((columns) => columns.every(({ path }) => path.length > 1)).flat().map(({ path }) => path.join(".")));
   return names.size ? `This table counts ${[...names].join(" and ")} once for each row that refers to it, which changes sums, averages and counts. To count each row of a joined table once, use \u201cper\u201d with the level of its key, as in avg(max(column) per level).` : "";
