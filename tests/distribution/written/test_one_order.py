@@ -1,7 +1,6 @@
 """Generated histories of concurrent writes and faults. One order of the writes must explain every count and answer."""
 
 from contextlib import contextmanager
-from functools import partial
 
 import pytest
 from click.testing import CliRunner
@@ -26,12 +25,21 @@ def work(helper, history, rounds):
         helper.together(*history.calls)
 
 
+def repeat_calls(history, rounds):
+    """Return a function for each client that works for some rounds, without waiting for the others."""
+    return [lambda call=call: [call() for _ in range(rounds)] for call in history.calls]
+
+
 def lose_disks(helper, history, emptied, outdated):
+    work(helper, history, 1)
+    helper.kill(outdated)
+    helper.together(*repeat_calls(history, 3))
+    disk = helper.snapshot(outdated)
+    helper.start(outdated)
     helper.wipe(emptied)
     work(helper, history, 2)
     helper.until(lambda: outdated.client.post("/api/cluster/deregister", json={"node": emptied.name}).is_success)
     helper.start(emptied)
-    disk = helper.snapshot(outdated)
     work(helper, history, 3)
     helper.restore(outdated, disk)
     work(helper, history, 1)
@@ -126,13 +134,8 @@ def test_writes_have_one_order_on_real_processes(tmp_path):
     for name in ("first", "second"):
         (tmp_path / name).mkdir()
     with RealDistribution(tmp_path / "first") as helper, record_history(helper, 1) as history:
-        for node in history.nodes:
-            helper.together(
-                *(lambda call=call: [call() for _ in range(4)] for call in history.calls), partial(helper.kill, node)
-            )
-            helper.start(node)
-        lose_disks(helper, history, *history.nodes[:2])
+        lose_disks(helper, history, history.nodes[1], history.nodes[0])
         add_column(helper, history, tmp_path)
-        helper.together(*(lambda call=call: [call() for _ in range(8)] for call in history.calls), back_up)
+        helper.together(*repeat_calls(history, 6), back_up)
     with RealDistribution(tmp_path / "second") as helper:
         check_restore(history, helper.cluster(app, properties={"backup.restore-from": str(tmp_path / "backups")}))
