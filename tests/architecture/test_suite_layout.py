@@ -13,7 +13,7 @@ IMPORT = re.compile(r"^\s*(?:from (tests[\w.]*) import (\([^)]*\)|.*)|import (te
 CODE = re.compile(r"\b[AFJQRS]A\d+\b|\btest_[a-z]{1,2}\d+[a-z]?_")
 OF_THE_WHOLE_PROJECT = {
     *("acceptance", "architecture", "benchmarks", "compatibility", "docs", "javascript", "platforms", "sample_app"),
-    *("starters", "typing", "olap/matrix", "sql_endpoint/differential"),
+    *("starters", "typing", "acceptance/deployment", "olap/matrix", "sql_endpoint/differential"),
 }
 """The folders whose tests belong to no single package."""
 
