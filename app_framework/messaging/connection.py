@@ -83,6 +83,8 @@ INFO_BYTES_MAX = 64 * 1024
 GREETING_S = 0.25
 """The silence after which a server is assumed to want TLS first. By default, such a server waits for 2 s."""
 
+NO_TLS = "the server does not offer TLS"
+
 _TLS_FIRST = "if the server wants TLS first (handshake_first), begin its address with tls://"
 _NO_SERVER = "the program there is not a nats-server; correct nats.servers"
 _QUOTED = " '\r\n"
@@ -125,7 +127,9 @@ async def server_info(url: str, timeout_s: float = 5.0, *, login: NatsConnection
             if not line:
                 raise NatsServerError(url, f"{_NO_SERVER}{hint}")
             info, wants_tls = _info(url, line)
-            if login is not None and not (wants_tls or login.credentials or login.nkey):  # nats-py tests those
+            if login is not None and not (
+                wants_tls or login.tls or login.credentials or login.nkey
+            ):  # nats-py tests those
                 writer.write(_hello(login))
                 refusal = await reader.readline()
                 if refusal.startswith(b"-ERR"):

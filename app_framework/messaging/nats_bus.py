@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, ClassVar
 from app_framework._internal.system.authorities import describe_certificate_error
 from app_framework.messaging.base_bus import LAST_FLUSH_S, PENDING_BYTES_MAX, BaseBus
 from app_framework.messaging.bus import NO_HEADERS, Handler, Message
-from app_framework.messaging.connection import NatsConnection
+from app_framework.messaging.connection import NO_TLS, NatsConnection
 from app_framework.messaging.denials import Denial, Denials
 from app_framework.messaging.errors import DeadlineExceededError, DisconnectedError
 from app_framework.messaging.subject import check_header_name
@@ -38,7 +38,7 @@ RECONNECT_WAIT_S = 0.1
 REVIVE_WAIT_S_MAX = 5.0
 SEND_BUFFER_BYTES = 8 << 20
 SEND_WAIT_S_MAX = 2.0
-REFUSALS = ("authorization violation", "authentication")
+REFUSALS = ("authorization violation", "authentication", NO_TLS.lower())
 CLOSE_TIMEOUT_S = 5.0
 SUBSCRIBE_AGAIN_S = 2.0
 

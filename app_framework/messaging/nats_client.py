@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import ssl
-from typing import cast
+from typing import Any, cast
 
 from nats.aio.client import Client, Srv
 from nats.aio.subscription import Subscription
@@ -16,7 +16,7 @@ from nats.aio.transport import TcpTransport
 from nats.errors import Error
 from nats.protocol.parser import ERR_RE, PERMISSIONS_ERR
 
-from app_framework.messaging.connection import NatsConnection, create_context, expects_tls, read_early_greeting
+from app_framework.messaging.connection import NO_TLS, NatsConnection, create_context, expects_tls, read_early_greeting
 
 
 class NatsClient(Client):
@@ -100,6 +100,16 @@ class NatsClient(Client):
             if is_tls_first and not isinstance(error, ssl.SSLCertVerificationError):
                 self._slow_server = self._current_server
             raise
+
+    async def _process_info(self, info: dict[str, Any], initial_connection: bool = False) -> None:
+        """Insist on TLS if the configuration asks for it. nats-py encrypts only if the server demands that."""
+        server = self._current_server
+        is_wanted = self._connection.tls is not None or (server is not None and server.uri.scheme == "tls")
+        if initial_connection and is_wanted and not (info.get("tls_required") or self.options["tls_handshake_first"]):
+            if not info.get("tls_available"):
+                raise Error(f"{NO_TLS}. Enable it there, or remove tls:// and nats.ssl")
+            info["tls_required"] = True
+        await super()._process_info(info, initial_connection)
 
     async def _process_err(self, err_msg: str) -> None:
         """Report a denied subject as the server spells it. nats-py lowers it, but subjects are case-sensitive."""

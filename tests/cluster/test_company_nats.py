@@ -99,6 +99,27 @@ def test_a_server_with_tls_first_is_refused_with_the_cause(tmp_path: Path) -> No
         assert "its certificate is not trusted" in untrusted.fails().description
 
 
+@pytest.mark.parametrize("way", ["address", "settings"])
+def test_a_node_that_wants_tls_sends_nothing_in_the_clear(
+    way: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    certificates = Certificates.made(tmp_path)
+    certificates.install(monkeypatch)
+
+    def make_runner(server: CompanyServer) -> ContextRunner:
+        if way == "address":
+            return make_node(tmp_path, server, servers=[f"tls://127.0.0.1:{server.port}"])
+        return make_node(tmp_path, server, **{"ssl.trust-certificate": str(certificates.authority)})
+
+    with company_server(tmp_path) as server:
+        assert "the server does not offer TLS" in make_runner(server).fails().description
+    monitor = f"127.0.0.1:{free_port()}"
+    optional = f'{write_tls(certificates, is_first=False)}\nallow_non_tls: true\nhttp: "{monitor}"'
+    with company_server(tmp_path, more=optional) as server, make_runner(server).run():
+        connections = httpx.get(f"http://{monitor}/connz?state=all&auth=1").json()["connections"]
+    assert {"tls_version" in each for each in connections if each.get("authorized_user")} == {True}
+
+
 def test_a_connection_with_tls_first_comes_back_after_a_restart(tmp_path: Path) -> None:
     certificates = Certificates.made(tmp_path)
     with company_server(tmp_path, more=write_tls(certificates, is_first=True)) as server:
