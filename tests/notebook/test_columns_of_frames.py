@@ -154,6 +154,16 @@ def test_per_in_a_formula_counts_each_joined_row_once(cube: OpenedCube) -> None:
     assert [*cube.query(["once", "x"], define=define)] == [(3000, 1503)]
 
 
+def test_the_page_finds_a_measure_that_counts_each_joined_row_once(cube: OpenedCube) -> None:
+    def read_budget() -> Any:
+        columns = httpx.get(f"{cube.url}/studio/cubes/{cube.name}/columns", timeout=60).json()["columns"]
+        return next(each for each in columns if each["path"] == ["shops", "budget"])
+
+    (key,) = read_budget()["per"]
+    cube.define(usual=f'avg(max(shops.budget) per "{key}")')
+    assert read_budget()["measures"]["avg"] == "usual"
+
+
 def test_odd_columns_are_converted_or_left_out_by_name(capsys: pytest.CaptureFixture[str]) -> None:
     odd: dict[str, tuple[Any, list[object]]] = {
         "wait": (pd.to_timedelta([1.5, None], "s"), [1.5, None]),
