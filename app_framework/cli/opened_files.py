@@ -216,28 +216,24 @@ def _decisions(application: InferredApplication, *, for_python: bool) -> Iterato
         if column.odd_text and not is_checked
     ]:
         yield "check", odd
-    for file, (chosen, *others) in _sheets(application.tables):
+    for file, chosen, others in _sheets(application.tables):
         if others:
             option = "settings='sheet=NAME'" if for_python else "--set sheet=NAME"
-            yield "sheets", [f"{chosen} of {file}; others with {option}: {', '.join(others)}"]
+            yield "sheets", [f"{_listed(chosen)} of {file}; others with {option}: {', '.join(others)}"]
 
 
-def _sheets(tables: Iterable[Table]) -> Iterator[tuple[str, list[str]]]:
-    """Yield the spreadsheets among the files, each with the sheets that were read as one text, and then the others."""
-    read: dict[Path, list[str]] = {}
+def _sheets(tables: Iterable[Table]) -> Iterator[tuple[str, list[str], list[str]]]:
+    """Yield the spreadsheets among the files, each with the sheets that were read, and the others."""
+    named: dict[Path, list[str]] = {}
     for source in (table.source for table in tables if table.source and table.source.format == "xlsx"):
-        if source.settings.sheet != ALL_SHEETS:
-            read.setdefault(Path(source.files[0]), []).extend(
-                filter(None, source.settings.sheet.split(SHEET_SEPARATOR))
-            )
-    for path, chosen in read.items():
+        if (sheet := source.settings.sheet) != ALL_SHEETS:
+            named.setdefault(Path(source.files[0]), []).extend(sheet.split(SHEET_SEPARATOR) if sheet else ())
+    for path, sheets in named.items():
         from app_framework.database.parsing.spreadsheet import sheet_names
 
-        names = sheet_names(path) if path.is_file() else [""]
-        yield (
-            path.name,
-            [", ".join(chosen or names[:1]), *(name for name in names if name not in (chosen or names[:1]))],
-        )
+        names = sheet_names(path) if path.is_file() else []
+        read = sheets or names[:1]
+        yield path.name, read, [name for name in names if name not in read]
 
 
 def _levels(name: str, dimension: Mapping[str, Any]) -> str:

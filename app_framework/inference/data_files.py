@@ -206,15 +206,16 @@ def _table_name(files: Sequence[str]) -> str:
     names = [table_name(file) for file in files]
     if len(names) == 1:
         return names[0] or "data"
-    common = re.sub(r"[\d_]+$", "", commonprefix(names))  # noqa: RUF071 - names, not paths
-    return common if len(common) > 2 else table_name(str(Path(files[0]).absolute().parent)) or "data"
+    return _find_common_name(names) or table_name(str(Path(files[0]).absolute().parent)) or "data"
 
 
 def _name_sheets(sheets: Sequence[str]) -> str:
     """Return the name of a table: that of its sheet, or what several have in common; empty if that is nothing."""
     names = [re.sub(r"\W+", "_", sheet).strip("_") for sheet in sheets]
-    if len(names) == 1:
-        return names[0]
+    return names[0] if len(names) == 1 else _find_common_name(names)
+
+
+def _find_common_name(names: Sequence[str]) -> str:
     common = re.sub(r"[\d_]+$", "", commonprefix(names))  # noqa: RUF071 - names, not paths
     return common if len(common) > 2 else ""
 
