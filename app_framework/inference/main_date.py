@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
+from itertools import islice
 
 from app_framework.inference.corrections import CorrectionError, list_hierarchies
 from app_framework.inference.model import InferredCube, ReferredTable, TableRoles
@@ -21,15 +22,12 @@ def guess_main_date(cube: InferredCube, base: TableRoles, referred: Sequence[Ref
     if not dated:
         return cube
     nearest, role = min(dated, key=lambda each: abs(each[0].table.profile.rows - base.profile.rows))
-    date = nearest.table.write_date(role, nearest.expression(role.column))
-    dimensions = {
-        each["date"]: name
-        for name, body in cube.dimensions.items()
-        for each in list_hierarchies(body).values()
-        if "date" in each
-    }
+    name = _find_calendars(cube)[nearest.table.write_date(role, nearest.expression(role.column))]
     reason = f"the main date: of the tables with dates, {nearest.table.profile.name} is nearest in rows"
-    return _lead_with(cube, dimensions[date], reason)
+    led = _lead_with(cube, name, reason)
+    # The hours of a single day are no calendar, but they are still a good first view.
+    hours = dict(islice(cube.dimensions.items(), 1 if base.having(Use.DATE) else 0))
+    return replace(led, dimensions=hours | led.dimensions)
 
 
 def choose_main_date(cube: InferredCube, level: str) -> InferredCube:
@@ -38,20 +36,31 @@ def choose_main_date(cube: InferredCube, level: str) -> InferredCube:
     Raises:
         CorrectionError: the cube has no such level.
     """
+    reason = "the main date, chosen in the Studio"
     for dimension in cube.definition.dimensions:
         for hierarchy in dimension.hierarchies:
-            if any(each.name == level for each in hierarchy.levels):
+            for found in (each for each in hierarchy.levels if each.name == level):
+                if calendar := _find_calendars(cube).get(found.text):
+                    return _lead_with(cube, calendar, reason)
                 body = cube.dimensions[dimension.name]
-                if "hierarchies" in body and not any("date" in each for each in body["hierarchies"].values()):
+                if "hierarchies" in body and dimension.name not in _find_calendars(cube).values():
                     # The columns of a joined table share a dimension, and several of them may be years.
                     body = body | {"hierarchies": {hierarchy.name: {}} | body["hierarchies"]}
                 ordered = replace(cube, dimensions=cube.dimensions | {dimension.name: body})
-                return _lead_with(ordered, dimension.name, "the main date, chosen in the Studio")
+                return _lead_with(ordered, dimension.name, reason)
     raise CorrectionError(f"The cube has no date {level!r}.")
 
 
 def _list_dates(table: TableRoles) -> list[ColumnRole]:
-    return [each for each in table.roles.values() if each.role is Use.DATE or each.reason == SPREADSHEET_DATE]
+    """Return the dates of a table that have more than one day."""
+    dates = (each for each in table.roles.values() if each.role is Use.DATE or each.reason == SPREADSHEET_DATE)
+    return [each for each in dates if str(each.column.low)[:10] != str(each.column.high)[:10]]
+
+
+def _find_calendars(cube: InferredCube) -> dict[str, str]:
+    """Return the dimension with the parts of each date, by the expression of the date."""
+    hierarchies = ((name, each) for name, body in cube.dimensions.items() for each in list_hierarchies(body).values())
+    return {each["date"]: name for name, each in hierarchies if "date" in each}
 
 
 def _lead_with(cube: InferredCube, name: str, reason: str) -> InferredCube:

@@ -40,9 +40,7 @@ class CubeDate:
     names: tuple[str, ...]  # the names under which a query can filter this level
     unit: str  # the finest unit of time that it has
     day: str  # the first day of this unit, as an expression over levels
-    has_days: (
-        bool  # whether measures can run along its days, which separate columns of year, month and day do not allow
-    )
+    days: str  # the level by which measures run along its days; "" for separate columns of year, month and day
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,11 +82,16 @@ def _read_traits(dates: DateLevels, *, keeps_keys: bool) -> FieldTraits:
         finest = min(candidates, key=lambda each: (UNITS.index(each.unit), len(each.levels)))
         last = finest.levels[-1]
         names = tuple(name for name in reversed(last.names) if len(model.find_levels(name)) == 1)
-        has_days = finest.unit == "day" and (last.type.family == "date" or last.day is not None)
-        described.append(CubeDate(last.full_name, names, finest.unit, _write_day(finest), has_days))
+        levels = (each.levels[-1] for each in (finest, *candidates) if each.unit == "day")
+        days = next((each.full_name for each in levels if _has_whole_days(each)), "")
+        described.append(CubeDate(last.full_name, names, finest.unit, _write_day(finest), days))
         for level in members[key]:
             traits[level.full_name]["date"] = last.full_name
     return FieldTraits(traits, _find_sources(model), tuple(described))
+
+
+def _has_whole_days(level: Level) -> bool:
+    return level.type.family == "date" or (level.type.family == "integer" and level.day is not None)
 
 
 def _find_part(dates: DateLevels, level: Level) -> str:

@@ -261,7 +261,7 @@ def describe_fields(cube: Mapping[str, Any], traits: FieldTraits) -> dict[str, A
                 "names": date.names,
                 "unit": date.unit,
                 "day": date.day,
-                "has_days": date.has_days,
+                "days": names.get(date.days),
             }
             for date in traits.dates
         ],

@@ -21,6 +21,7 @@ def make_table(key: str, column: str, rows: int) -> dict[str, list[object]]:
         (10, 40, {}, "races.day"),
         (40, 10, {}, "drivers.born"),
         (10, 40, {"hour": [each % 24 for each in range(120)]}, "races.day"),
+        (10, 40, {"loaded": [f"2024-01-01 10:{each % 60:02}:00" for each in range(120)]}, "races.day"),
         (10, 40, {"checked": [date(2024, 1, 1 + each % 28) for each in range(120)]}, "checked"),
     ],
 )
@@ -39,4 +40,5 @@ def test_the_first_date_is_the_nearest_in_rows(
     hierarchies = (
         each for one in application.cube.dimensions.values() for each in one.get("hierarchies", {"": one}).values()
     )
-    assert next(each["date"] for each in hierarchies if "date" in each) == main
+    calendars = (each["date"] for each in hierarchies if "date" in each and "year" in each["levels"].values())
+    assert next(calendars) == main

@@ -25,7 +25,7 @@ ORDERS = [
 ]
 FILES = {
     "orders": ["order_date,customer_id,product_id,channel,quantity", *(",".join(map(str, each)) for each in ORDERS)],
-    "customers": ["customer_id,segment,birthday", *(f"{n},{'AB'[n % 2]},{1960 + 3 * n}-05-0{n}" for n in range(1, 9))],
+    "customers": ["customer_id,segment,born", *(f"{n},{'AB'[n % 2]},196{n}-05-0{n} 0{n}:30:00" for n in range(1, 9))],
     "products": ["product_id,name,price", "1,Tea,2.5", "2,Coffee,4", "3,Cocoa,3"],  # too few for a guess
 }
 TABLES = {f"database.tables.{name}.source.csv": f"{name}.csv" for name in FILES}
@@ -86,6 +86,7 @@ def test_a_saved_application_has_the_joins_the_main_date_and_the_fields(client: 
         for node in (client, saved):
             page = read_overview(node)
             assert [each["name"] for each in page["dates"]] == [born, ordered]
+            assert node.get(f"{PAGE}?format=json").json()["first"]["rows"] == ["customer_born_year"]
             assert page["overview"]["measures"][0] == "Revenue"
             assert ask(node, "Revenue") == [[REVENUE]]
             assert [row[0] for row in ask(node, "Revenue", levels=["order_size"])] == ["< 5", "\u2265 5"]
@@ -189,7 +190,19 @@ def test_a_mouse_accepts_a_join_and_makes_a_key_figure(client: httpx.Client, chr
         page.get_by_role("button", name="Edit model").click()
         dialog.get_by_role("button", name=f"Delete {name}", exact=True).click()
         pivot.shows(["Total", "100"])
-    assert client.get(MODEL).json()["own"] == {}
+        dialog.get_by_role("button", name="Cancel").click()
+
+        page.get_by_role("button", name="New ranges").click()
+        pivot.choose("Quantity")
+        dialog.get_by_label("Size of each range").fill("20")
+        dialog.get_by_role("button", name="Add").click()
+        pivot.shows(["Total", "100"], ["0 \u2013 19", "100"])
+        page.get_by_role("button", name="Edit model").click()
+        dialog.get_by_role("button", name="Edit Quantity ranges").click()
+        dialog.get_by_label("Size of each range").fill("50")
+        dialog.get_by_role("button", name="Save").click()
+        pivot.shows(["Total", "100"], ["0 \u2013 49", "100"])
+    assert client.get(MODEL).json()["own"].keys() == {"Quantity ranges"}
 
 
 @pytest.mark.browser

@@ -7,6 +7,7 @@ import { remove } from "../model/layout.js";
 import { changeModel, deleteOwn, listLinked, openMeasure, openRanges, readModel, rereadCube } from "./kept_fields.js";
 import { listJoins, makeMainChoices, makeSelect } from "./structure.js";
 
+const JOINS_OPEN_MAX = 3; // more would push the fields out of sight
 const AGGREGATIONS = { sum: "Sum", avg: "Average", closing: "Closing balance" };
 const PREFIXES = { sum: "", avg: "Average ", closing: "Closing " };
 
@@ -61,7 +62,7 @@ class ModelDialog {
   #lines = [];
   #readMain = () => ({});
   #content = el("div", { class: "model" });
-  #status = el("p", { role: "status" }, "Changes apply to all pages while this cube is open. Save as application keeps them.");
+  #status = el("p", { class: "model-status", role: "status" }, "Changes apply to all pages while this cube is open. Save as application keeps them.");
 
   // `page` has the `layout` that it shows, `show(layout)` to show another one, and `write(layout)` for its address.
   constructor(cube, page, model, name) {
@@ -90,10 +91,12 @@ class ModelDialog {
     const listLines = (key) => this.#lines.filter(({ field }) => field.path[0] === key && !findOwn(field)).map(({ element }) => element);
     const kept = this.#lines.filter(({ field }) => findOwn(field)).map(({ field, element }) => this.#addActions(element, findOwn(field)));
     const linked = Object.entries(listLinked(cube, this.page.layout)).map(([name, body]) => this.#addActions(el("li", {}, el("span"), el("span", {}, name)), { name, field: name, body }, " \u00b7 only in this link until you edit it"));
-    const joins = listJoins(model, (changes, done) => this.#attempt(() => this.#restructure(changes, done)));
-    const groups = [...joins, ["My fields", [...kept, ...linked]], ["Measures", listLines("measures")], ["Dimensions", listLines("dimensions")]];
-    const lists = groups.flatMap(([heading, items]) => (items.length ? [el("h3", {}, heading), el("ul", { "aria-label": heading }, items)] : []));
-    this.#content.replaceChildren(main.element, el("div", { class: "model-fields" }, lists));
+    const { refused, taken } = listJoins(model, (changes, done) => this.#attempt(() => this.#restructure(changes, done)));
+    const makeList = (heading, items) => (items.length ? [el("h3", {}, heading), el("ul", { "aria-label": heading }, items)] : []);
+    const open = this.#isStale || model.joins.length <= JOINS_OPEN_MAX;
+    const joins = taken.length > 0 && el("details", { open }, el("summary", {}, `Joins (${model.joins.length})`), el("ul", { "aria-label": "Joins" }, taken));
+    const lists = [makeList("Rejected joins", refused), joins, makeList("My fields", [...kept, ...linked]), makeList("Measures", listLines("measures")), makeList("Dimensions", listLines("dimensions"))];
+    this.#content.replaceChildren(main.element, el("div", { class: "model-fields" }, ...lists));
   }
 
   #addActions(line, own, remark = "") {

@@ -33,11 +33,11 @@ const makeOtherJoin = (tables, change) => {
   return el("li", { class: "other-join", onchange: enable }, column, el("span", { "aria-hidden": "true" }, "\u2192"), key, button);
 };
 
-// Returns the lists of the joins and of the rejected ones. `change` gets the changes of a click, and a sentence about them.
+// Returns the items of the joins and of the rejected ones. `change` gets the changes of a click, and a sentence about them.
 export const listJoins = ({ tables, joins, rejected }, change) => {
-  if (tables.length < 2) return [];
+  if (tables.length < 2) return { refused: [], taken: [] };
   const makeButton = (text, key, join, done) => el("button", { type: "button", "aria-label": `${text} ${join}`, onclick: () => change({ [key]: [join] }, done) }, text);
   const refused = rejected.map((each) => makeJoin(each, each.can_be_accepted && makeButton("Accept", "join", each.join, "The tables are joined.")));
   const taken = joins.map((each) => makeJoin(each, makeButton("Remove", "unjoin", each.join, "The join is removed.")));
-  return [["Rejected joins", refused], ["Joins", [...taken, makeOtherJoin(tables, change)]]];
+  return { refused, taken: [...taken, makeOtherJoin(tables, change)] };
 };

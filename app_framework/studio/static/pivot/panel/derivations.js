@@ -10,8 +10,8 @@ const alongTime = (base, layout, cube) => {
   const { fields } = cube;
   const shown = [...layout.columns, ...layout.rows].map((level) => fields.get(level)).findLast(isTime);
   const date = dateOf(cube, periodOf(layout, cube));
-  const days = date?.has_days ? date : undefined;
-  const levelOf = (kind) => (kind === "running" && shown && !(days && shown.date === days.name) ? shown : days);
+  const days = date?.days ? fields.get(date.days) : undefined;
+  const levelOf = (kind) => (kind === "running" && shown && !(days && shown.date === date.name) ? shown : days);
   return Object.keys(ALONG).filter(levelOf).map((kind) => [`Add ${ALONG[kind][0]}`, `${base}~${kind}:${levelOf(kind).name}`]);
 };
 
