@@ -113,10 +113,12 @@ class OpenedModel:
                 await asyncio.to_thread(self._check_linked_fields, built.cube, corrections.define, running)
                 await self._adopt(model, built, manager)
             except ModelError as error:
-                sentences = [f"{owner}: " * bool(owner) + text for owner, text in _find_owners(error, model)]
-                broken = {owner for owner, _ in _find_owners(error, model)} - {"", *corrections.own}
-                advice = [f"Edit or delete {' and '.join(map(repr, sorted(broken)))} first."] * bool(broken)
-                raise CorrectionError(" ".join([*advice, *sentences])) from None
+                owner, text = _find_owners(error, model)[0]
+                if owner and owner not in corrections.own:
+                    text = f"Edit or delete {owner!r} first. With this change, {text.splitlines()[0]}"
+                elif owner:
+                    text = f"{owner}: {text.splitlines()[0]}"  # the other lines point into the formula
+                raise CorrectionError(text) from None
             finally:  # after a refusal, these are the earlier references
                 await declare_references(running.database, self.application.references)
 
