@@ -256,15 +256,16 @@ class ClusterAutoConfiguration:
         if nats.servers:
             from app_framework.cluster.backends.external import ExternalBackend
 
-            return ExternalBackend(nats.connection())
+            return ExternalBackend(nats.connection(), nats.connect_timeout.total_seconds())
         from app_framework.cluster.backends.embedded import EmbeddedBackend
         from app_framework.cluster.identity import cluster_folder
         from app_framework.messaging.server_binary import find_binary
 
         folder = cluster_folder(environment.bind(AppProperties).data_dir)
         assert address is not None  # every messenger over NATS has one
-        binary = find_binary(nats.binary)
-        return EmbeddedBackend((folder / "nats").resolve(), binary, address.listening, address.host, certificate)
+        directory, binary = (folder / "nats").resolve(), find_binary(nats.binary)
+        start_timeout_s = nats.start_timeout.total_seconds()
+        return EmbeddedBackend(directory, binary, address.listening, address.host, certificate, start_timeout_s)
 
     @bean(on_missing_component(CLUSTER_NODE), background=True, node_only=True)
     async def cluster_node(

@@ -241,7 +241,8 @@ class DistributionProperties(ConfigProperties, prefix="distribution"):
     )
     join_timeout: Duration = Field(
         default="5s",
-        description="How long startup waits for the data cubes that the query cubes of this node need.",
+        description="How long startup waits for the data cubes that the query cubes of this node need, if they have "
+        "joined before.",
     )
     limits: DistributionLimitsProperties = Field(
         default=DistributionLimitsProperties(), description="Limits of distributed cubes."

@@ -374,6 +374,8 @@ def limits_of(properties: MessagingProperties) -> MessengerLimits:
         window_bytes=properties.stream_window,
         idle_s=properties.stream_idle.total_seconds(),
         serve_timeout_s=properties.request_timeout.total_seconds(),
+        tickets_max=properties.direct.max_tickets,
+        ticket_lifetime_s=properties.direct.ticket_lifetime.total_seconds(),
     )
 
 

@@ -354,7 +354,7 @@ class TooManyTicketsError(MessengerError):
     limit: int  # the limit `tickets_max`
 
     def __str__(self) -> str:
-        return f"{self.limit:,} downloads are waiting already (tickets_max); try again later"
+        return f"{self.limit:,} downloads are waiting already (`messaging.direct.max-tickets`); try again later"
 
 
 @dataclass(eq=False)

@@ -83,7 +83,7 @@ class Messenger:
         self._rpc = Rpc(bus, limits=self.limits, stamp=stamp, heard=heard)
         self._services: set[Service] = set()
         self._subscribers: dict[Subscriber, None] = {}
-        self._payloads = PayloadTransfers(tickets_max=256, ttl_s=30.0)
+        self._payloads = PayloadTransfers(tickets_max=self.limits.tickets_max, ttl_s=self.limits.ticket_lifetime_s)
         self._download_subject = ""
         self._download_lock = asyncio.Lock()
         self._closed = False
@@ -254,7 +254,7 @@ class Messenger:
         return await self._rpc.ask(subject, data, timeout_s, headers)
 
     async def offer(self, source: bytes | AsyncIterable[bytes]) -> bytes:
-        """Return a ticket with which any node can download large bytes once, within half a minute.
+        """Return a ticket with which any node can download large bytes once, within the lifetime of a ticket.
 
         The download uses a direct connection if this messenger supports them, otherwise frames over the bus.
 

@@ -193,7 +193,10 @@ class NatsProperties(ConfigProperties, prefix="nats"):
         description="Port of the node's own server. With 0, it chooses a free port and keeps it.",
     )
     max_message_size: DataSize = Field(
-        default="1MiB", gt=1024, le=8 << 20, description="Maximum size of a message on the node's own server."
+        default="1MiB",
+        gt=1024,
+        le=8 << 20,
+        description="Maximum size of a message on the node's own server. The servers of a cluster always allow 1MiB.",
     )
     connect_timeout: Duration = Field(
         default="10s", description="Timeout for the first connection to a server, after which startup fails."

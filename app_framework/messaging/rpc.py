@@ -73,7 +73,8 @@ class TooManyRequestsError(MessengerError):
     limit: int  # the maximum number
 
     def __str__(self) -> str:
-        return f"messenger {self.messenger!r} waits for {self.limit:,} answers already ({self.limit_name}); try again"
+        setting = "messaging.max-streams" if self.limit_name == "streams_open_max" else "messaging.max-requests"
+        return f"messenger {self.messenger!r} waits for {self.limit:,} answers already (`{setting}`); try again"
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,6 +117,8 @@ class MessengerLimits:
         beat_s: the interval at which a producer without data reports that it is alive.
         serve_timeout_s: the time limit of a call without a deadline.
         error_chars_max: the maximum length of an error message.
+        tickets_max: the maximum number of payloads that wait for their download over the bus.
+        ticket_lifetime_s: the time within which such a download must begin.
     """
 
     requests_open_max: int = 100_000
@@ -129,6 +132,8 @@ class MessengerLimits:
     beat_s: float = 1.0
     serve_timeout_s: float = 30.0
     error_chars_max: int = 2_000
+    tickets_max: int = 256
+    ticket_lifetime_s: float = 30.0
 
 
 class Receiver(Protocol):

@@ -148,7 +148,7 @@ def test_a_messenger_waits_for_so_many_answers_and_no_more() -> None:
             await b.serve("held", held)
             asked = [asyncio.ensure_future(a.request("held", timeout_s=30)) for _ in range(2)]
             await until(lambda: held.begun == 2)
-            with pytest.raises(TooManyRequestsError, match="requests_open_max"):
+            with pytest.raises(TooManyRequestsError, match=r"messaging\.max-requests"):
                 await a.request("held", timeout_s=30)
             held.go.set()
             await asyncio.gather(*asked)

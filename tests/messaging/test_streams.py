@@ -315,7 +315,7 @@ def test_open_tickets_are_bounded_and_expire() -> None:
     async def talk() -> None:
         direct = DirectStreams(tickets_max=2, ttl_s=0.05)
         offers = [await direct.open(_nothing()) for _ in range(2)]
-        with pytest.raises(TooManyTicketsError, match="tickets_max"):
+        with pytest.raises(TooManyTicketsError, match=r"messaging\.direct\.max-tickets"):
             await direct.open(_nothing())
         for offer in offers:
             await offer.done()
@@ -439,7 +439,7 @@ def test_streams_that_are_read_at_once_are_bounded() -> None:
             await b.serve("numbers", Numbers())
             async with aclosing(a.stream("numbers", b"100", timeout_s=30)) as answer:
                 await anext(answer)
-                with pytest.raises(TooManyRequestsError, match="streams_open_max"):
+                with pytest.raises(TooManyRequestsError, match=r"messaging\.max-streams"):
                     await read(a, "numbers", b"1")
             assert len(await read(a, "numbers", b"1")) == 100_000
 

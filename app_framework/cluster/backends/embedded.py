@@ -66,6 +66,7 @@ class EmbeddedBackend(ClusterBackend):
         host: the address on which the servers listen.
         advertise: the host under which other nodes reach them; `host` if not given.
         certificate: the certificate of this node for the others; None for connections in plain.
+        start_timeout_s: the time for the start of a server.
     """
 
     quorum_place: StoreKind = "jetstream"
@@ -77,11 +78,13 @@ class EmbeddedBackend(ClusterBackend):
         host: str = "127.0.0.1",
         advertise: str = "",
         certificate: NodeCertificate | None = None,
+        start_timeout_s: float = 20.0,
     ) -> None:
         self._directory = directory
         self._binary = binary
         self._host = host
         self._advertise = advertise or host
+        self._start_timeout_s = start_timeout_s
         self._tls = certificate.files if certificate is not None else None
         self.is_encrypted = certificate is not None
         if certificate is not None:
@@ -112,7 +115,13 @@ class EmbeddedBackend(ClusterBackend):
         """Run the messenger server of the identity's cluster and connect to it."""
         if self._servers is None:
             self._servers = ServerSet(
-                self._directory, self._binary, self._host, self._advertise, identity.ports, self._tls
+                self._directory,
+                self._binary,
+                self._host,
+                self._advertise,
+                identity.ports,
+                self._tls,
+                self._start_timeout_s,
             )
         elif self._cluster != identity.cluster_uid:
             await self._leave()

@@ -42,8 +42,9 @@ class ExternalBackend(ClusterBackend):
     starts_with_quorum = True
     manages_servers = False
 
-    def __init__(self, connection: NatsConnection) -> None:
+    def __init__(self, connection: NatsConnection, connect_timeout_s: float = 10.0) -> None:
         self._connection = connection
+        self._connect_timeout_s = connect_timeout_s
         self._cluster_uid = ""
 
     def connection(self) -> NatsConnection:
@@ -58,8 +59,12 @@ class ExternalBackend(ClusterBackend):
     async def enter(self, identity: NodeIdentity, routes: Sequence[str]) -> NodeIdentity:
         """Connect to the servers."""
         if self._messenger is None:
-            await ExternalNats(self._connection, minimum=MINIMUM_VERSION).connection()  # checks login and versions
-            self._messenger = Messenger(await NatsBus.connect(self._connection, name=f"{identity.name}-cluster"))
+            servers = ExternalNats(self._connection, minimum=MINIMUM_VERSION, timeout_s=self._connect_timeout_s)
+            await servers.connection()  # checks login and versions
+            bus = await NatsBus.connect(
+                self._connection, name=f"{identity.name}-cluster", timeout_s=self._connect_timeout_s
+            )
+            self._messenger = Messenger(bus)
             await self._check_sync(self._messenger)
         self._cluster_uid = identity.cluster_uid
         return identity

@@ -35,6 +35,7 @@ class ServerSet:
         advertise: the host under which other nodes reach them.
         ports: the ports that they had before, by slot.
         tls: the files for encrypted routes. The clients, which are this node, then connect over loopback.
+        start_timeout_s: the time for the start of a server.
     """
 
     def __init__(
@@ -45,6 +46,7 @@ class ServerSet:
         advertise: str,
         ports: Mapping[str, int],
         tls: TlsFiles | None = None,
+        start_timeout_s: float = 20.0,
     ) -> None:
         self._directory = directory
         self._binary = binary
@@ -52,6 +54,7 @@ class ServerSet:
         self._client_host = host if tls is None else LOOPBACK
         self._tls = tls
         self._advertise = advertise
+        self._start_timeout_s = start_timeout_s
         self._servers: dict[str, NatsServer] = {}
         self._watches: dict[str, asyncio.Task[None]] = {}
         self._unlisted_since_s: dict[str, float] = {}
@@ -115,7 +118,7 @@ class ServerSet:
                 self._servers[slot] = server
                 return server
             try:
-                await server.start()
+                await server.start(self._start_timeout_s)
             except NatsServerError as error:
                 self._servers[slot] = server
                 if last or _TAKEN not in error.reason:
@@ -136,7 +139,7 @@ class ServerSet:
         server = self._servers[slot]
         await self.suspend(slot)
         try:
-            await server.start()
+            await server.start(self._start_timeout_s)
         finally:
             if server.pid is not None:  # otherwise it has never run
                 self._watches[slot] = self._watching(slot, server)  # which starts it again if it did not start now
@@ -199,7 +202,8 @@ class ServerSet:
 
     def _watching(self, slot: str, server: NatsServer) -> asyncio.Task[None]:
         """Start a task that watches a server. It does not belong to the context of the present request."""
-        return asyncio.create_task(keep_running(server), name=f"nats-server-{slot}", context=contextvars.Context())
+        watch = keep_running(server, self._start_timeout_s)
+        return asyncio.create_task(watch, name=f"nats-server-{slot}", context=contextvars.Context())
 
     def _port(self, slot: str) -> int:
         if slot not in self.ports:
