@@ -78,3 +78,15 @@ def test_the_largest_answer_is_the_same_for_each_kind_of_cube() -> None:
                 path, arguments = list_requests(cube)[kind]
                 assert "more than 2 rows" in client.post(path, **arguments).text, (cube, kind)
             assert len(client.post(f"/cubes/{cube}/query", json={**QUERY, "limit": 2}).json()["rows"]) == 2
+
+
+def test_a_query_cube_merges_within_the_limits_of_the_database(monkeypatch: pytest.MonkeyPatch) -> None:
+    opened, open_database = [], Database.open
+    monkeypatch.setattr(Database, "open", lambda *a, **named: opened.append(open_database(*a, **named)) or opened[-1])
+    limits = {"threads": 1, "memory-limit": "200MB", "pool-size": 3, "queue-size": 5}
+    with start(database=limits) as (context, client):
+        assert client.post("/cubes/all_sales/query", json=QUERY).is_success
+        merging = opened[-1]
+        assert merging is not context[Database]
+        assert merging.query("SELECT current_setting('threads'), current_setting('memory_limit')") == [(1, "190.7 MiB")]
+        assert (merging.limits.pool_size, merging.limits.queue_size) == (3, 5)
