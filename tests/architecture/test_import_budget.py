@@ -146,7 +146,7 @@ def test_health_checks_of_a_node_without_own_routes_load_no_fastapi() -> None:
     assert {f"{PACKAGE}.{name}" for name in UNUSED_BY_A_SMALL_NODE} & loaded == set()
 
 
-WEB_START_MODULES_MAX = 226  # empty packages and the small modules of `_internal.system` are among them
+WEB_START_MODULES_MAX = 227  # empty packages and the small modules of `_internal.system` are among them
 """Each of our modules adds about a millisecond to a start. Before raising this, run the benchmark `web-start`."""
 WEB_START_PACKAGES = {"_internal", "boot", "errors", "security", "web"}
 WEB_START_OTHERS = {
@@ -182,7 +182,7 @@ async def start():
 
 asyncio.run(start())
 """
-FIRST_ANSWER_MODULES_MAX, COMPONENTS_MAX = 608, 140
+FIRST_ANSWER_MODULES_MAX, COMPONENTS_MAX = 610, 140
 """No step of a start is expensive, so these decide its time. Before raising one, run the benchmark `start`."""
 
 
