@@ -34,6 +34,7 @@ def test_distributed_cubes_are_measured_alone_when_they_are_named() -> None:
         "placed-nodes",
         "whole-copies",
         "copied-nodes",
+        "written-rows",
         "late-node",
     ]
 

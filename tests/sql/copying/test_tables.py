@@ -466,7 +466,8 @@ def test_a_node_works_without_the_server_and_continues_when_it_returns(
 
 
 KILLED = """
-import os, signal, sys, time
+import asyncio, os, signal, sys, threading, time
+from app_framework.database import autoconfigure
 from app_framework.database.feeding import row_copy
 from app_framework.sql.copying.table_feed import SqlTableFeed
 from app_framework.sql.copying.tables import SqlTables
@@ -480,10 +481,17 @@ def count(self, commit):
     if self.state.commits == int(sys.argv[3]):
         os.kill(os.getpid(), signal.SIGKILL)
 
-SqlTableFeed._count = count
+async def follow_after_start(self, follow=SqlTableFeed._run):
+    await asyncio.to_thread(started.wait)
+    await follow(self)
+
+SqlTableFeed._count, started = count, threading.Event()
+if not os.path.exists(sys.argv[2]):  # a copy that outlasts the start, because a killed start is undone as a whole
+    autoconfigure.FIRST_COPY_S, SqlTableFeed._run = 0, follow_after_start
 source = {"source": {"follows": "orders"}}
 with copying(sys.argv[1], **source).properties({"database.path": sys.argv[2]}).run() as context:
     print("started", flush=True)
+    started.set()
     time.sleep(60)
 """
 """A node that kills itself after some commits."""
