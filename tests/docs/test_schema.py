@@ -18,6 +18,7 @@ from tests.docs.page import ROOT, blocks
 
 OWN_SECTIONS = {"greeting", "http", "jwt", "ops", "prices", "rates"}
 """The sections for which examples have their own classes."""
+OF_OTHER_PROGRAMS = {"alerts.yml", "compose.yaml"}
 CUBE = "schemas:\n Shop:\n  base: sales\n  cubes:\n   shop:\n"
 FRAGMENTS = {"measure-recipes.md": CUBE, "measures.md": CUBE + "    measures:\n"}
 """The pages whose files are parts of a cube, with the text above such a part."""
@@ -31,7 +32,7 @@ def schema() -> dict[str, Any]:
 def list_configurations() -> Iterator[tuple[str, str]]:
     for page in [ROOT / "README.md", *(ROOT / "docs").rglob("*.md")]:
         for block in blocks(page):
-            if block.language == "yaml" and block.file != "compose.yaml":
+            if block.language == "yaml" and block.file not in OF_OTHER_PROGRAMS:
                 is_part = page.name in FRAGMENTS and block.file and "schemas:" not in block.text
                 text = FRAGMENTS[page.name] + indent(block.text, " " * 5) if is_part else block.text
                 yield f"{page.name}:{block.line}", text
