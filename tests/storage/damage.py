@@ -14,10 +14,9 @@ import httpx
 from click.testing import CliRunner
 
 from app_framework.backup.schedule import BackupSchedule
-from app_framework.boot.starters import discover_starters
 from app_framework.cli.program import program
-from app_framework.sql.autoconfigure import SqlAutoConfiguration
 from app_framework.testing import ContextRunner
+from tests.sql.starter import add_sql_starter
 
 PAGE = 4096
 WAYS = ("delete", "empty", "truncate", "zeros", "noise")
@@ -106,8 +105,7 @@ class LoneNode:
 
     def __init__(self, folder: Path, settings: dict[str, Any] = SHOP) -> None:
         self.data, self.backups, self.sqlite = folder / "data", folder / "backups", folder / "volume/app.db"
-        installed = [each.target for each in discover_starters().auto_configurations]
-        self.runner = ContextRunner(auto=[*installed, SqlAutoConfiguration]).properties({
+        self.runner = add_sql_starter(ContextRunner()).properties({
             "app.name": "shop",
             "management.endpoint.health.show-details": "always",
             "server": {"enabled": True, "port": 0},

@@ -21,6 +21,7 @@ from app_framework.outbox import subscriptions
 from app_framework.testing import ContextRunner
 from tests.outbox.deployments import ONLY_STORES, OrderPaid, make_listener
 from tests.outbox.shop import OrderPlaced, wait_until
+from tests.sql.starter import add_sql_starter
 
 SOURCES = ("none", "never", "if-changed", "on-start", "sql")  # the three in the middle are files with this `reload`
 STEPS = ("setting", "model", "factory", "lifecycle", "runner")
@@ -128,7 +129,8 @@ class Shop:
         }
         (self.folder / "application.yml").write_text(json.dumps(document))
         listener = make_listener(self.heard, kind=OrderPaid if step else OrderPlaced)
-        return ContextRunner.of(Application("shop", sources=[listener, make_obstacle(step)])).directory(self.folder)
+        application = Application("shop", sources=[listener, make_obstacle(step)])
+        return add_sql_starter(ContextRunner.of(application)).directory(self.folder)
 
     @contextmanager
     def run(self, model, step=None, *, gives_up=False):

@@ -10,6 +10,7 @@ from sqlalchemy.ext.asyncio import AsyncSession
 from app_framework import Application, component
 from app_framework.database import Database, Insert
 from app_framework.testing import ContextRunner
+from tests.sql.starter import add_sql_starter
 
 pytestmark = pytest.mark.slow
 MIGRATION = '''"""add orders"""
@@ -52,7 +53,8 @@ def configure(tmp_path):
             },
         }
         (tmp_path / "application.yml").write_text(json.dumps(document))
-        return ContextRunner.of(Application("shop", sources=[Repository, *sources])).directory(tmp_path)
+        application = Application("shop", sources=[Repository, *sources])
+        return add_sql_starter(ContextRunner.of(application)).directory(tmp_path)
 
     return configure
 
