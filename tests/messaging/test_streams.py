@@ -220,6 +220,9 @@ def test_a_producer_that_hangs_up_at_the_deadline_has_not_broken_the_stream(wire
         for _ in range(100):  # both ends have a timer, and either may fire first
             with pytest.raises(DeadlineExceededError):
                 await read(a, "slow", timeout_s=0.00599)
+        # asyncio leaves a socket to the garbage collector if its server closes just after accepting it. This download
+        # is accepted after all of those above.
+        assert b"".join([chunk async for chunk in a.claim(await b.offer(b"last"))]) == b"last"
 
     wire.run(talk, direct=True)
 
