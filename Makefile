@@ -260,4 +260,4 @@ $(JAVASCRIPT):
 
 .make/uv/bin/uv:
 	@$(PYTHON) -m venv .make/uv
-	@.make/uv/bin/python -m pip install --quiet --disable-pip-version-check uv
+	@.make/uv/bin/python -m pip install --quiet --disable-pip-version-check "uv==0.14.0"

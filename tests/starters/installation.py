@@ -133,7 +133,7 @@ def build_wheel(project: Path, folder: Path) -> Path:
 
 
 def _run_uv(*arguments: str) -> None:
-    command = [str(ROOT / UV), *arguments, f"--cache-dir={CACHE / 'uv'}", "--native-tls", "--quiet"]
+    command = [str(ROOT / UV), *arguments, f"--cache-dir={CACHE / 'uv'}", "--system-certs", "--quiet"]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
 

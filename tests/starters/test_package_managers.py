@@ -18,7 +18,7 @@ pytestmark = pytest.mark.installed
 
 PAGE = (ROOT / "docs/how-to/install.md").read_text(encoding="utf-8")
 MANAGERS = ["uv", pytest.param("poetry", marks=pytest.mark.acceptance)]
-UV_SETTINGS = {"UV_CACHE_DIR": str(CACHE / "uv"), "UV_NATIVE_TLS": "1", "UV_PYTHON": sys.executable}
+UV_SETTINGS = {"UV_CACHE_DIR": str(CACHE / "uv"), "UV_SYSTEM_CERTS": "1", "UV_PYTHON": sys.executable}
 
 
 @pytest.mark.parametrize("options", [[], ["--starter"]], ids=["application", "starter"])
