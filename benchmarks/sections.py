@@ -348,8 +348,6 @@ HEADLINES: Mapping[str, str] = {
     "visit-work-star": "… that visit to the star with the background work in its pauses",
     "visits-star": "… five visits to the star with the background work",
     "visit-wide": "Step of the first visit to a pivot table, over one wide table",
-    "visit-work-wide": "… that visit to the wide table with the background work in its pauses",
-    "visits-wide": "… five visits to the wide table with the background work",
     "routes": "Route with three components",
     "start": "Start of the sample application",
     "documents-write": "Durable document updates by 64 writers",
