@@ -223,15 +223,7 @@ class Distribution(CubeSource):
 
     @override
     def _list_used_columns(self, cube: str, table: str) -> set[str] | None:
-        registry = self._query_cubes[cube]._registry if cube in self._query_cubes else None
-        published = [each.contribution for each in registry.view.newest.published.values()] if registry else []
-        # Data cubes publish only the columns of their facts.
-        used = [
-            {*(each.outline.columns or ())} - {*each.unused_columns} if each.tables[table] == "facts" else set()
-            for each in published
-            if table in each.tables
-        ]
-        return set.intersection(*used) if used else None
+        return self._query_cubes[cube]._list_used_columns(table) if cube in self._query_cubes else None
 
     @override
     def _check_models(self, models: Sequence[CubeModel], database: Database) -> Sequence[ModelProblem]:

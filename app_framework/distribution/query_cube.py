@@ -45,6 +45,7 @@ from app_framework.distribution.writing.forwarder import Forwarder
 from app_framework.distribution.writing.guard import WriteGuard
 from app_framework.distribution.writing.table_write import Caller, TableWrite
 from app_framework.errors import ServiceUnavailableError
+from app_framework.olap.access.deletion_rights import check_filtered_columns, explain_closed
 from app_framework.olap.base_cube import BaseCube
 from app_framework.olap.errors import QueryError, QueryProblem, WriteRefusedError
 from app_framework.olap.model.aggregation import AGGREGATIONS, Aggregations
@@ -543,6 +544,18 @@ class QueryCube(BaseCube, Forwarder):
     async def _catch_up(self, query: CubeQuery) -> None:
         await self._started.views.catch_up(self._with_timeout(query))
 
+    def _list_used_columns(self, table: str) -> set[str] | None:
+        """Return the columns of a table that all data cubes show, None if none has the table."""
+        registry = self._registry
+        published = [each.contribution for each in registry.view.newest.published.values()] if registry else []
+        # Data cubes publish only the columns of their facts.
+        used = [
+            {*(each.outline.columns or ())} - {*each.unused_columns} if each.tables[table] == "facts" else set()
+            for each in published
+            if table in each.tables
+        ]
+        return set.intersection(*used) if used else None
+
     def _list_branches(self) -> frozenset[str]:
         """Return the branches beside master that data cubes do not conceal."""
         return self._registry.view.newest.topology.branches if self._registry else frozenset()
@@ -723,6 +736,14 @@ class ReadableQueryCube(QueryCube):
 
     def _list_branches(self) -> frozenset[str]:
         return self._whole._list_branches()
+
+    async def delete(
+        self, table: str, where: Mapping[str, object], *, node: str | None = None, branch: str = MASTER
+    ) -> CubeCommit:
+        """Delete rows. In a closed table, the filters may only name the columns that this cube shows."""
+        if not self._part.is_restricted and table in self._part.closed:  # a restricted cube refuses all writes
+            check_filtered_columns(table, where, self._whole._list_used_columns(table) or (), explain_closed(table))
+        return await super().delete(table, where, node=node, branch=branch)
 
     def discovery(self) -> dict[str, object]:
         """Describe the readable part of the model. It is empty while nothing can be shown."""

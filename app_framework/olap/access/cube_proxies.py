@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
+from functools import partial
 from inspect import isawaitable
 from typing import TYPE_CHECKING, Any, cast
 
@@ -18,6 +19,7 @@ if TYPE_CHECKING:
     from app_framework.security.closed_tables import ClosedBranches
 
 _CHECKS = frozenset({"check", "check_drillthrough"})
+_WRITES = frozenset({"insert", "delete"})
 
 
 class _CallerCube(CubeProxy):
@@ -52,7 +54,7 @@ class CallerCubes(Mapping[str, "Queryable"]):
 
 
 class BranchGuard(CubeProxy):
-    """A cube that neither reads nor suggests the branches that are closed to its user."""
+    """A cube that neither reads, changes nor suggests the branches that are closed to its user."""
 
     __slots__ = ("_af_closed", "_af_cube")
 
@@ -61,6 +63,15 @@ class BranchGuard(CubeProxy):
 
     def _af_find(self) -> Queryable:
         return self._af_cube
+
+    def __getattr__(self, name: str) -> Any:
+        found = super().__getattr__(name)  # only query cubes have writes
+        return partial(self._af_write, found) if name in _WRITES else found
+
+    async def _af_write(self, write: Callable[..., Awaitable[Any]], /, *args: Any, **kwargs: Any) -> Any:
+        if refusal := find_branch_refusal(self._af_closed, kwargs.get("branch", MASTER)):
+            raise refusal
+        return await self._af_await(write(*args, **kwargs))
 
     def _af_read(self, method: str, /, *args: Any, **kwargs: Any) -> Any:
         closed, request = self._af_closed, find_request(method, args, kwargs)

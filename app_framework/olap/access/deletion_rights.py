@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from app_framework.olap.access.restricted_model import readable_model
@@ -13,6 +13,8 @@ from app_framework.security.principal import Principal, Role
 
 if TYPE_CHECKING:
     from app_framework.olap.manager import Manager
+
+_ROWS_PATH = "/database/tables/{}/rows"
 
 
 def check_deletion(
@@ -31,14 +33,24 @@ def check_deletion(
         table: the table.
         columns: the filtered columns. One that does not exist is refused like a closed one.
     """
-    path, whole = f"/database/tables/{table}/rows", [each.unrestricted() for each in managers]
-    if not may("GET", path):
-        reason = f"you have no right to GET {path}"
+    whole = [each.unrestricted() for each in managers]
+    if not may("GET", _ROWS_PATH.format(table)):
+        reason = explain_closed(table)
     elif any(_hides_names(each, principal, table) for each in whole):
         reason = "security.cube-rules hide some of its columns from you"
     else:
         return
     shown = {column for each in whole for column in _list_shown(each, principal, may, table)}
+    check_filtered_columns(table, columns, shown, reason)
+
+
+def explain_closed(table: str) -> str:
+    """Return the reason for a refusal if an access rule closes a table."""
+    return f"you have no right to GET {_ROWS_PATH.format(table)}"
+
+
+def check_filtered_columns(table: str, columns: Iterable[str], shown: Collection[str], reason: str) -> None:
+    """Refuse a deletion that filters by a column which is not shown."""
     for column in columns:
         if column not in shown:
             text = (

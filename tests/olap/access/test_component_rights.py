@@ -164,6 +164,16 @@ class Ways:
     async def _delete_tenant(self):
         return await self._delete("tenant")
 
+    async def _delete_in_manager(self, column="card"):
+        return (await self.of.kept[self.cube][1].delete("usage", {column: "x"}, branch=self.branch)).rows
+
+    async def _delete_tenant_in_manager(self):
+        return await self._delete_in_manager("tenant")
+
+    async def _insert_in_manager(self):
+        rows = [{"tenant": "acme", "plan": "free", "cost": 0, "card": "a2"}]
+        return (await self.of.manager.cube(self.cube).insert("usage", rows, branch=self.branch)).rows
+
 
 WAYS = [name for name, each in vars(Ways).items() if callable(each) and not name.startswith("_")]
 
@@ -306,7 +316,11 @@ def test_no_route_names_a_protected_branch(node, cube):
         "raises"
         not in as_user(node, "ben").post("/cubes/world/tables/usage/delete?branch=raisse", json={"where": {}}).text
     )
-    assert ask(node, "ben", "world", "_delete_tenant", "raises").status_code == 403
+
+
+@pytest.mark.parametrize("way", ["_delete_tenant", "_delete_tenant_in_manager", "_insert_in_manager"])
+def test_a_component_cannot_change_a_protected_branch(node, way):
+    assert [ask(node, name, "world", way, "raises").status_code for name in ("zoe", "ben")] == [200, 403]
 
 
 @pytest.mark.parametrize("route", ["/database", "/cubes/world"])
@@ -320,9 +334,10 @@ def test_a_deletion_cannot_filter_by_a_closed_column(node, route):
     assert list_accepted("eve") == [200, 403, 403, 403], "a cube rule hides a level"
 
 
-def test_a_component_cannot_filter_a_deletion_by_a_closed_column(node):
-    assert [ask(node, name, "world", "_delete").status_code for name in ("zoe", "ben")] == [200, 403]
-    assert ask(node, "ben", "world", "_delete_tenant").json() == 0
+@pytest.mark.parametrize("place", ["", "_in_manager"])
+def test_a_component_cannot_filter_a_deletion_by_a_closed_column(node, place):
+    assert [ask(node, name, "world", f"_delete{place}").status_code for name in ("zoe", "ben")] == [200, 403]
+    assert ask(node, "ben", "world", f"_delete_tenant{place}").json() == 0
 
 
 @pytest.mark.slow
