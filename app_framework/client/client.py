@@ -16,7 +16,7 @@ from weakref import finalize
 
 import httpx
 
-from app_framework._internal.system.authorities import create_web_context
+from app_framework._internal.system.authorities import LazyWebContext
 from app_framework._internal.text.json_values import exact_number
 from app_framework.client.access.http_cubes import HttpCubeAccess
 from app_framework.client.access.http_tables import HttpTableAccess
@@ -141,7 +141,7 @@ class Client:
             authorization=authorization_of(auth, token),
             timeout_s=timeout_s,
             failover=failover,
-            verify=self.tls or create_web_context(),
+            verify=self.tls or LazyWebContext(),
             transport=None if transport is None else _ThreadTransport(transport),
         )
         self._transport = transport

@@ -18,7 +18,7 @@ from typing import Any, Self, TypeAlias, TypeVar
 import httpx
 
 from app_framework._internal.concurrency.background import BackgroundTasks, loop_time_s
-from app_framework._internal.system.authorities import create_web_context, describe_certificate_error
+from app_framework._internal.system.authorities import LazyWebContext, describe_certificate_error
 from app_framework._internal.text.json_text import parse
 from app_framework.client.address import Credentials, header_of, is_same_node, may_follow
 from app_framework.client.errors import AnswerLostError, ProblemError, UnreachableError, problem_error
@@ -141,7 +141,7 @@ class FailoverClient:
         self._http = httpx.AsyncClient(
             auth=settings.authorize,
             transport=settings.transport,
-            verify=create_web_context() if settings.verify is True else settings.verify,
+            verify=LazyWebContext() if settings.verify is True else settings.verify,
             trust_env=False,
             limits=httpx.Limits(max_connections=None, max_keepalive_connections=32),
         )

@@ -22,7 +22,7 @@ from urllib.parse import urlencode
 
 import httpx
 
-from app_framework._internal.system.authorities import create_web_context, describe_certificate_error
+from app_framework._internal.system.authorities import LazyWebContext, describe_certificate_error
 from app_framework.client.address import is_same_node
 from app_framework.client.errors import UnreachableError, problem_error
 from app_framework.client.failover import error_of
@@ -105,7 +105,7 @@ def _post(url: str, form: Mapping[str, str], headers: Mapping[str, str], tls: ss
 def _send(
     method: str, url: str, form: Mapping[str, str], headers: Mapping[str, str], tls: ssl.SSLContext | None
 ) -> httpx.Response:
-    verify = tls or create_web_context()
+    verify = tls or LazyWebContext()
     try:
         return httpx.request(method, url, data=form, headers=headers, timeout=TIMEOUT_S, verify=verify, trust_env=False)
     except httpx.HTTPError as error:

@@ -5,8 +5,13 @@ from __future__ import annotations
 import os
 import ssl
 import sys
+from collections.abc import Iterable
 from contextlib import suppress
+from functools import cached_property
 from pathlib import Path
+from typing import Any, Self
+
+from typing_extensions import override
 
 BUNDLES = (
     Path("/etc/ssl/certs/ca-certificates.crt"),  # Debian, Ubuntu, Alpine, Arch
@@ -43,6 +48,33 @@ def create_web_context() -> ssl.SSLContext:
 
         context.load_verify_locations(certifi.where())
     return context
+
+
+class LazyWebContext(ssl.SSLContext):
+    """Stands for the result of `create_web_context` in httpx, and creates it for the first encrypted connection.
+
+    Loading the authorities takes longer than a query, and a client learns only later whether its nodes use TLS.
+    """
+
+    def __new__(cls) -> Self:
+        """Create a context that by itself trusts nobody."""
+        return super().__new__(cls, ssl.PROTOCOL_TLS_CLIENT)
+
+    @cached_property
+    def _loaded(self) -> ssl.SSLContext:
+        return create_web_context()
+
+    @override
+    def set_alpn_protocols(self, alpn_protocols: Iterable[str]) -> None:
+        self._loaded.set_alpn_protocols(alpn_protocols)
+
+    @override
+    def wrap_socket(self, *args: Any, **kwargs: Any) -> ssl.SSLSocket:
+        return self._loaded.wrap_socket(*args, **kwargs)
+
+    @override
+    def wrap_bio(self, *args: Any, **kwargs: Any) -> ssl.SSLObject:
+        return self._loaded.wrap_bio(*args, **kwargs)
 
 
 def describe_certificate_error(error: BaseException) -> str:

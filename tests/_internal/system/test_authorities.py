@@ -102,6 +102,12 @@ def test_a_server_is_called_only_if_the_system_has_its_authority(
     assert server.requests > 0
 
 
+def test_a_client_without_tls_loads_no_authorities(monkeypatch: pytest.MonkeyPatch, listening: ContextRunner) -> None:
+    monkeypatch.setattr(ssl.SSLContext, "load_default_certs", lambda *_: pytest.fail("it takes longer than a query"))
+    with listening.run() as context, connect(context.addresses["http"]) as client:
+        assert client.nodes == (context.addresses["http"],)
+
+
 def test_a_continuous_query_trusts_the_system(certificates: Certificates, monkeypatch: pytest.MonkeyPatch) -> None:
     certificates.install(monkeypatch)
     Path("sales.csv").write_text("city,amount\nBonn,3\n")
