@@ -61,7 +61,8 @@ run: $(DEMO) ## start one node of the sample application
 	@exec $(BIN)/af run sample_app.main:app $(ARGS)
 
 test: $(READY) ## run the default suite; with ARGS, also the selected tests of test-slow and test-processes
-	@$(BIN)/python -m pytest -m "$(USUAL)$(if $(ARGS),, and not slow and not $(PROCESSES))" --dist loadfile $(RESUMED) $(if $(ARGS),-n 2 $(ARGS),-n 3 $(BRIEF) $(DEADLINE))
+	@$(BIN)/python -m pytest -m "$(USUAL)$(if $(ARGS),, and not slow and not $(PROCESSES))" $(RESUMED) \
+		$(if $(ARGS),-n 2 --dist loadfile $(ARGS),-n 3 --dist each --divide-files $(BRIEF) $(DEADLINE))
 
 test-slow: $(READY) ## run the tests that are too slow for the default suite, such as comparisons on generated data
 	@$(BIN)/python -m pytest -m "$(USUAL) and slow and not $(PROCESSES)" -n 3 --dist loadfile $(DEADLINE) $(ARGS)
@@ -168,9 +169,10 @@ clean: ## remove everything that the other targets made
 	rm -rf .venv .make .app build dist docs/site .mypy_cache .ruff_cache .hypothesis .pytest_cache
 	@find . -name __pycache__ -type d -prune -exec rm -rf {} +
 
+# If the starter with pytest's plugin were editable, pytest would rewrite and compile the whole framework once more.
 $(READY): $(LIBRARIES)
 	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation \
-		-e . -e starters/server -e starters/test
+		-e . -e starters/server ./starters/test
 	@rm -f $(ENV)/.ready-*
 	@touch $@
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections import Counter
+from collections.abc import Sequence
 
 import pytest
 
@@ -14,12 +15,17 @@ class BriefReport:
     def __init__(self, config: pytest.Config) -> None:
         self._config = config
         self._session: pytest.Session | None = None
+        self._collected: set[str] = set()  # by the workers, which may have different tests
         self._finished = 0
         self._started_s = time.monotonic()
 
     def pytest_sessionstart(self, session: pytest.Session) -> None:
         self._session = session
         self._write("Collecting the tests")
+
+    @pytest.hookimpl(optionalhook=True)
+    def pytest_xdist_node_collection_finished(self, ids: Sequence[str]) -> None:
+        self._collected.update(ids)
 
     @pytest.hookimpl(wrapper=True)
     def pytest_report_teststatus(self):
@@ -33,7 +39,7 @@ class BriefReport:
     def pytest_runtest_logfinish(self) -> None:
         assert self._session is not None
         self._finished += 1
-        total = self._session.testscollected
+        total = len(self._collected) or self._session.testscollected
         if self._finished * STEPS // total > (self._finished - 1) * STEPS // total:
             self._write(f"{self._finished / total:4.0%}, {self._finished:,} of {total:,} tests")
 

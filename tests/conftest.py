@@ -31,6 +31,7 @@ from app_framework.testing import ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
 from tests import tools
 from tests.brief_report import BriefReport
+from tests.divided_files import DividedFiles
 from tests.open_connections import OpenConnections
 from tests.passed_tests import PassedTests
 
@@ -82,6 +83,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     text = "the mode of the planner's rewrites in cubes that set none; most pay only for large tables"
     parser.addoption("--rewrites", choices=("auto", "always", "never"), default="auto", help=text)
     parser.addoption("--brief", action="store_true", help="print only the progress and the result")
+    parser.addoption("--divide-files", action="store_true", help="with --dist each, give each file to one worker")
     parser.addoption("--resume", type=Path, help="a file of passed tests, which this run leaves out and extends")
 
 
@@ -96,6 +98,8 @@ def pytest_configure(config: pytest.Config) -> None:
     config.pluginmanager.register(DocstringExamples())
     if config.getoption("--brief") and not hasattr(config, "workerinput"):
         config.pluginmanager.register(BriefReport(config))
+    if config.getoption("--divide-files") and hasattr(config, "workerinput"):
+        config.pluginmanager.register(DividedFiles(config))
     if passed := config.getoption("--resume"):
         config.pluginmanager.register(PassedTests(passed.resolve(), is_worker=hasattr(config, "workerinput")))
     if config.getoption("--hypothesis-profile") != "soak":
