@@ -69,10 +69,10 @@ def test_the_fixture_keeps_files_beside_the_test(pytester: pytest.Pytester, monk
     """Without the file the test fails; `--rewrite` makes it; then the test passes."""
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")  # the starter may be installed, or not
     pytester.makepyfile(test_poem=USING_THE_FIXTURE)
-    assert run(pytester).parseoutcomes() == {"failed": 1}
-    assert run(pytester, "--rewrite").parseoutcomes() == {"passed": 1}
+    run(pytester).assert_outcomes(failed=1)
+    run(pytester, "--rewrite").assert_outcomes(passed=1)
     assert (pytester.path / "golden" / "poem.txt").read_text() == "roses are red\nviolets are blue\n"
-    assert run(pytester).parseoutcomes() == {"passed": 1}
+    run(pytester).assert_outcomes(passed=1)
 
 
 def run(pytester: pytest.Pytester, *arguments: str) -> pytest.RunResult:
