@@ -345,12 +345,11 @@ ON_REQUEST = Section(
 
 HEADLINES: Mapping[str, str] = {
     "visit-star": "Step of the first visit to a pivot table, over a star",
-    "visit-work-star": "… that visit to the star with the background work in its pauses",
-    "visits-star": "… five visits to the star with the background work",
-    "visit-wide": "Step of the first visit to a pivot table, over one wide table",
+    "visit-work-star": "… that visit with its background work",
+    "visits-star": "… five visits with their background work",
+    "visit-wide": "The same step over one wide table",
     "routes": "Route with three components",
     "start": "Start of the sample application",
-    "documents-write": "Durable document updates by 64 writers",
     "node-death": "New leader after `kill -9` of the old one",
 }
 """The titles of the headline figures, by the names of their cases and figures."""
