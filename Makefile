@@ -46,6 +46,9 @@ JAVASCRIPT := .make/javascript/.tools-$(shell cksum < tests/javascript/package-l
 # is a plugin of pytest, and httpx imports rich.
 NOT_FOR_PEERS := faker markdown-it-py mdurl polyfactory rich rich-click
 FROM_CONDA_FORGE = micromamba create --quiet --yes --prefix "$(CURDIR)/$@" --channel conda-forge --override-channels
+# pip would compile on one core, and also large folders of which little or nothing is imported. Some files do not compile.
+INSTALL = $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile --require-hashes --only-binary :all:
+COMPILE = $(BIN)/python -W ignore -m compileall -qq -j 0 -x '/(tests|plotly|hive_metastore)/' $(ENV)/lib || true
 DOWNLOAD = $(BIN)/python -m pip download --quiet --disable-pip-version-check --only-binary :all: --dest $(@D)
 
 .DEFAULT_GOAL := help
@@ -179,16 +182,16 @@ $(READY): $(LIBRARIES)
 $(subst .ready-,.demo-,$(READY)): $(VENV)
 	@echo "installing the libraries of requirements-demo.lock that $(ENV) lacks" >&2
 	@rm -f $(ENV)/.demo-* $(ENV)/.libraries-* $(ENV)/.ready-*
-	@$(BIN)/python -m pip install --quiet --disable-pip-version-check \
-		--require-hashes --only-binary :all: -r requirements-demo.lock
+	@$(INSTALL) -r requirements-demo.lock
+	@$(COMPILE)
 	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation -e . -e starters/server
 	@touch $@
 
 $(LIBRARIES): $(VENV)
 	@echo "installing the libraries of requirements.lock that $(ENV) lacks" >&2
 	@rm -f $(ENV)/.libraries-*
-	@$(BIN)/python -m pip install --quiet --disable-pip-version-check \
-		--require-hashes --only-binary :all: -r requirements.lock
+	@$(INSTALL) -r requirements.lock
+	@$(COMPILE)
 	@touch $@
 
 $(BUILDER): $(VENV)
@@ -209,9 +212,8 @@ $(VENV):
 $(PEERS): $(READY)
 	@echo "installing what the engine is compared with (once)" >&2
 	@rm -f $(ENV)/.peers-*
-	@if $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps \
-		--require-hashes --only-binary :all: -r benchmarks/requirements.lock; \
-	then touch $@; else echo "it could not be installed" >&2; fi
+	@if $(INSTALL) --no-deps -r benchmarks/requirements.lock; then touch $@; else echo "it could not be installed" >&2; fi
+	@$(COMPILE)
 
 # The client of its engine reads its own libraries after those of .venv.
 .make/spark: | $(READY)
