@@ -118,7 +118,7 @@ def test_guides_link_our_names_and_no_others(site: Path) -> None:
         return {*re.findall(r'href="[./]*reference/python/[\w.]+#([\w.]+)"', (site / page).read_text(encoding="utf-8"))}
 
     assert {"app_framework.sql.transactional"} <= list_links("how-to/use-a-relational-database.html")
-    assert {"app_framework.component", "app_framework.Application"} <= list_links("concepts/components.html")
+    assert {"app_framework.component", "app_framework.Environment"} <= list_links("concepts/components.html")
     guides = {name for page in site.glob("how-to/*.html") for name in list_links(f"how-to/{page.name}")}
     assert guides.isdisjoint({"app_framework.olap.Order", "app_framework.boot.Origin"})
 
