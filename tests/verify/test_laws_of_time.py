@@ -222,7 +222,7 @@ def test_a_running_total_along_weekdays_begins_on_monday(cubes: Cubes) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("name", sample(1, TABLES_FIRST))
 def test_a_verification_checks_every_measure_of_every_spelling(cubes: Cubes, name: str) -> None:
-    report = verify(cubes(name), questions_max=examples(8))
+    report = verify(cubes(name), seconds=500, questions_max=examples(8))
     assert report.answers > examples(8) / 2
     assert not report.not_checked.keys() & {*ALONG_TIME}
 
