@@ -43,7 +43,7 @@ from app_framework.cluster.properties import ClusterProperties
 from app_framework.messaging.connection import NatsConnection, NatsSource, NodeAddress
 from app_framework.messaging.memory import MemoryNetwork
 from app_framework.messaging.messengers import Messengers, canonical_name
-from app_framework.messaging.properties import NatsProperties, messenger_type
+from app_framework.messaging.properties import NatsProperties, messenger_type, warn_of_unused_settings
 from app_framework.messaging.rpc import HeaderExchange
 from app_framework.security.errors import TlsFileError
 from app_framework.security.health import CertificateHealth
@@ -253,6 +253,7 @@ class ClusterAutoConfiguration:
             hub = MemoryHub(network or MemoryNetwork())
             return MemoryBackend(hub, properties.node.name or str(environment.get("app.name")))
         nats = environment.bind(NatsProperties)
+        warn_of_unused_settings(nats, in_cluster=True)
         if nats.servers:
             from app_framework.cluster.backends.external import ExternalBackend
 

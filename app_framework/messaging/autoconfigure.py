@@ -41,7 +41,13 @@ from app_framework.messaging.health import MessagingHealth, NatsHealth
 from app_framework.messaging.memory import MemoryBus, MemoryNetwork
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.messengers import Messengers, UnknownMessengerError, canonical_name, protocol_of
-from app_framework.messaging.properties import DirectProperties, MessagingProperties, NatsProperties, messenger_type
+from app_framework.messaging.properties import (
+    DirectProperties,
+    MessagingProperties,
+    NatsProperties,
+    messenger_type,
+    warn_of_unused_settings,
+)
 from app_framework.messaging.rpc import HeaderExchange, MessengerLimits
 from app_framework.messaging.server_binary import NatsBinaryMissingError, find_binary
 from app_framework.security.node_certificate import NodeCertificate
@@ -274,6 +280,7 @@ class NatsAutoConfiguration:
         """The source of the addresses and credentials for the node's NATS connection."""
         from app_framework.messaging.nats_source import EmbeddedNats, ExternalNats
 
+        warn_of_unused_settings(properties, in_cluster=False)
         if not properties.runs_own_server:
             yield ExternalNats(properties.connection(), timeout_s=properties.connect_timeout.total_seconds())
             return

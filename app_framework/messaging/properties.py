@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import re
 from datetime import timedelta
 from typing import Annotated
@@ -15,6 +16,7 @@ from app_framework.messaging.errors import InvalidSubjectError
 from app_framework.messaging.subject import check_subject
 from app_framework.security.properties import SslProperties
 
+_logger = logging.getLogger(__name__)
 _URL = re.compile(r"((?:nats|tls)://)?([A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\])(?::(\d{1,5}))?/?\Z")
 
 
@@ -190,7 +192,7 @@ class NatsProperties(ConfigProperties, prefix="nats"):
         default=0,
         ge=0,
         le=65535,
-        description="Port of the node's own server. With 0, it chooses a free port and keeps it.",
+        description="Port of the node's own server. With 0, and in a cluster, it chooses a free port and keeps it.",
     )
     max_message_size: DataSize = Field(
         default="1MiB",
@@ -251,6 +253,20 @@ class NatsProperties(ConfigProperties, prefix="nats"):
     def runs_own_server(self) -> bool:
         """True if this node runs a server."""
         return not self.servers
+
+
+def warn_of_unused_settings(nats: NatsProperties, *, in_cluster: bool) -> None:
+    """Name the settings for a server of a single node that the servers in use do not follow."""
+    if nats.servers:
+        unused, reason = ("max_message_size", "start_timeout"), "the servers of nats.servers have their own settings"
+    elif in_cluster:
+        unused, reason = ("max_message_size", "port"), "the servers of a cluster choose their ports and allow 1MiB"
+    else:
+        return
+    defaults = NatsProperties()
+    for name in unused:
+        if getattr(nats, name) != getattr(defaults, name):
+            _logger.warning("nats.%s has no effect, because %s", name.replace("_", "-"), reason)
 
 
 def messenger_type(environment: Environment) -> str:

@@ -188,3 +188,24 @@ def test_the_first_connection_has_a_timeout(more: str, tmp_path: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as silent:
         settings = {"nats.servers": [f"127.0.0.1:{silent.getsockname()[1]}"], "nats.connect-timeout": "200ms"}
         assert "0.2 s" in runner.properties(settings).fails().description
+
+
+@pytest.mark.parametrize(
+    ("is_external", "more", "unused"),
+    [
+        (False, "", []),
+        (False, "cluster: {node: {name: a}}", ["nats.max-message-size", "nats.port"]),
+        (True, "", ["nats.max-message-size", "nats.start-timeout"]),
+        (True, "cluster: {node: {name: a}}", ["nats.max-message-size", "nats.start-timeout"]),
+    ],
+    ids=["own server", "servers of a cluster", "existing servers", "cluster on existing servers"],
+)
+def test_a_setting_that_the_servers_do_not_follow_is_named(is_external, more, unused, tmp_path, caplog) -> None:
+    runner = on_nats(tmp_path, more).auto(ClusterAutoConfiguration, SecurityAutoConfiguration)
+    with socket.create_server(("127.0.0.1", 0)) as silent:  # the start ends soon after the warnings
+        port = silent.getsockname()[1]
+        server = {"nats.servers": [f"127.0.0.1:{port}"]} if is_external else {"nats.port": port}
+        limits = {"nats.max-message-size": "2MB", "nats.start-timeout": "1ms", "nats.connect-timeout": "10ms"}
+        runner.properties(server | limits).fails()
+
+    assert [each.split()[0] for each in caplog.messages if "has no effect" in each] == unused
