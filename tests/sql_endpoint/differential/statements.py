@@ -122,6 +122,9 @@ class Source:
     def scope(self) -> Scope:
         return Scope.of(list(self.columns.values()))
 
+    def is_constant(self, column: Column) -> bool:
+        return set(self.columns.values()).isdisjoint(column.value.walk())
+
 
 @dataclass
 class Column:
@@ -337,7 +340,8 @@ class Statements(Expressions):
         values = [
             self.expression("shown", scope, self.draw.choice([0, 0, 1, 2])) for _ in range(self.draw.randint(1, 2))
         ]
-        sets = bool(keys) and self.chance(0.06)
+        # PostgreSQL before 18 does not sort by a constant, even where a grouping set turns it into null.
+        sets = bool(keys) and self.chance(0.06) and not any(map(source.is_constant, keys))
         if sets and self.chance(0.5):
             values.append(sql("grouping(", keys[0].value, ")", type="int", rule="grouping"))
         if keys and not sets and self.chance(0.2):
