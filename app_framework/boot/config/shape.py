@@ -408,7 +408,8 @@ def unknown_key(
     problem = _describe_unknown(key, shape, path, origin, root)
     written = dict.fromkeys(".".join(filter(None, (dotted(path), key, each))) for each in below or [""])
     ours = {each: found for each in written if (found := find_setting(each)) not in ("", each)}
-    if not ours or problem.code == MISSING_STARTER:
+    suggested = {dotted((*path, each)) for each in problem.near[:1] if path}
+    if suggested.issuperset(ours.values()) or problem.code == MISSING_STARTER:
         return problem
     changes = ", ".join(f"{found} instead of {each}" for each, found in ours.items())
     rest = "" if len(ours) == len(written) else f" Remove the other keys of '{problem.key}'."

@@ -6,7 +6,7 @@ import re
 import tempfile
 from pathlib import Path
 
-from hypothesis import given, settings, strategies as st
+from hypothesis import example, given, settings, strategies as st
 
 from app_framework.boot.config.environment import Environment
 from app_framework.boot.config.errors import ConfigProblem
@@ -78,6 +78,7 @@ def test_the_text_itself_is_right() -> None:
 
 @settings(max_examples=examples(40))
 @given(slips(KEYS))
+@example(("users", "user"))  # also a key of Spring Security
 def test_a_slip_in_a_key_is_placed_and_put_right(slip: tuple[str, str]) -> None:
     """The place is that of the key, and the right word is among the suggestions."""
     right, wrong = slip
