@@ -477,6 +477,8 @@ class MovesOften(TableSimulation):
 
     def __init__(self, seed: int, folder: Path, *, nodes: str, snapshots: bool) -> None:
         super().__init__(seed, folder, snapshots=snapshots)  # with two nodes, a partition never moves
+        self.reports: dict[str, Pull] = {}
+        """The last message in which each node has told that it is whole."""
 
     def schedule(self) -> None:
         super().schedule()
@@ -484,6 +486,23 @@ class MovesOften(TableSimulation):
         while when < QUIET_S - 14:
             self.at(when, "move")
             when += self.random.choice([0.05, 0.3, 1, 3])
+
+    def follow(self, node: str, effect: Effect) -> None:
+        if isinstance(effect, Send) and isinstance(effect.message, Pull) and effect.message.is_whole:
+            self.reports[node] = effect.message
+        super().follow(node, effect)
+
+    def change(self, record: PartitionRecord | None) -> None:
+        former = self.record
+        super().change(record)
+        owner = self.record.owner[0]
+        if self.now > QUIET_S - 14:
+            return
+        for node in sorted(self.reports.keys() & {*self.record.nodes} - {*former.nodes, owner}):
+            self.at(self.now, "cut", owner, node, self.now + 1)  # so it cannot copy, or tell that it is empty
+            self.at(self.now + 0.3, "message", owner, self.reports[node])
+        if {*self.record.active} - {*former.active} and self.random.random() < 0.5:
+            self.at(self.now, "erase", owner, "", self.now + 7)
 
 
 class ReadsOften(TableSimulation):
