@@ -243,9 +243,11 @@ class Timeline:
         cell, calendar = self._cell, self.calendar
         choosing = calendar.levels if to_move else calendar.levels - calendar.within_days
         conditions = [member.of(level.column) for level, member in cell.members.items() if level in choosing]
-        conditions += [
-            each.sql for each in (*cell.filters, *(() if to_move else cell.fixed)) if each.levels <= choosing
-        ]
+        filters = [each for each in (*cell.filters, *(() if to_move else cell.fixed)) if each.levels <= choosing]
+        if self._is_shown and cell.is_moved and self._measure.kind == "cumulative":
+            # Another measure has chosen this day. Filters on its times apply to the rows of the window.
+            filters = [each for each in filters if not each.levels <= calendar.timed - calendar.decided]
+        conditions += [each.sql for each in filters]
         if (around := cell.days.get(calendar.date)) is not None:
             if not around.table:
                 raise NotVerifiedError("a measure along time in a `closing` with `per`")
@@ -259,6 +261,8 @@ class Timeline:
             conditions.append(self._is_reached())
         elif not self._is_shown and around is None:  # a shift along years has chosen days up to the end of the last one
             conditions.append(f"({self._is_reached(whole=False)} OR NOT isfinite({START}))")
+            if any(each.levels & calendar.timed for each in filters):  # times that a shift has added select no day
+                conditions.append(f"({DAY} = date_trunc('day', {DAY}) OR {DAY} IN (SELECT {calendar.day} FROM {ROWS}))")
             recurs = any(level.family not in TIMES for level in cell.levels & choosing - calendar.decided)
             if recurs and not self._statement.has_all_members(calendar):  # a weekday ends with its last rows
                 with_rows = f"SELECT {calendar.day} {self._statement.rows(self._statement.slice_of(cell))}"

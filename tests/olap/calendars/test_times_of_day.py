@@ -88,6 +88,17 @@ def test_a_month_without_its_year_is_proved_past_the_start_of_a_range(words):
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
+    ("words", "value"), [({"cumulative": "amount"}, 1111), ({"date_shift": "amount", "by": "P1D"}, 1000)], ids=str
+)
+def test_an_opening_is_proved_on_a_day_whose_only_time_is_filtered_out(words, value):
+    measures = {"inner": {**words, "level": "day"}, "before": {"opening": "inner", "level": "day"}}
+    with open_cube(LEVELS, measures) as tester:
+        query = CubeQuery(measures=["before"], levels=["month"], where={"moment": {"not": "2024-01-01T00:00:00"}})
+        assert prove(tester.cube, query, {"month": 1}).value == value
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
     "days", [{"from": "2023-12-04", "to": "2024-02-03"}, {"above": "2023-12-01"}, ["2023-12-04", "2024-02-03"]], ids=str
 )
 def test_a_shift_to_the_next_month_keeps_the_start_of_a_range(days):
