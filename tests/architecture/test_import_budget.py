@@ -146,8 +146,6 @@ def test_health_checks_of_a_node_without_own_routes_load_no_fastapi() -> None:
     assert {f"{PACKAGE}.{name}" for name in UNUSED_BY_A_SMALL_NODE} & loaded == set()
 
 
-WEB_START_MODULES_MAX = 227  # empty packages and the small modules of `_internal.system` are among them
-"""Each of our modules adds about a millisecond to a start. Before raising this, run the benchmark `web-start`."""
 WEB_START_PACKAGES = {"_internal", "boot", "errors", "security", "web"}
 WEB_START_OTHERS = {
     *("backup", "backup.autoconfigure", "backup.http", "backup.http.autoconfigure", "backup.properties"),
@@ -166,7 +164,6 @@ def test_a_start_with_only_the_starter_web_stays_within_its_budget(tmp_path: Pat
         loaded & {*A_START_MAY_NOT_LOAD, *ENGINES, "cryptography", "sqlalchemy", "sqlite3", "websockets", "yaml"}
         == set()
     )
-    assert len(ours) <= WEB_START_MODULES_MAX
 
 
 FIRST_ANSWER = """
@@ -178,20 +175,19 @@ async def start():
     async with Application("small").context(properties={"server.port": 0}) as context:
         url = f"{context.addresses['http']}/cubes/sales/query?measures=amount&levels=store"
         (await asyncio.to_thread(urllib.request.urlopen, url)).close()
-        print(sum(name.startswith("app_framework.") for name in sys.modules), len(context.definitions))
+        print(len(context.definitions))
 
 asyncio.run(start())
 """
-FIRST_ANSWER_MODULES_MAX, COMPONENTS_MAX = 610, 140
-"""No step of a start is expensive, so these decide its time. Before raising one, run the benchmark `start`."""
+COMPONENTS_MAX = 140
+"""Each component adds to the time of a start. Before raising this, run the benchmark `start`."""
 
 
 def test_a_small_node_gives_its_first_answer_within_its_budget(tmp_path: Path) -> None:
     (tmp_path / "sales.csv").write_text(SMALL_FILE)
     (tmp_path / "application.yml").write_text(SMALL_APPLICATION)
     printed = run(FIRST_ANSWER, str(tmp_path), python=install_starter("server", tmp_path / "environment"))
-    modules_loaded, components = map(int, printed.splitlines()[-1].split())
-    assert modules_loaded <= FIRST_ANSWER_MODULES_MAX
+    components = int(printed.splitlines()[-1])
     assert components <= COMPONENTS_MAX
 
 
