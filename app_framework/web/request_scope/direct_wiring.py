@@ -8,8 +8,7 @@ parameter is taken out of its hands in two cases:
   before the other parameters are validated.
 
 Everything else stays with the solver: the first request of a route, parameters of dependencies, and all parameters
-while there are `dependency_overrides`. If only parameters of path and query are left, the solver does not run at all;
-see `simple_parameters`.
+while there are `dependency_overrides` or another library's wrapper of the solver would miss them.
 
 FastAPI has no hook between the body and the dependencies, so `install` wraps the function that its handlers call. No
 route is changed, and requests that no application context serves pass through.
@@ -21,14 +20,15 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass, replace
 from functools import cache, wraps
+from types import FunctionType
 from typing import TYPE_CHECKING, Any
 
 from fastapi import routing
+from fastapi.dependencies import utils
 
 from app_framework.boot.deferred_calls import CURRENT_WORK
 from app_framework.web.autowired import REQUEST_CONTEXT, HandlerComponents, Resolver
 from app_framework.web.request_scope.route_work import RouteWork
-from app_framework.web.request_scope.simple_parameters import SimpleParameters
 
 if TYPE_CHECKING:
     from fastapi.dependencies.models import Dependant
@@ -46,20 +46,22 @@ def install() -> None:
     solve: Solver | None = getattr(routing, "solve_dependencies", None)
     if solve is None:
         return
+    # Wrappers such as Logfire's record all arguments, and return them in a mapping of their own.
+    is_original = isinstance(solve, FunctionType) and solve.__globals__ is vars(utils)
 
     @wraps(solve)
     async def solve_dependencies(**arguments: Any) -> Any:
         request = arguments.get("request")
         if type(work := CURRENT_WORK.get()) is RouteWork and not work.is_watched:
             work.watch(arguments["async_exit_stack"])
-        plan = _find_plan(request, arguments) if request is not None else None
-        if plan is None or request is None:
+        if request is None or not is_original or utils.solve_dependencies is not solve:
+            return await solve(**arguments)
+        plan = _find_plan(request, arguments)
+        if plan is None:
             return await solve(**arguments)
         values = plan.values.copy()
         for name, resolver in plan.leading:
             values[name] = await resolver.resolve(request, after_yield=False)
-        if plan.simple is not None and plan.simple.are_all_of(plan.handler):
-            return plan.simple.solve(request, values)
         arguments["dependant"] = plan.rest
         solved = await solve(**arguments)
         solved.values = values | solved.values
@@ -77,13 +79,12 @@ class WiringPlan:
     values: dict[str, Any]  # all of them by name, in their order; None where each request has its own value
     leading: list[tuple[str, Resolver]]  # the parameters that are resolved before the solver runs
     rest: Dependant  # the handler with the dependencies that the solver gets
-    simple: SimpleParameters | None  # its parameters, if it needs nothing else
 
 
 def _find_plan(request: HTTPConnection, arguments: dict[str, Any]) -> WiringPlan | None:
     """Return the plan for the handler of a request, or None if the solver has to do everything."""
     handler: Dependant = arguments["dependant"]
-    context = request.scope.get(REQUEST_CONTEXT)
+    context = request.scope.get(REQUEST_CONTEXT) if handler.dependencies else None
     if context is None or getattr(arguments.get("dependency_overrides_provider"), "dependency_overrides", None):
         return None
     components: HandlerComponents | None = getattr(context.state, "components", None)
@@ -118,7 +119,7 @@ def _make_plan(handler: Dependant, components: HandlerComponents) -> WiringPlan 
             rest.append(each)
     is_whole = len(rest) == len(handler.dependencies)
     solved = handler if is_whole else replace(handler, dependencies=rest)
-    return WiringPlan(handler, list(handler.dependencies), values, leading, solved, SimpleParameters.of(solved))
+    return WiringPlan(handler, list(handler.dependencies), values, leading, solved)
 
 
 def _all_resolvers(dependant: Dependant) -> Iterator[Resolver]:

@@ -7,9 +7,10 @@ import weakref
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from typing import Annotated, Any
 
+import fastapi.routing
 import pytest
 from fastapi import APIRouter, BackgroundTasks, Depends, FastAPI, Header, HTTPException, Response, Security, WebSocket
-from fastapi.dependencies.utils import get_parameterless_sub_dependant
+from fastapi.dependencies.utils import get_parameterless_sub_dependant, solve_dependencies
 from fastapi.exceptions import RequestValidationError
 from fastapi.routing import APIRoute
 from fastapi.security import APIKeyHeader
@@ -23,6 +24,7 @@ from app_framework.boot import ApplicationContext, bean
 from app_framework.testing import AsyncClient, ContextRunner
 from app_framework.web import Autowired, WebApp
 from app_framework.web.autowired import REQUEST_CONTEXT, Resolver
+from app_framework.web.request_scope import direct_wiring
 
 
 class Journal(list[str]):
@@ -339,3 +341,55 @@ def test_later_changes_of_the_dependencies_take_effect(web: ContextRunner) -> No
         assert (refused[0], refused[3:]) == (403, ("check key",))
 
     run(web, app, check)
+
+
+@pytest.mark.parametrize("wraps_first", [True, False], ids=["before the start", "after the start"])
+def test_another_wrapper_of_the_solver_sees_every_request_with_all_arguments(
+    web: ContextRunner, monkeypatch: pytest.MonkeyPatch, wraps_first: bool
+) -> None:
+    """The wrappers do what those of Logfire do."""
+    seen: list[object] = []
+    router = add_routes(APIRouter())
+    run_endpoint = fastapi.routing.run_endpoint_function
+
+    @router.post("/plain/{n}")
+    async def plain(n: int) -> None: ...
+
+    class RecordedValues(dict[str, Any]):
+        """Lets the second wrapper recognize the work of the first."""
+
+    async def record_endpoint(**arguments: Any) -> Any:
+        seen.append(type(arguments["values"]))
+        return await run_endpoint(**arguments)
+
+    def instrument() -> None:
+        solve = vars(fastapi.routing)["solve_dependencies"]
+
+        @functools.wraps(solve)
+        async def record_arguments(**arguments: Any) -> Any:
+            result = await solve(**arguments)
+            seen.append((sorted(result.values), len(result.errors)))
+            result.values = RecordedValues(result.values)
+            return result
+
+        monkeypatch.setattr(fastapi.routing, "solve_dependencies", record_arguments)
+
+    async def check(context: ApplicationContext) -> None:
+        if not wraps_first:
+            instrument()
+        client = AsyncClient(context)
+        for path, expected in 2 * [
+            ("/plain/1", [(["n"], 0), RecordedValues]),
+            ("/plain/one", [([], 1)]),
+            ("/async/1", [(["a", "journal", "n", "s"], 0), RecordedValues]),
+        ]:
+            seen.clear()
+            await client.post(path)
+            assert seen == expected
+
+    monkeypatch.setattr(fastapi.routing, "run_endpoint_function", record_endpoint)
+    monkeypatch.setattr(fastapi.routing, "solve_dependencies", solve_dependencies)  # as in a new process
+    monkeypatch.setattr(direct_wiring, "install", functools.cache(direct_wiring.install.__wrapped__))
+    if wraps_first:
+        instrument()
+    run(web, router, check)
