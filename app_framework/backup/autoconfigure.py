@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
 from zoneinfo import ZoneInfo
 
 from app_framework._internal.clock import Clock
@@ -35,12 +36,23 @@ from app_framework.boot.lifecycle import uncounted_time
 from app_framework.boot.management.availability import RESTORE
 from app_framework.boot.tasks.scheduler import TaskClaims
 
-with lazy_exports(globals()):
+if TYPE_CHECKING:
     from app_framework.backup.errors import DamagedBackupError, RecoveryError, UnclearInstallationError
     from app_framework.backup.health import BackupHealth
     from app_framework.backup.node import NodeBackups
     from app_framework.backup.recovery import Recovery
     from app_framework.backup.schedule import BackupSchedule
+
+lazy_exports(
+    globals(),
+    {
+        "app_framework.backup.errors": ["DamagedBackupError", "RecoveryError", "UnclearInstallationError"],
+        "app_framework.backup.health": ["BackupHealth"],
+        "app_framework.backup.node": ["NodeBackups"],
+        "app_framework.backup.recovery": ["Recovery"],
+        "app_framework.backup.schedule": ["BackupSchedule"],
+    },
+)
 
 COPIES = "outgoing"
 """The folder of a node for backups on their way."""

@@ -9,9 +9,11 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from app_framework._internal.lazy_exports import lazy_exports
 
-with lazy_exports(globals()):
+if TYPE_CHECKING:
     from app_framework.client.answer import Answer as Answer, CellRows as CellRows, Column as Column, Rows as Rows
     from app_framework.client.async_cubes import AsyncCube as AsyncCube, AsyncCubes as AsyncCubes
     from app_framework.client.client import Client as Client, connect as connect
@@ -59,3 +61,42 @@ with lazy_exports(globals()):
         KeyedTable as KeyedTable,
         Tables as Tables,
     )
+
+lazy_exports(
+    globals(),
+    {
+        "app_framework.client.answer": ["Answer", "CellRows", "Column", "Rows"],
+        "app_framework.client.async_cubes": ["AsyncCube", "AsyncCubes"],
+        "app_framework.client.client": ["Client", "connect"],
+        "app_framework.client.cube_writes": ["CubeCommit"],
+        "app_framework.client.cubes": ["Cube", "Cubes"],
+        "app_framework.client.distribution": ["CubeDistribution", "MaskReport"],
+        "app_framework.client.documents.access": ["DocumentChange"],
+        "app_framework.client.documents.bulk_insert": ["AsyncBulkInsert", "BulkInsert", "Progress"],
+        "app_framework.client.documents.changes": ["Changes"],
+        "app_framework.client.documents.errors": [
+            "AllNodesDownError",
+            "ConcurrencyError",
+            "ConflictingVersion",
+            "DocumentConflictError",
+            "DocumentExistsError",
+            "DocumentTypeError",
+            "ReplicationTimeoutError",
+            "SessionError",
+        ],
+        "app_framework.client.documents.session": ["AsyncSession", "QueryOptions", "QueryResult", "Session"],
+        "app_framework.client.documents.store": ["DocumentStore"],
+        "app_framework.client.documents.subscription": ["Subscription"],
+        "app_framework.client.errors": [
+            "AddressError",
+            "AnswerLostError",
+            "AnswerWarning",
+            "MissingLibraryError",
+            "ProblemError",
+            "UnavailableProblemError",
+            "UnreachableError",
+        ],
+        "app_framework.client.following": ["AsyncFollowing", "Following"],
+        "app_framework.client.tables": ["AsyncKeyedTable", "AsyncTables", "KeyedTable", "Tables"],
+    },
+)

@@ -8,9 +8,11 @@ async def show(cluster: ClusterService) -> None:
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from app_framework._internal.lazy_exports import lazy_exports
 
-with lazy_exports(globals()):
+if TYPE_CHECKING:
     from app_framework.cluster.errors import (
         ClusterDataError as ClusterDataError,
         ConflictError as ConflictError,
@@ -28,3 +30,22 @@ with lazy_exports(globals()):
         NodeDocument as NodeDocument,
     )
     from app_framework.cluster.store.interface import Change as Change, ConsensusStore as ConsensusStore, Entry as Entry
+
+lazy_exports(
+    globals(),
+    {
+        "app_framework.cluster.errors": [
+            "ClusterDataError",
+            "ConflictError",
+            "EntryExistsError",
+            "NodeRefusedError",
+            "NoQuorumError",
+            "NotLeaderError",
+            "UnknownNodeError",
+            "UnreachableNodeError",
+        ],
+        "app_framework.cluster.service": ["ClusterService"],
+        "app_framework.cluster.state.view": ["ClusterView", "Decision", "NodeDocument"],
+        "app_framework.cluster.store.interface": ["Change", "ConsensusStore", "Entry"],
+    },
+)

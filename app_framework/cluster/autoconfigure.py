@@ -6,7 +6,7 @@ import logging
 import socket
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
 from app_framework._internal.clock import Clock
@@ -51,7 +51,7 @@ from app_framework.security.node_certificate import NodeCertificate, check_compa
 from app_framework.security.properties import SslProperties
 
 # These types are imported only on nodes that have a cluster, or after a failure.
-with lazy_exports(globals()):
+if TYPE_CHECKING:
     from app_framework.cluster.backends.interface import ClusterBackend
     from app_framework.cluster.errors import ClusterDataError, JetStreamMissingError, NodeRefusedError
     from app_framework.cluster.health import ClusterHealth
@@ -60,6 +60,20 @@ with lazy_exports(globals()):
     from app_framework.cluster.node import ClusterNode
     from app_framework.cluster.state.timings import ClusterRules
     from app_framework.cluster.state.view import ClusterView
+
+lazy_exports(
+    globals(),
+    {
+        "app_framework.cluster.backends.interface": ["ClusterBackend"],
+        "app_framework.cluster.errors": ["ClusterDataError", "JetStreamMissingError", "NodeRefusedError"],
+        "app_framework.cluster.health": ["ClusterHealth"],
+        "app_framework.cluster.membership.agent": ["ClusterAgent"],
+        "app_framework.cluster.membership.peers": ["PeerClient"],
+        "app_framework.cluster.node": ["ClusterNode"],
+        "app_framework.cluster.state.timings": ["ClusterRules"],
+        "app_framework.cluster.state.view": ["ClusterView"],
+    },
+)
 
 _logger = logging.getLogger(__name__)
 

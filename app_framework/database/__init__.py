@@ -6,9 +6,11 @@ with Database.open(tables=[Table("orders", Source.of(parquet="orders.parquet"), 
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from app_framework._internal.lazy_exports import lazy_exports
 
-with lazy_exports(globals()):
+if TYPE_CHECKING:
     from app_framework.database.commits.commit_listener import (
         CommitListener as CommitListener,
         CommitNews as CommitNews,
@@ -56,3 +58,42 @@ with lazy_exports(globals()):
     from app_framework.database.model.source import Source as Source
     from app_framework.database.versions.receipt import Receipt as Receipt
     from app_framework.database.versions.version import Branch as Branch
+
+lazy_exports(
+    globals(),
+    {
+        "app_framework.database.commits.commit_listener": ["CommitListener", "CommitNews"],
+        "app_framework.database.database": ["Database"],
+        "app_framework.database.engine.stream": ["RowStream"],
+        "app_framework.database.errors": [
+            "BranchConflictError",
+            "BranchExistsError",
+            "DatabaseError",
+            "DatabaseLockedError",
+            "EngineError",
+            "ExpressionError",
+            "InvalidRowsError",
+            "ModelError",
+            "ModelProblem",
+            "NoSuchBranchError",
+            "OverloadedError",
+            "QueryTimeoutError",
+            "RejectsFullError",
+            "ResultTooLargeError",
+            "RowProblem",
+            "TooManyCommitsError",
+            "TooManyRejectedError",
+            "TooManyStreamsError",
+            "UnknownTableError",
+            "VersionGoneError",
+        ],
+        "app_framework.database.expressions.parser": ["Expression", "ExpressionParser"],
+        "app_framework.database.limits": ["DatabaseLimits"],
+        "app_framework.database.model.changes": ["BadRow", "Commit", "Condition", "Delete", "Insert"],
+        "app_framework.database.model.datatype": ["DataType"],
+        "app_framework.database.model.schema": ["Column", "Reference", "Table", "TableSchema"],
+        "app_framework.database.model.source": ["Source"],
+        "app_framework.database.versions.receipt": ["Receipt"],
+        "app_framework.database.versions.version": ["Branch"],
+    },
+)

@@ -11,6 +11,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from app_framework._internal.clock import Clock
 from app_framework._internal.files.disk import advise_on_disk
@@ -66,8 +67,10 @@ from app_framework.database.model.table_queries import MigrationDue, TableQuerie
 from app_framework.database.properties import DatabaseProperties
 from app_framework.database.retention import Retention, RowRetention, check_kept_column
 
-with lazy_exports(globals()):
+if TYPE_CHECKING:
     from app_framework.database.loading.rehearsal import Rehearsal
+
+lazy_exports(globals(), {"app_framework.database.loading.rehearsal": ["Rehearsal"]})
 
 _logger = logging.getLogger(__name__)
 

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 from app_framework._internal.deprecation import renamed_exports
 from app_framework._internal.lazy_exports import lazy_exports
 
-with lazy_exports(globals()):
+if TYPE_CHECKING:
     from app_framework.distribution.data_cube import DataCube as DataCube
     from app_framework.distribution.definition import (
         DataCubeDefinition as DataCubeDefinition,
@@ -42,6 +42,31 @@ with lazy_exports(globals()):
     from app_framework.distribution.query_cube import QueryCube as QueryCube
     from app_framework.distribution.serving.masks import MaskReport as MaskReport
     from app_framework.distribution.writing.cube_writer import CubeCommit as CubeCommit
+
+lazy_exports(
+    globals(),
+    {
+        "app_framework.distribution.data_cube": ["DataCube"],
+        "app_framework.distribution.definition": ["DataCubeDefinition", "QueryCubeDefinition"],
+        "app_framework.distribution.discovery.description": ["DataNode"],
+        "app_framework.distribution.discovery.view": ["Topology"],
+        "app_framework.distribution.distribution": ["Distribution"],
+        "app_framework.distribution.errors": [
+            "DataNodeUnavailableError",
+            "NoOwnerError",
+            "NotDistributedError",
+            "PartlyWrittenError",
+        ],
+        "app_framework.distribution.limits": ["DistributionLimits"],
+        "app_framework.distribution.model.federated_model": ["FederatedModel"],
+        "app_framework.distribution.model.model_publisher": ["Concealment", "outline_of"],
+        "app_framework.distribution.model.published_model": ["PublishedModel"],
+        "app_framework.distribution.protocol.contribution": ["Contribution", "DataCubeId", "Refusal"],
+        "app_framework.distribution.query_cube": ["QueryCube"],
+        "app_framework.distribution.serving.masks": ["MaskReport"],
+        "app_framework.distribution.writing.cube_writer": ["CubeCommit"],
+    },
+)
 
 
 if not TYPE_CHECKING:

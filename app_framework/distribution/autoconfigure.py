@@ -10,6 +10,7 @@ import asyncio
 import logging
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
+from typing import TYPE_CHECKING
 
 from app_framework._internal.clock import Clock
 from app_framework._internal.concurrency.background import BackgroundTasks
@@ -46,7 +47,7 @@ from app_framework.messaging.messengers import Messengers
 from app_framework.security.cube_rules import CubeRules
 
 # These types are imported only on nodes that have distributed cubes.
-with lazy_exports(globals()):
+if TYPE_CHECKING:
     from app_framework.cluster.node import ClusterNode
     from app_framework.cluster.state.view import ClusterView
     from app_framework.database.database import Database
@@ -59,6 +60,24 @@ with lazy_exports(globals()):
     from app_framework.distribution.query_cube import QueryCube
     from app_framework.olap.manager import Manager
     from app_framework.olap.modeler import ModelChange
+
+lazy_exports(
+    globals(),
+    {
+        "app_framework.cluster.node": ["ClusterNode"],
+        "app_framework.cluster.state.view": ["ClusterView"],
+        "app_framework.database.database": ["Database"],
+        "app_framework.database.feeding.log_store": ["LogStore"],
+        "app_framework.distribution.definition": ["DataCubeDefinition", "QueryCubeDefinition"],
+        "app_framework.distribution.distribution": ["Distribution"],
+        "app_framework.distribution.health": ["DistributionEndpoint", "DistributionHealth"],
+        "app_framework.distribution.placement.editions": ["FollowedSource"],
+        "app_framework.distribution.placement.unplaced": ["UnplacedTables"],
+        "app_framework.distribution.query_cube": ["QueryCube"],
+        "app_framework.olap.manager": ["Manager"],
+        "app_framework.olap.modeler": ["ModelChange"],
+    },
+)
 
 _logger = logging.getLogger(__name__)
 

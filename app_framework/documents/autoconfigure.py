@@ -8,7 +8,7 @@ import logging
 from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
 from app_framework._internal.clock import Clock
 from app_framework._internal.concurrency.background import BackgroundTasks, begin_again
@@ -48,7 +48,7 @@ from app_framework.messaging.messengers import Messengers
 from app_framework.messaging.properties import messenger_type
 from app_framework.security.properties import SslProperties
 
-with lazy_exports(globals()):
+if TYPE_CHECKING:
     from ssl import SSLContext
 
     from app_framework.client.documents.store import DocumentStore
@@ -63,6 +63,25 @@ with lazy_exports(globals()):
     from app_framework.documents.tasks.subscriptions import Subscriptions
     from app_framework.documents.tasks.table_tasks import TableTasks
     from app_framework.documents.transactions.cluster_transactions import ClusterTransactions
+
+lazy_exports(
+    globals(),
+    {
+        "ssl": ["SSLContext"],
+        "app_framework.client.documents.store": ["DocumentStore"],
+        "app_framework.cluster.node": ["ClusterNode"],
+        "app_framework.database.database": ["Database"],
+        "app_framework.documents.databases": ["DocumentDatabases"],
+        "app_framework.documents.errors": ["DatabaseFileError", "DatabaseSettingsError"],
+        "app_framework.documents.node_access": ["DocumentAccessService"],
+        "app_framework.documents.settings": ["ConflictResolver"],
+        "app_framework.documents.tasks.ongoing_task": ["OngoingTasks", "TaskSource"],
+        "app_framework.documents.tasks.runner": ["DatabaseTasks"],
+        "app_framework.documents.tasks.subscriptions": ["Subscriptions"],
+        "app_framework.documents.tasks.table_tasks": ["TableTasks"],
+        "app_framework.documents.transactions.cluster_transactions": ["ClusterTransactions"],
+    },
+)
 
 _logger = logging.getLogger(__name__)
 

@@ -6,7 +6,11 @@ class Warehouse(CellEngine):
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from app_framework._internal.lazy_exports import lazy_exports
 
-with lazy_exports(globals()):
+if TYPE_CHECKING:
     from app_framework.engines.engine import CellEngine as CellEngine, EngineSettings as EngineSettings
+
+lazy_exports(globals(), {"app_framework.engines.engine": ["CellEngine", "EngineSettings"]})

@@ -4,16 +4,26 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Iterable
+from typing import TYPE_CHECKING
 
 from app_framework._internal.lazy_exports import lazy_exports
 from app_framework.boot import Environment, auto_configuration, bean, on_property
 from app_framework.database.properties import DatabaseProperties
 from app_framework.engines.properties import SECTION, EnginesProperties
 
-with lazy_exports(globals()):
+if TYPE_CHECKING:
     from app_framework.engines.engine import CellEngine
     from app_framework.engines.health import EngineHealth
     from app_framework.engines.tables import EngineTables
+
+lazy_exports(
+    globals(),
+    {
+        "app_framework.engines.engine": ["CellEngine"],
+        "app_framework.engines.health": ["EngineHealth"],
+        "app_framework.engines.tables": ["EngineTables"],
+    },
+)
 
 
 def engine_names(environment: Environment) -> Iterable[str]:

@@ -6,10 +6,22 @@ await feed.start()
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from app_framework._internal.lazy_exports import lazy_exports
 
-with lazy_exports(globals()):
+if TYPE_CHECKING:
     from app_framework.feeds.directory import DirectoryFeed as DirectoryFeed
     from app_framework.feeds.feed import Feed as Feed, FeedState as FeedState
     from app_framework.feeds.folder import Folder as Folder
     from app_framework.feeds.subject import FeedOverloadedError as FeedOverloadedError, SubjectFeed as SubjectFeed
+
+lazy_exports(
+    globals(),
+    {
+        "app_framework.feeds.directory": ["DirectoryFeed"],
+        "app_framework.feeds.feed": ["Feed", "FeedState"],
+        "app_framework.feeds.folder": ["Folder"],
+        "app_framework.feeds.subject": ["FeedOverloadedError", "SubjectFeed"],
+    },
+)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Mapping, Sequence
-from typing import cast
+from typing import TYPE_CHECKING, cast
 
 from app_framework._internal.installation import MESSAGING, install_command
 from app_framework._internal.lazy_exports import lazy_exports
@@ -32,12 +32,23 @@ from app_framework.messaging.messengers import Messengers
 from app_framework.messaging.properties import MessagingProperties, messenger_type
 from app_framework.messaging.subject import matches
 
-with lazy_exports(globals()):
+if TYPE_CHECKING:
     from app_framework.feeds.directory import DirectoryFeed
     from app_framework.feeds.feed import Feed, FeedState
     from app_framework.feeds.health import FeedsHealth
     from app_framework.feeds.subject import SubjectFeed
     from app_framework.olap.execution.row_formats import RowFormat
+
+lazy_exports(
+    globals(),
+    {
+        "app_framework.feeds.directory": ["DirectoryFeed"],
+        "app_framework.feeds.feed": ["Feed", "FeedState"],
+        "app_framework.feeds.health": ["FeedsHealth"],
+        "app_framework.feeds.subject": ["SubjectFeed"],
+        "app_framework.olap.execution.row_formats": ["RowFormat"],
+    },
+)
 
 _logger = logging.getLogger(__name__)
 

@@ -8,12 +8,23 @@ application.cube.definition
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from app_framework._internal.lazy_exports import lazy_exports
 
-with lazy_exports(globals()):
+if TYPE_CHECKING:
     from app_framework.inference.application import (
         InferredApplication as InferredApplication,
         infer_application as infer_application,
     )
     from app_framework.inference.data_files import tables_of_files as tables_of_files
     from app_framework.inference.model import InferredCube as InferredCube
+
+lazy_exports(
+    globals(),
+    {
+        "app_framework.inference.application": ["InferredApplication", "infer_application"],
+        "app_framework.inference.data_files": ["tables_of_files"],
+        "app_framework.inference.model": ["InferredCube"],
+    },
+)

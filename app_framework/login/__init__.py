@@ -7,7 +7,11 @@ def name_of(key: SessionKey, cookie: str) -> str | None:
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from app_framework._internal.lazy_exports import lazy_exports
 
-with lazy_exports(globals()):
+if TYPE_CHECKING:
     from app_framework.login.session import Session as Session, SessionKey as SessionKey
+
+lazy_exports(globals(), {"app_framework.login.session": ["Session", "SessionKey"]})

@@ -6,6 +6,7 @@ import asyncio
 import hashlib
 import logging
 from collections.abc import AsyncIterator
+from typing import TYPE_CHECKING
 
 from app_framework._internal.clock import Clock
 from app_framework._internal.current_user import NoUser, acting_as
@@ -29,13 +30,24 @@ from app_framework.security.sessions import METADATA
 from app_framework.web.app import Later, Routes
 
 # These types are imported only on nodes that have logins or a cluster.
-with lazy_exports(globals()):
+if TYPE_CHECKING:
     from fastapi import APIRouter
 
     from app_framework.cluster.node import ClusterNode
     from app_framework.login.browser_sessions import BrowserSessions
     from app_framework.login.company import CompanyAuthenticator, CompanyLogin
     from app_framework.login.session import Session
+
+lazy_exports(
+    globals(),
+    {
+        "fastapi": ["APIRouter"],
+        "app_framework.cluster.node": ["ClusterNode"],
+        "app_framework.login.browser_sessions": ["BrowserSessions"],
+        "app_framework.login.company": ["CompanyAuthenticator", "CompanyLogin"],
+        "app_framework.login.session": ["Session"],
+    },
+)
 
 _logger = logging.getLogger(__name__)
 

@@ -6,7 +6,11 @@ async def best_months(tools: CubeTools) -> object:
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from app_framework._internal.lazy_exports import lazy_exports
 
-with lazy_exports(globals()):
+if TYPE_CHECKING:
     from app_framework.mcp.tools import CubeTools as CubeTools
+
+lazy_exports(globals(), {"app_framework.mcp.tools": ["CubeTools"]})

@@ -11,9 +11,11 @@ reply = await messenger.request("greet", b"ada", timeout_s=1)
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from app_framework._internal.lazy_exports import lazy_exports
 
-with lazy_exports(globals()):
+if TYPE_CHECKING:
     from app_framework.messaging.bus import (
         Bus as Bus,
         BusEvent as BusEvent,
@@ -68,3 +70,48 @@ with lazy_exports(globals()):
         message as message,
     )
     from app_framework.messaging.typed.messages import Messages as Messages
+
+lazy_exports(
+    globals(),
+    {
+        "app_framework.messaging.bus": ["Bus", "BusEvent", "Message", "Subscription"],
+        "app_framework.messaging.connection": ["NatsConnection", "NatsSource"],
+        "app_framework.messaging.credentials": ["NatsCredentials", "NatsUser"],
+        "app_framework.messaging.direct": ["BadTicketError", "DirectStreams", "TooManyTicketsError"],
+        "app_framework.messaging.errors": [
+            "DeadlineExceededError",
+            "DisconnectedError",
+            "InvalidSubjectError",
+            "MessengerError",
+            "NatsServerError",
+            "NatsServerTooOldError",
+            "NoRespondersError",
+            "PayloadTooLargeError",
+            "RemoteError",
+            "StreamBrokenError",
+        ],
+        "app_framework.messaging.memory": ["MemoryNetwork"],
+        "app_framework.messaging.messenger": ["Messenger"],
+        "app_framework.messaging.messengers": ["Messengers", "UnknownMessengerError"],
+        "app_framework.messaging.nats_bus": ["NatsBus"],
+        "app_framework.messaging.rpc": [
+            "HeaderExchange",
+            "MessengerLimits",
+            "Reply",
+            "TooManyRequestsError",
+            "Traffic",
+        ],
+        "app_framework.messaging.server": ["NatsServer", "free_port"],
+        "app_framework.messaging.server_binary": [
+            "NatsBinaryMissingError",
+            "check_version",
+            "find_binary",
+            "server_version",
+        ],
+        "app_framework.messaging.server_config": ["NatsServerSettings"],
+        "app_framework.messaging.service": ["Call", "Service"],
+        "app_framework.messaging.typed.declarations": ["Delivery", "on_message"],
+        "app_framework.messaging.typed.message_type": ["InvalidMessageError", "message"],
+        "app_framework.messaging.typed.messages": ["Messages"],
+    },
+)

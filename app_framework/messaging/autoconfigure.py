@@ -7,6 +7,7 @@ import logging
 import re
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import suppress
+from typing import TYPE_CHECKING
 
 from app_framework._internal.concurrency.background import loop_time_s
 from app_framework._internal.installation import install_command
@@ -53,8 +54,10 @@ from app_framework.messaging.server_binary import NatsBinaryMissingError, find_b
 from app_framework.security.node_certificate import NodeCertificate
 from app_framework.security.tls import TlsFiles
 
-with lazy_exports(globals()):
+if TYPE_CHECKING:
     from app_framework.messaging.nats_bus import NatsBus
+
+lazy_exports(globals(), {"app_framework.messaging.nats_bus": ["NatsBus"]})
 
 _logger = logging.getLogger(__name__)
 

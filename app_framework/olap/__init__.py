@@ -7,9 +7,11 @@ cube.query_sync(CubeQuery(measures=["flights"], levels=["origin"], totals="grand
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from app_framework._internal.lazy_exports import lazy_exports
 
-with lazy_exports(globals()):
+if TYPE_CHECKING:
     from app_framework.database.errors import (
         ModelError as ModelError,
         ModelProblem as ModelProblem,
@@ -70,3 +72,47 @@ with lazy_exports(globals()):
     from app_framework.olap.planner.plan import QueryPlan as QueryPlan
     from app_framework.olap.planner.rewrites import Rewrites as Rewrites
     from app_framework.olap.query import CubeQuery as CubeQuery, Order as Order, Top as Top
+
+lazy_exports(
+    globals(),
+    {
+        "app_framework.database.errors": ["ModelError", "ModelProblem", "OverloadedError", "QueryTimeoutError"],
+        "app_framework.olap.aggregates.limits": ["AggregateLimits"],
+        "app_framework.olap.cellset": ["CellColumn", "CellSet"],
+        "app_framework.olap.cube": ["Cube"],
+        "app_framework.olap.errors": [
+            "MeasureFunctionError",
+            "MeasureOverflowError",
+            "QueryError",
+            "QueryProblem",
+            "TooLargeError",
+            "TooManyCellsError",
+            "TooManyQuestionsError",
+            "UnknownBranchError",
+            "UnknownCubeError",
+            "UnknownLevelError",
+            "UnknownMeasureError",
+            "UnknownVersionError",
+        ],
+        "app_framework.olap.execution.cellstream": ["CellStream"],
+        "app_framework.olap.execution.deletion": ["delete_where"],
+        "app_framework.olap.execution.drillthrough": ["Drillthrough", "RowSet", "RowSetColumn"],
+        "app_framework.olap.manager": ["Catalog", "FixedModelError", "Manager", "Queryable"],
+        "app_framework.olap.model.aggregation": [
+            "AGGREGATIONS",
+            "Aggregation",
+            "Aggregations",
+            "Argument",
+            "PartialState",
+            "StatePart",
+        ],
+        "app_framework.olap.model.cube_model": ["CubeModel", "Measure"],
+        "app_framework.olap.model.definition": ["CatalogDefinition", "CubeDefinition"],
+        "app_framework.olap.model.dimension": ["Dimension", "Hierarchy", "Level"],
+        "app_framework.olap.model.reader": ["read_model"],
+        "app_framework.olap.modeler": ["ModelChange", "Modeler", "build_catalogs", "build_cubes"],
+        "app_framework.olap.planner.plan": ["QueryPlan"],
+        "app_framework.olap.planner.rewrites": ["Rewrites"],
+        "app_framework.olap.query": ["CubeQuery", "Order", "Top"],
+    },
+)

@@ -6,7 +6,7 @@ import asyncio
 import logging
 from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import ClassVar
+from typing import TYPE_CHECKING, ClassVar
 
 from app_framework._internal.lazy_exports import lazy_exports
 from app_framework.boot import (
@@ -47,12 +47,23 @@ from app_framework.olap.properties import OlapProperties
 from app_framework.security.cube_rules import CubeRules
 from app_framework.security.properties import SecurityProperties
 
-with lazy_exports(globals()):
+if TYPE_CHECKING:
     from app_framework.client.async_cubes import AsyncCubes
     from app_framework.client.cubes import Cubes
     from app_framework.database.loading.rehearsal import Rehearsal
     from app_framework.olap.builder.partial_check import PartialCheck
     from app_framework.olap.node_cubes import NodeCubeAccess
+
+lazy_exports(
+    globals(),
+    {
+        "app_framework.client.async_cubes": ["AsyncCubes"],
+        "app_framework.client.cubes": ["Cubes"],
+        "app_framework.database.loading.rehearsal": ["Rehearsal"],
+        "app_framework.olap.builder.partial_check": ["PartialCheck"],
+        "app_framework.olap.node_cubes": ["NodeCubeAccess"],
+    },
+)
 
 _log = logging.getLogger(__name__)
 _COMPONENT_QUERIES = "security.component-queries"

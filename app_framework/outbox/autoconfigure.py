@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import AsyncIterator
+from typing import TYPE_CHECKING
 
 from app_framework._internal.lazy_exports import lazy_exports
 from app_framework._internal.private_state import PrivateState
@@ -27,12 +28,23 @@ from app_framework.messaging.typed.autoconfigure import list_marks
 from app_framework.messaging.typed.declarations import read_switched_off
 from app_framework.messaging.typed.messages import Messages
 
-with lazy_exports(globals()):
+if TYPE_CHECKING:
     from app_framework.outbox.health import MessagesEndpoint, MessagesHealth
     from app_framework.outbox.publisher import Outbox
     from app_framework.outbox.service import DurableEvents
     from app_framework.sql.database import SqlDatabase
     from app_framework.sql.transactions import RequestTransaction
+
+lazy_exports(
+    globals(),
+    {
+        "app_framework.outbox.health": ["MessagesEndpoint", "MessagesHealth"],
+        "app_framework.outbox.publisher": ["Outbox"],
+        "app_framework.outbox.service": ["DurableEvents"],
+        "app_framework.sql.database": ["SqlDatabase"],
+        "app_framework.sql.transactions": ["RequestTransaction"],
+    },
+)
 
 _logger = logging.getLogger(__name__)
 

@@ -12,9 +12,11 @@ class Orders:
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from app_framework._internal.lazy_exports import lazy_exports
 
-with lazy_exports(globals()):
+if TYPE_CHECKING:
     from app_framework.sql.database import DatabaseSettings as DatabaseSettings, SqlDatabase as SqlDatabase
     from app_framework.sql.errors import (
         DiscardedChangesError as DiscardedChangesError,
@@ -30,3 +32,20 @@ with lazy_exports(globals()):
         transaction as transaction,
         transactional as transactional,
     )
+
+lazy_exports(
+    globals(),
+    {
+        "app_framework.sql.database": ["DatabaseSettings", "SqlDatabase"],
+        "app_framework.sql.errors": [
+            "DiscardedChangesError",
+            "MigrationError",
+            "MissingMigrationsError",
+            "NoFreeConnectionError",
+            "TransactionError",
+        ],
+        "app_framework.sql.following.triggers": ["follow", "unfollow"],
+        "app_framework.sql.migrations": ["Migrations"],
+        "app_framework.sql.transactions": ["rollback_only", "transaction", "transactional"],
+    },
+)

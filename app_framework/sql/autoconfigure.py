@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Iterable
 from pathlib import Path
-from typing import cast
+from typing import TYPE_CHECKING, cast
 
 from app_framework._internal.files.recovery import PendingRestore
 from app_framework._internal.lazy_exports import lazy_exports
@@ -36,7 +36,7 @@ from app_framework.database.properties import DatabaseProperties, SourceProperti
 from app_framework.errors import ServiceUnavailableError
 from app_framework.sql.properties import MAIN, SECTION, SqlProperties, section_of
 
-with lazy_exports(globals()):
+if TYPE_CHECKING:
     from sqlalchemy import URL, Engine, MetaData, QueuePool
     from sqlalchemy.exc import SQLAlchemyError
     from sqlalchemy.ext.asyncio import AsyncEngine, AsyncSession, async_sessionmaker
@@ -51,6 +51,25 @@ with lazy_exports(globals()):
     from app_framework.sql.migrations import Migrations
     from app_framework.sql.session_classes import AsyncModelSession, ModelSession
     from app_framework.sql.transactions import RequestTransaction
+
+lazy_exports(
+    globals(),
+    {
+        "sqlalchemy": ["URL", "Engine", "MetaData", "QueuePool"],
+        "sqlalchemy.exc": ["SQLAlchemyError"],
+        "sqlalchemy.ext.asyncio": ["AsyncEngine", "AsyncSession", "async_sessionmaker"],
+        "sqlalchemy.orm": ["Session", "sessionmaker"],
+        "app_framework.database.database": ["Database"],
+        "app_framework.sql.backup": ["ListedFile"],
+        "app_framework.sql.copying.tables": ["SqlTableQueries", "SqlTables"],
+        "app_framework.sql.database": ["SqlDatabase"],
+        "app_framework.sql.errors": ["MigrationError", "MissingMigrationsError"],
+        "app_framework.sql.health": ["SqlHealth", "SqlTablesEndpoint", "SqlTablesHealth"],
+        "app_framework.sql.migrations": ["Migrations"],
+        "app_framework.sql.session_classes": ["AsyncModelSession", "ModelSession"],
+        "app_framework.sql.transactions": ["RequestTransaction"],
+    },
+)
 
 
 def has_address(context: ConditionContext) -> Outcome:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Iterator
 from functools import partial
+from typing import TYPE_CHECKING
 
 from app_framework._internal.lazy_exports import lazy_exports
 from app_framework._internal.loopback import is_loopback
@@ -32,12 +33,22 @@ from app_framework.web.autoconfigure import DRAIN_MARGIN_S
 from app_framework.web.properties import ServerProperties
 from app_framework.web.serving.server import safe_address
 
-with lazy_exports(globals()):
+if TYPE_CHECKING:
     from fastapi import APIRouter
 
     from app_framework.sql_endpoint.catalogue.catalog import SqlCatalog
     from app_framework.sql_endpoint.health import SqlEndpointHealth
     from app_framework.sql_endpoint.protocol.server import SqlServer
+
+lazy_exports(
+    globals(),
+    {
+        "fastapi": ["APIRouter"],
+        "app_framework.sql_endpoint.catalogue.catalog": ["SqlCatalog"],
+        "app_framework.sql_endpoint.health": ["SqlEndpointHealth"],
+        "app_framework.sql_endpoint.protocol.server": ["SqlServer"],
+    },
+)
 
 _logger = logging.getLogger(__name__)
 

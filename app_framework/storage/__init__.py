@@ -6,8 +6,14 @@ mark.accepts("a text from the file")  # False if the file was restored from a ba
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from app_framework._internal.lazy_exports import lazy_exports
 
-with lazy_exports(globals()):
+if TYPE_CHECKING:
     from app_framework.storage.file_mark import FileMark as FileMark
     from app_framework.storage.folder_age import FolderAge as FolderAge
+
+lazy_exports(
+    globals(), {"app_framework.storage.file_mark": ["FileMark"], "app_framework.storage.folder_age": ["FolderAge"]}
+)

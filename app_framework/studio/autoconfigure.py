@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from app_framework._internal.lazy_exports import lazy_exports
 from app_framework.boot import (
@@ -20,11 +21,20 @@ from app_framework.security import AccessRule, DataUse, Role
 from app_framework.studio.properties import StudioProperties
 from app_framework.web.app import Later, Routes
 
-with lazy_exports(globals()):
+if TYPE_CHECKING:
     from fastapi import APIRouter
 
     from app_framework.documents.databases import DocumentDatabases
     from app_framework.studio.views import SharedViews
+
+lazy_exports(
+    globals(),
+    {
+        "fastapi": ["APIRouter"],
+        "app_framework.documents.databases": ["DocumentDatabases"],
+        "app_framework.studio.views": ["SharedViews"],
+    },
+)
 
 CLUSTER = "app_framework.cluster.service:ClusterService"
 DOCUMENTS = "app_framework.documents.databases:DocumentDatabases"

@@ -6,8 +6,14 @@ async def count(tables: KeyedTables) -> None:
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from app_framework._internal.lazy_exports import lazy_exports
 
-with lazy_exports(globals()):
+if TYPE_CHECKING:
     from app_framework.tables.keyed_tables import KeyedTables as KeyedTables
     from app_framework.tables.record import TableSettings as TableSettings
+
+lazy_exports(
+    globals(), {"app_framework.tables.keyed_tables": ["KeyedTables"], "app_framework.tables.record": ["TableSettings"]}
+)

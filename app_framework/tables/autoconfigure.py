@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Mapping
+from typing import TYPE_CHECKING
 
 from app_framework._internal.clock import Clock
 from app_framework._internal.features import Feature
@@ -28,7 +29,7 @@ from app_framework.documents.autoconfigure import UNUSED, DocumentTables, Storag
 from app_framework.messaging.messengers import Messengers
 from app_framework.tables.properties import KeyedTableProperties, TablesProperties
 
-with lazy_exports(globals()):
+if TYPE_CHECKING:
     from app_framework.client.tables import AsyncTables, Tables
     from app_framework.cluster.node import ClusterNode
     from app_framework.database.database import Database
@@ -36,6 +37,19 @@ with lazy_exports(globals()):
     from app_framework.database.feeding.table_feed import TableFeed
     from app_framework.documents.databases import DocumentDatabases
     from app_framework.tables.keyed_tables import KeyedTables
+
+lazy_exports(
+    globals(),
+    {
+        "app_framework.client.tables": ["AsyncTables", "Tables"],
+        "app_framework.cluster.node": ["ClusterNode"],
+        "app_framework.database.database": ["Database"],
+        "app_framework.database.feeding.log_store": ["LogStore"],
+        "app_framework.database.feeding.table_feed": ["TableFeed"],
+        "app_framework.documents.databases": ["DocumentDatabases"],
+        "app_framework.tables.keyed_tables": ["KeyedTables"],
+    },
+)
 
 
 class KeyedTableService(StorageService):

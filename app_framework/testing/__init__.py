@@ -7,9 +7,11 @@ def test_the_starter_backs_off():
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from app_framework._internal.lazy_exports import lazy_exports
 
-with lazy_exports(globals()):
+if TYPE_CHECKING:
     from app_framework.testing.application.client import AsyncClient as AsyncClient, Client as Client
     from app_framework.testing.application.clock import FrozenClock as FrozenClock
     from app_framework.testing.application.message_tester import MessageTester as MessageTester
@@ -43,3 +45,28 @@ with lazy_exports(globals()):
         UnsettledError as UnsettledError,
     )
     from app_framework.testing.nodes.simulated_node import NodeIsDownError as NodeIsDownError
+
+lazy_exports(
+    globals(),
+    {
+        "app_framework.testing.application.client": ["AsyncClient", "Client"],
+        "app_framework.testing.application.clock": ["FrozenClock"],
+        "app_framework.testing.application.message_tester": ["MessageTester"],
+        "app_framework.testing.application.runner": ["ContextRunner"],
+        "app_framework.testing.application.sql": ["fresh_database", "postgres", "rolled_back"],
+        "app_framework.testing.clusters.node": ["ApplicationNode", "NodeStartError"],
+        "app_framework.testing.cubes.cube_tester": ["CubeTester"],
+        "app_framework.testing.cubes.results": ["CubeResult", "ResultMismatchError", "RowsResult"],
+        "app_framework.testing.cubes.verification": ["WrongAnswerError", "verify"],
+        "app_framework.testing.distribution_helper": ["DistributionTestHelper"],
+        "app_framework.testing.golden": ["GoldenFiles", "GoldenMismatchError"],
+        "app_framework.testing.nodes.distribution_nodes": ["Asked", "DataNode", "Plan", "QueryNode", "RunningQuestion"],
+        "app_framework.testing.nodes.errors": [
+            "JoinRefusedError",
+            "NotOnRealNodesError",
+            "UnknownNodeError",
+            "UnsettledError",
+        ],
+        "app_framework.testing.nodes.simulated_node": ["NodeIsDownError"],
+    },
+)

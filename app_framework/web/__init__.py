@@ -10,9 +10,11 @@ app = Application(sources=[Greeter, router])
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from app_framework._internal.lazy_exports import lazy_exports
 
-with lazy_exports(globals()):
+if TYPE_CHECKING:
     from app_framework.web.access import principal_of as principal_of
     from app_framework.web.app import (
         Direct as Direct,
@@ -39,3 +41,30 @@ with lazy_exports(globals()):
     from app_framework.web.serving.server import WebServer as WebServer
     from app_framework.web.studio import StudioItem as StudioItem, StudioSection as StudioSection
     from app_framework.web.studio.section import StudioPage as StudioPage
+
+lazy_exports(
+    globals(),
+    {
+        "app_framework.web.access": ["principal_of"],
+        "app_framework.web.app": ["Direct", "Later", "Routes", "WebApp"],
+        "app_framework.web.application.guards": ["requires"],
+        "app_framework.web.asgi": ["asgi_app"],
+        "app_framework.web.autowired": ["Autowired", "autowired_types"],
+        "app_framework.web.errors": [
+            "BodyTooLargeError",
+            "ForeignRequestError",
+            "InvalidBodyError",
+            "NotAcceptableError",
+            "OverloadedError",
+            "PortInUseError",
+            "RequestError",
+            "RequestTimeoutError",
+        ],
+        "app_framework.web.exception_handlers": ["exception_handler"],
+        "app_framework.web.pages": ["render_page"],
+        "app_framework.web.properties": ["ServerProperties"],
+        "app_framework.web.serving.server": ["WebServer"],
+        "app_framework.web.studio": ["StudioItem", "StudioSection"],
+        "app_framework.web.studio.section": ["StudioPage"],
+    },
+)

@@ -10,6 +10,7 @@ import logging
 import socket
 import sys
 from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING
 
 from app_framework._internal.lazy_exports import lazy_exports
 from app_framework.boot import (
@@ -67,12 +68,22 @@ from app_framework.web.studio import StudioSection
 from app_framework.web.studio.application import section as application_pages
 from app_framework.web.studio.section import ActuatorSection, ApiSection
 
-with lazy_exports(globals()):
+if TYPE_CHECKING:
     from anyio import CapacityLimiter
 
     from app_framework.web.serving.cors import CorsPolicy
     from app_framework.web.serving.guard import ForwardedHeaders
     from app_framework.web.serving.request_log import RequestTimer
+
+lazy_exports(
+    globals(),
+    {
+        "anyio": ["CapacityLimiter"],
+        "app_framework.web.serving.cors": ["CorsPolicy"],
+        "app_framework.web.serving.guard": ["ForwardedHeaders"],
+        "app_framework.web.serving.request_log": ["RequestTimer"],
+    },
+)
 
 _logger = logging.getLogger(__name__)
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import builtins
 import importlib
 import os
 import py_compile
@@ -10,7 +9,7 @@ import shutil
 import subprocess
 import sys
 import zipfile
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from types import ModuleType
 
@@ -19,46 +18,31 @@ import pytest
 import app_framework
 
 PACKAGE = Path(app_framework.__file__).parent
-BLOCK = "from app_framework._internal.lazy_exports import lazy_exports\nwith lazy_exports(globals()):\n"
 
 
 @pytest.fixture
-def import_shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[[str], ModuleType]]:
-    """Return a function that imports a package with the given lazy block."""
+def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[ModuleType]:
+    """Return a package with two lazy names."""
     folder = tmp_path / "lazy_shop"
     folder.mkdir()
-    (folder / "prices.py").write_text("TAX = 7\n", encoding="utf-8")
+    (folder / "prices.py").write_text("TAX = 7\nRATE = 2\n", encoding="utf-8")
+    (folder / "__init__.py").write_text(
+        "from app_framework._internal.lazy_exports import lazy_exports\n"
+        "lazy_exports(globals(), {'lazy_shop.prices': ['TAX', 'RATE']})\n",
+        encoding="utf-8",
+    )
     monkeypatch.syspath_prepend(tmp_path)
-
-    def load(block: str) -> ModuleType:
-        (folder / "__init__.py").write_text(BLOCK + block, encoding="utf-8")
-        importlib.invalidate_caches()
-        return importlib.import_module("lazy_shop")
-
-    yield load
+    yield importlib.import_module("lazy_shop")
     for name in ("lazy_shop", "lazy_shop.prices"):
         sys.modules.pop(name, None)
 
 
-def test_a_name_is_imported_when_it_is_first_used(import_shop: Callable[[str], ModuleType]) -> None:
-    shop = import_shop("    from lazy_shop.prices import TAX as TAX, TAX as RATE\n")
+def test_a_name_is_imported_when_it_is_first_used(shop: ModuleType) -> None:
     assert shop.__all__ == dir(shop) == ["RATE", "TAX"]
     assert "lazy_shop.prices" not in sys.modules
-    assert (shop.TAX, shop.RATE) == (7, 7)
+    assert (shop.TAX, shop.RATE) == (7, 2)
     with pytest.raises(AttributeError, match="module 'lazy_shop' has no attribute 'TAKS'"):
         shop.TAKS
-
-
-def test_other_modules_import_as_usual_during_the_block(import_shop: Callable[[str], ModuleType]) -> None:
-    shop = import_shop("    exec('from lazy_shop.prices import TAX', other := {})\n")
-    assert shop.other["TAX"] == 7
-
-
-def test_a_block_that_fails_leaves_the_imports_of_the_process_alone(import_shop: Callable[[str], ModuleType]) -> None:
-    before = builtins.__import__
-    with pytest.raises(KeyboardInterrupt):
-        import_shop("    raise KeyboardInterrupt\n")
-    assert builtins.__import__ is before
 
 
 @pytest.mark.processes

@@ -104,7 +104,7 @@ def _import_nodes(parent: ast.AST, when: When) -> Iterator[tuple[ast.Import | as
             continue
         if isinstance(node, ast.Import | ast.ImportFrom):
             yield node, when
-        elif _is_for_type_checkers(node) or is_lazy_block(node):
+        elif is_for_type_checkers(node):
             yield from _import_nodes(node, "never")
         elif isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
             yield from _import_nodes(node, "later")
@@ -112,13 +112,9 @@ def _import_nodes(parent: ast.AST, when: When) -> Iterator[tuple[ast.Import | as
             yield from _import_nodes(node, when)
 
 
-def _is_for_type_checkers(node: ast.AST) -> bool:
+def is_for_type_checkers(node: ast.AST) -> TypeGuard[ast.If]:
+    """Return whether a statement is `if TYPE_CHECKING:`."""
     return isinstance(node, ast.If) and ast.unparse(node.test) in ("TYPE_CHECKING", "typing.TYPE_CHECKING")
-
-
-def is_lazy_block(node: ast.AST) -> TypeGuard[ast.With]:
-    """Return whether a statement declares the lazy names of its module."""
-    return isinstance(node, ast.With) and ast.unparse(node.items[0]) == "lazy_exports(globals())"
 
 
 def _targets(node: ast.Import | ast.ImportFrom, package: str, known: dict[str, Path]) -> list[str]:

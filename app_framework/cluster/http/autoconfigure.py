@@ -5,7 +5,7 @@ from __future__ import annotations
 import functools
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from app_framework._internal.lazy_exports import lazy_exports
 from app_framework.boot import ApplicationContext, any_of, auto_configuration, bean, on_component
@@ -16,9 +16,17 @@ from app_framework.web.app import Routes, WebApp, import_later
 from app_framework.web.properties import ServerProperties
 from app_framework.web.studio import StudioSection
 
-with lazy_exports(globals()):
+if TYPE_CHECKING:
     from app_framework.cluster.http.forwarder import DatabaseForwarder
     from app_framework.cluster.service import ClusterService
+
+lazy_exports(
+    globals(),
+    {
+        "app_framework.cluster.http.forwarder": ["DatabaseForwarder"],
+        "app_framework.cluster.service": ["ClusterService"],
+    },
+)
 
 CLUSTER = "app_framework.cluster.service:ClusterService"
 ACCESS_RULES = (

@@ -5,6 +5,7 @@ from __future__ import annotations
 import functools
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
 
 from app_framework._internal.lazy_exports import lazy_exports
 from app_framework.boot import ApplicationContext, auto_configuration, bean, on_component
@@ -14,8 +15,10 @@ from app_framework.security.access_rules import READS
 from app_framework.security.lineage import DataKind, Lineage
 from app_framework.web.app import Routes, WebApp, import_later
 
-with lazy_exports(globals()):
+if TYPE_CHECKING:
     from app_framework.distribution import Distribution, QueryCube
+
+lazy_exports(globals(), {"app_framework.distribution": ["Distribution", "QueryCube"]})
 
 ACCESS_RULES = (
     AccessRule("/cubes/*/distribution/**", Role.READER, READS),

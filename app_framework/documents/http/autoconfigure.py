@@ -5,6 +5,7 @@ from __future__ import annotations
 import functools
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from app_framework._internal.lazy_exports import lazy_exports
 from app_framework.backup.autoconfigure import UNSCHEDULED
@@ -26,7 +27,7 @@ from app_framework.security.lineage import Lineage
 from app_framework.web.app import Direct, Later, Routes, WebApp, import_later
 from app_framework.web.studio import StudioSection
 
-with lazy_exports(globals()):
+if TYPE_CHECKING:
     from fastapi import APIRouter
     from starlette.responses import Response
 
@@ -36,6 +37,20 @@ with lazy_exports(globals()):
     from app_framework.documents.databases import DocumentDatabases
     from app_framework.documents.tasks.ongoing_task import TaskSource
     from app_framework.documents.tasks.table_tasks import TableTasks
+
+lazy_exports(
+    globals(),
+    {
+        "fastapi": ["APIRouter"],
+        "starlette.responses": ["Response"],
+        "app_framework.backup.schedule": ["BackupSchedule"],
+        "app_framework.database.feeding.table_feed": ["TableFeed"],
+        "app_framework.documents.autoconfigure": ["DocumentTables"],
+        "app_framework.documents.databases": ["DocumentDatabases"],
+        "app_framework.documents.tasks.ongoing_task": ["TaskSource"],
+        "app_framework.documents.tasks.table_tasks": ["TableTasks"],
+    },
+)
 
 DOCUMENTS = "app_framework.documents.databases:DocumentDatabases"
 ACCESS_RULES = (

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import TYPE_CHECKING
 
 from app_framework._internal.installation import install_command
 from app_framework._internal.lazy_exports import lazy_exports
@@ -39,8 +40,10 @@ from app_framework.messaging.typed.declarations import (
 from app_framework.messaging.typed.message_type import DECLARED_SUBJECTS
 from app_framework.messaging.typed.messages import EventStore, Messages
 
-with lazy_exports(globals()):
+if TYPE_CHECKING:
     from app_framework.messaging.typed.listeners import Listeners
+
+lazy_exports(globals(), {"app_framework.messaging.typed.listeners": ["Listeners"]})
 
 
 def list_marks(definitions: Iterable[Definition]) -> list[MessageMark]:

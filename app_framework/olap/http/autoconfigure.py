@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import cache, lru_cache
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from app_framework._internal.lazy_exports import lazy_exports
 from app_framework.boot import ApplicationContext, Environment, Metrics, auto_configuration, bean, on_component
@@ -21,12 +21,22 @@ from app_framework.web.app import Direct, Routes, WebApp, import_later
 from app_framework.web.properties import ServerProperties
 from app_framework.web.studio import StudioSection
 
-with lazy_exports(globals()):
+if TYPE_CHECKING:
     from starlette.requests import Request
     from starlette.responses import Response
 
     from app_framework.olap.continuous.service import FollowLimits
     from app_framework.olap.manager import Manager
+
+lazy_exports(
+    globals(),
+    {
+        "starlette.requests": ["Request"],
+        "starlette.responses": ["Response"],
+        "app_framework.olap.continuous.service": ["FollowLimits"],
+        "app_framework.olap.manager": ["Manager"],
+    },
+)
 
 ABOUT_CUBES = (
     "Discovery of cubes, and queries. A WebSocket at `/cubes/{cube}/stream` follows queries: send "

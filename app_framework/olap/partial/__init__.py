@@ -9,9 +9,11 @@ Start reading at `plan_splitter.py`.
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from app_framework._internal.lazy_exports import lazy_exports
 
-with lazy_exports(globals()):
+if TYPE_CHECKING:
     from app_framework.olap.partial.arrangement import ApplicationPart as ApplicationPart
     from app_framework.olap.partial.cell_merger import CellMerger as CellMerger
     from app_framework.olap.partial.distinct import KnownDictionaries as KnownDictionaries
@@ -34,3 +36,31 @@ with lazy_exports(globals()):
         PartialQueryError as PartialQueryError,
         Restriction as Restriction,
     )
+
+lazy_exports(
+    globals(),
+    {
+        "app_framework.olap.partial.arrangement": ["ApplicationPart"],
+        "app_framework.olap.partial.cell_merger": ["CellMerger"],
+        "app_framework.olap.partial.distinct": ["KnownDictionaries"],
+        "app_framework.olap.partial.executor": ["PartialExecutor"],
+        "app_framework.olap.partial.plan_splitter": [
+            "ApplicationModel",
+            "Replication",
+            "Split",
+            "distributable",
+            "project",
+            "resolve_defaults",
+            "split",
+        ],
+        "app_framework.olap.partial.query": [
+            "PartialAnswer",
+            "PartialAnswerError",
+            "PartialCell",
+            "PartialCuboid",
+            "PartialQuery",
+            "PartialQueryError",
+            "Restriction",
+        ],
+    },
+)

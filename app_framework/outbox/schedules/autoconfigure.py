@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from app_framework._internal.lazy_exports import lazy_exports
 from app_framework._internal.private_state import PrivateState
 from app_framework.boot import ApplicationContext, ConditionContext, Outcome, auto_configuration, bean, on_condition
 from app_framework.boot.decorators import ScheduledMark, marked_attributes
 from app_framework.boot.tasks.scheduler import Replicas, TaskClaims
 
-with lazy_exports(globals()):
+if TYPE_CHECKING:
     from app_framework.sql.database import SqlDatabase
+
+lazy_exports(globals(), {"app_framework.sql.database": ["SqlDatabase"]})
 
 
 def has_shared_tasks(context: ConditionContext) -> Outcome:

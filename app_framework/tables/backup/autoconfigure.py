@@ -2,14 +2,21 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from app_framework._internal.lazy_exports import lazy_exports
 from app_framework.backup.autoconfigure import UNSCHEDULED
 from app_framework.backup.source import BackupSource
 from app_framework.boot import auto_configuration, bean, on_component
 
-with lazy_exports(globals()):
+if TYPE_CHECKING:
     from app_framework.documents.databases import DocumentDatabases
     from app_framework.tables.keyed_tables import KeyedTables
+
+lazy_exports(
+    globals(),
+    {"app_framework.documents.databases": ["DocumentDatabases"], "app_framework.tables.keyed_tables": ["KeyedTables"]},
+)
 
 
 @auto_configuration(
