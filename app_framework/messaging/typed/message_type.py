@@ -34,7 +34,15 @@ _TYPE = "__message_type__"
 
 
 class InvalidMessageError(UserError):
-    """Raised when a payload does not fit its class. Sending it again cannot help."""
+    """Raised when a payload does not fit its class. Sending it again cannot help.
+
+    Attributes:
+        field: the name in JSON of the first invalid field, at the top level. It is empty if no field is to blame.
+    """
+
+    def __init__(self, *args: object, field: str = "") -> None:
+        super().__init__(*args)
+        self.field = field
 
 
 def message(subject: str, *, key: str = "") -> Callable[[C], C]:
@@ -107,7 +115,8 @@ class JsonCodec:
         except ValidationError as error:
             found = error.errors()[:PROBLEMS_SHOWN]
             problems = (f"{'.'.join(map(str, each['loc']))}: {each['msg']}".removeprefix(": ") for each in found)
-            raise InvalidMessageError(f"{INVALID_PAYLOAD}{self._name}: {'; '.join(problems)}") from None
+            field = str(found[0]["loc"][0]) if found[0]["loc"] else ""
+            raise InvalidMessageError(f"{INVALID_PAYLOAD}{self._name}: {'; '.join(problems)}", field=field) from None
 
     @cached_property
     def _round_trip(self) -> RoundTrip:
@@ -156,12 +165,9 @@ class MessageType(JsonCodec):
         try:
             path = self._round_trip.find_change(value, self.decode(payload))
         except InvalidMessageError as error:
-            names = self._round_trip.json_names
-            alias = str(error).removeprefix(f"{INVALID_PAYLOAD}{self._name}: ").partition(":")[0].partition(".")[0]
-            field = next((f".{name}" for (cls, name), each in names.items() if cls is self.hint and each == alias), "")
             raise TypeError(
-                f"no listener could read {self._name}{field}, because {error}. Correct the value, or give an excluded "
-                "field a default"
+                f"no listener could read {self._name_field(error.field)}, because {error}. Correct the value, or give "
+                "an excluded field a default"
             ) from None
         if path is not None:
             cure = "Declare its exact type, let its serializer and validator agree, or set Field(exclude=True)"
@@ -194,6 +200,13 @@ class MessageType(JsonCodec):
         """Return the key of a message as text, or None if its order does not matter."""
         key = getattr(value, self.key) if self.key else None
         return None if key is None else str(key)
+
+    def _name_field(self, json_name: str) -> str:
+        """Return ``Class.field`` for a name in JSON, or only the class if it has no such field."""
+        for (cls, name), alias in self._round_trip.json_names.items():
+            if cls is self.hint and alias == json_name:
+                return f"{self._name}.{name}"
+        return self._name
 
     def _name_unwritable_field(self, value: object) -> str:
         for name in read_field_types(self.hint):
