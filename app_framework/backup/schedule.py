@@ -16,6 +16,7 @@ from contextlib import ExitStack, asynccontextmanager, suppress
 from datetime import datetime, timedelta
 from typing import Protocol
 
+from app_framework._internal.backoff import backoff
 from app_framework._internal.clock import Clock
 from app_framework.backup.deletions import mark_deleted
 from app_framework.backup.history import describe_former_files, find_fault, group_former_files, spare_last_backups
@@ -188,8 +189,9 @@ class BackupSchedule:
         await self._mark_deleted()
         random.shuffle(waiting)  # the nodes should not all begin with the same one
         waiting = [each for each in waiting if not await self._attempt(each, due, due, incremental=incremental)]
-        pauses_s = dict.fromkeys(waiting, AGAIN_S)
-        again_s = dict.fromkeys(waiting, self._clock.monotonic_s() + AGAIN_S)
+        delays = {item: backoff(AGAIN_S, AGAIN_MAX_S) for item in waiting}
+        failed_s = self._clock.monotonic_s()
+        again_s = {item: failed_s + next(delays[item]) for item in delays}
         while waiting and self._has_time(began, LOOK_S):
             await asyncio.sleep(LOOK_S)
             for each in tuple(waiting):
@@ -200,8 +202,7 @@ class BackupSchedule:
                 claimed = None
                 if self._clock.monotonic_s() >= again_s[each]:
                     claimed = self._clock.now()
-                    pauses_s[each] = min(2 * pauses_s[each], AGAIN_MAX_S)
-                    again_s[each] = self._clock.monotonic_s() + pauses_s[each]
+                    again_s[each] = self._clock.monotonic_s() + next(delays[each])
                 if await self._attempt(each, due, claimed, incremental=incremental):
                     waiting.remove(each)
         for each in waiting:

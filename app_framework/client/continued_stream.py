@@ -9,6 +9,7 @@ from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
 from typing import TypeVar
 
+from app_framework._internal.backoff import backoff_delay
 from app_framework.errors import ServiceUnavailableError
 
 _logger = logging.getLogger(__name__)
@@ -42,5 +43,5 @@ async def continued(
                 raise
             _logger.info("%s continues soon: %s", name, error)
         # The time is random, so that clients return one by one.
-        await asyncio.sleep(min(RETRY_S * 2 ** min(tries, 10), RETRY_MAX_S) * random.uniform(0.5, 1.0))  # noqa: S311
+        await asyncio.sleep(backoff_delay(RETRY_S, RETRY_MAX_S, retries=tries) * random.uniform(0.5, 1.0))  # noqa: S311
         tries += 1

@@ -17,6 +17,7 @@ from typing import Any, Self, TypeAlias, TypeVar
 
 import httpx
 
+from app_framework._internal.backoff import backoff
 from app_framework._internal.concurrency.background import BackgroundTasks, loop_time_s
 from app_framework._internal.system.authorities import LazyWebContext, describe_certificate_error
 from app_framework._internal.text.json_text import parse
@@ -308,12 +309,12 @@ class FailoverClient:
         """Send a request, and leave the node if it does not answer short requests either."""
         if attempt.silence_s is None:
             return await self._send(request, attempt)
-        sending, pause_s = asyncio.create_task(self._send(request, attempt)), attempt.silence_s * self.patience
+        sending = asyncio.create_task(self._send(request, attempt))
+        delays = backoff(attempt.silence_s * self.patience, max(SILENCE_S_MAX, attempt.silence_s))
         try:
-            while not (await asyncio.wait({sending}, timeout=pause_s))[0]:
+            while not (await asyncio.wait({sending}, timeout=next(delays)))[0]:
                 if await self._probe(attempt.url, attempt.silence_s) is None and not sending.done():
                     raise NodeFailedError("it does not answer", is_sent=True, is_silent=True)
-                pause_s = min(2 * pause_s, max(SILENCE_S_MAX, attempt.silence_s))
             return await sending
         finally:
             sending.cancel()

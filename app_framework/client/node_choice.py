@@ -17,6 +17,8 @@ from dataclasses import dataclass, field, replace
 from typing import Literal
 from zlib import crc32
 
+from app_framework._internal.backoff import backoff_delay
+
 ReadBalance = Literal["preferred", "round-robin", "fastest"]
 
 PROBE_AFTER_S, PROBE_AFTER_MAX_S = 1.0, 30.0
@@ -112,7 +114,7 @@ class NodeChoice:
     def probe_failed(self, url: str, *, now_s: float) -> NodeChoice:
         """Return the state after a node has not answered a probe. The next probe comes later."""
         count = self.failures[url].count + 1 if url in self.failures else 1
-        wait_s = min(PROBE_AFTER_S * 2 ** min(count - 1, 10), PROBE_AFTER_MAX_S)
+        wait_s = backoff_delay(PROBE_AFTER_S, PROBE_AFTER_MAX_S, retries=count - 1)
         return replace(self, failures={**self.failures, url: Failure(count, now_s + wait_s)})
 
     def answered(self, url: str) -> NodeChoice:

@@ -14,6 +14,7 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, ClassVar
 
+from app_framework._internal.backoff import backoff
 from app_framework._internal.system.authorities import describe_certificate_error
 from app_framework.messaging.base_bus import LAST_FLUSH_S, PENDING_BYTES_MAX, BaseBus
 from app_framework.messaging.bus import NO_HEADERS, Handler, Message
@@ -299,10 +300,10 @@ class NatsBus(BaseBus["NatsSubscription"]):
 
     async def _revive(self) -> None:
         """Create a new client after the server closed the connection for good. nats-py does not reconnect then."""
-        ended, wait_s = self._client, RECONNECT_WAIT_S
+        ended = self._client
+        delays = backoff(RECONNECT_WAIT_S, REVIVE_WAIT_S_MAX)
         while not self._closed and self._client is ended:
-            await asyncio.sleep(wait_s)
-            wait_s = min(2 * wait_s, REVIVE_WAIT_S_MAX)
+            await asyncio.sleep(next(delays))
             try:
                 client = await self._connect(self._connection, CONNECT_TIMEOUT_S)
             except DisconnectedError as error:

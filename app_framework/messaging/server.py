@@ -18,6 +18,7 @@ from collections.abc import AsyncIterator, Collection, Sequence
 from dataclasses import replace
 from pathlib import Path
 
+from app_framework._internal.backoff import backoff
 from app_framework._internal.files.disk import replace_file, size_of
 from app_framework._internal.system.locks import try_lock
 from app_framework._internal.system.processes import CAN_RELOAD, ChildProcess
@@ -221,18 +222,21 @@ async def keep_running(server: NatsServer, start_timeout_s: float = 20.0) -> Non
 
     The pauses grow while it does not stay. It is never given up, because the cause may be a full disk.
     """
-    now_s, pause_s, said = asyncio.get_running_loop().time, 0.0, ""
+    now_s = asyncio.get_running_loop().time
+    delays = backoff(RESTART_PAUSE_S, RESTART_PAUSE_MAX_S)
+    said = ""
     while True:
         since_s = now_s()
         await server.exited()
         stayed = now_s() - since_s > RESTART_PAUSE_MAX_S
-        pause_s = RESTART_PAUSE_S if stayed or not pause_s else min(2 * pause_s, RESTART_PAUSE_MAX_S)
+        if stayed:
+            delays = backoff(RESTART_PAUSE_S, RESTART_PAUSE_MAX_S)
         if stayed or server.reason != said:
             said = server.reason
             _logger.warning(
                 "nats-server %r exited and will be restarted until it is running: %s", server.settings.name, said
             )
-        await asyncio.sleep(pause_s)
+        await asyncio.sleep(next(delays))
         with contextlib.suppress(NatsServerError):  # it has ended, and this is the next round
             await server.start(start_timeout_s)
 

@@ -12,6 +12,7 @@ from typing import Any, TypeAlias
 import sqlalchemy as sa
 from typing_extensions import override
 
+from app_framework._internal.backoff import backoff_delay
 from app_framework._internal.current_user import as_application
 from app_framework._internal.error_codes import CODES
 from app_framework._internal.trace import TRACEPARENT
@@ -296,5 +297,5 @@ def _read_status(error: Exception) -> int:
 
 
 def _back_off(first_s: float, attempts: int, most_s: float) -> float:
-    doubled_s = first_s * 2.0 ** min(attempts - 1, 40)
-    return min(doubled_s, max(most_s, first_s)) * random.uniform(1, JITTER)  # noqa: S311 - it spreads retries
+    delay_s = backoff_delay(first_s, max(most_s, first_s), retries=attempts - 1)
+    return delay_s * random.uniform(1, JITTER)  # noqa: S311 - it spreads retries

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import functools
 import inspect
+import math
 import random
 import threading
 import time
@@ -16,6 +17,7 @@ import weakref
 from collections.abc import Callable, Coroutine, Iterator, Mapping
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, suppress
 from contextvars import ContextVar, copy_context
+from itertools import islice
 from logging import getLogger
 from types import TracebackType
 from typing import Any, TypeAlias, TypeVar, cast, overload
@@ -24,6 +26,7 @@ from sqlalchemy.exc import DBAPIError, IllegalStateChangeError
 from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.orm import Session
 
+from app_framework._internal.backoff import backoff
 from app_framework._internal.concurrency.uninterrupted import CancelledAfterSuccessError, in_thread, uninterrupted
 from app_framework._internal.system.event_loops import has_imported_psycopg, run_in_new_loop
 from app_framework._internal.wrong_names import explain_arguments
@@ -602,7 +605,8 @@ def transactional(method: Any = None, /, *, new: bool = False, read_only: bool =
 
 def _pauses(retries: int) -> Iterator[float | None]:
     """Yield the pause after each attempt; None after the last one."""
-    yield from (random.uniform(0, FIRST_PAUSE_S * 2**number) for number in range(retries))  # noqa: S311
+    for delay_s in islice(backoff(FIRST_PAUSE_S, math.inf), retries):
+        yield random.uniform(0, delay_s)  # noqa: S311
     yield None
 
 

@@ -11,6 +11,7 @@ from datetime import datetime
 from enum import StrEnum
 from logging import getLogger
 
+from app_framework._internal.backoff import backoff_delay
 from app_framework._internal.clock import Clock
 from app_framework._internal.concurrency.background import is_cancelling
 from app_framework._internal.current_user import CURRENT_USER, NoUser
@@ -194,7 +195,6 @@ class TaskSupervisor(Lifecycle):
         task.running = asyncio.create_task(self._supervise(task), name=f"background {task.name}", context=variables)
 
     async def _supervise(self, task: BackgroundTask) -> None:
-        delay_s = 0.0
         while True:
             self._enter(task, TaskState.RUNNING)
             begin_s = self._clock.monotonic_s()
@@ -216,7 +216,7 @@ class TaskSupervisor(Lifecycle):
             if is_ending or (limit is not None and task.failures_in_a_row > limit):
                 break
             first_s = task.mark.delay.total_seconds()
-            delay_s = first_s if task.failures_in_a_row == 1 else min(2 * delay_s, max(DELAY_MAX_S, first_s))
+            delay_s = backoff_delay(first_s, max(DELAY_MAX_S, first_s), retries=task.failures_in_a_row - 1)
             self._enter(task, TaskState.RESTARTING)
             _log_failure(task, f"it restarts in {delay_s:g} s", None if is_known else error)
             await asyncio.sleep(delay_s)

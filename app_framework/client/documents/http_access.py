@@ -12,6 +12,7 @@ from urllib.parse import quote, urlencode
 
 import httpx
 
+from app_framework._internal.backoff import backoff
 from app_framework._internal.text.json_text import parse, write
 from app_framework.client.continued_stream import continued
 from app_framework.client.documents.access import Document, DocumentChange, DocumentWrite, Replicas, document_path
@@ -144,12 +145,13 @@ class HttpAccess(FailoverClient):
 
     async def _watched(self, request: Request, attempt: Attempt) -> httpx.Response:
         """Send a request, and again while the node has too much to do."""
-        loop, wait_s = asyncio.get_running_loop(), BUSY_WAIT_S
+        loop = asyncio.get_running_loop()
         answer = await super()._watched(request, attempt)
         busy_until_s = loop.time() + (attempt.left_s if attempt.silence_s is None else min(attempt.left_s, BUSY_S))
-        while answer.status_code == 429 and loop.time() + wait_s < busy_until_s:
-            await asyncio.sleep(wait_s)
-            wait_s = min(2 * wait_s, BUSY_WAIT_S_MAX)
+        for delay_s in backoff(BUSY_WAIT_S, BUSY_WAIT_S_MAX):
+            if answer.status_code != 429 or loop.time() + delay_s >= busy_until_s:
+                break
+            await asyncio.sleep(delay_s)
             answer = await super()._watched(request, attempt)
         return answer
 

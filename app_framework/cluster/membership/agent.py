@@ -19,6 +19,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
+from app_framework._internal.backoff import backoff
 from app_framework._internal.clock import Clock
 from app_framework._internal.features import OF_STARTERS, Feature
 from app_framework.cluster.backends.interface import ClusterBackend
@@ -373,7 +374,7 @@ class ClusterAgent:
     async def _join_forever(self) -> None:
         """Try one seed after the other until the node is a member or is refused."""
         failures: dict[str, str] = {}
-        pause_s = JOIN_PAUSE_S
+        delays = backoff(JOIN_PAUSE_S, JOIN_PAUSE_MAX_S)
         while self._session is None:
             for seed in self._seeds:
                 if not failures:
@@ -396,8 +397,7 @@ class ClusterAgent:
             except Exception as error:
                 self._waiting_reason = f"it could not create the cluster: {brief(error)}; retrying"
                 _logger.warning("could not create the cluster, retrying: %s", brief(error))
-            await asyncio.sleep(pause_s)
-            pause_s = min(2 * pause_s, JOIN_PAUSE_MAX_S)
+            await asyncio.sleep(next(delays))
 
     async def _founded_with_others(self) -> bool:
         """Found the cluster of several new nodes, if this node is the one that has to."""

@@ -16,6 +16,7 @@ from typing import Any
 
 from typing_extensions import override
 
+from app_framework._internal.backoff import backoff_delay
 from app_framework.cluster.errors import (
     ConflictError,
     NoAnswerError,
@@ -222,7 +223,7 @@ class RemoteConsensusStore(ConsensusStore):
 
     async def _follow(self, prefix: str, after: int, watch: StoreWatch) -> None:
         """Pass on the changes from the holder. After an interruption, begin again after the last one."""
-        pause_s = PAUSE_S[0]
+        retries = 0
         while True:
             request = Record({"do": "watch", "prefix": prefix, "after": after}).encoded()
             try:
@@ -230,13 +231,14 @@ class RemoteConsensusStore(ConsensusStore):
                     async for record in records:
                         change = Change(record.head["key"], record.value, int(record.head["revision"]))
                         watch.put(change)
-                        after, pause_s = change.revision, PAUSE_S[0]
+                        after = change.revision
+                        retries = 0
             except StoreMovedError as error:
                 return watch.close(error)
             except (NotSentError, NoAnswerError, NoQuorumError) as error:
                 logger.debug("resubscribing to the store of node %s: %s", self.node_id, error)
-            await asyncio.sleep(pause_s)
-            pause_s = min(2 * pause_s, PAUSE_S[1])
+            await asyncio.sleep(backoff_delay(*PAUSE_S, retries=retries))
+            retries += 1
 
     async def _stream(self, endpoint: str, request: bytes, timeout_s: float) -> AsyncGenerator[Record, None]:
         arrived = bytearray()

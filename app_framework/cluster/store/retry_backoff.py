@@ -7,6 +7,7 @@ import secrets
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
+from app_framework._internal.backoff import backoff
 from app_framework.cluster.errors import NoAnswerError, NoQuorumError, NotSentError
 
 T = TypeVar("T")
@@ -31,7 +32,7 @@ class RetryBackoff:
         self._timeout_s = timeout_s
         self._unanswered = unanswered
         self._began_s = self._loop.time()
-        self._pause_s = FIRST_PAUSE_S
+        self._delays = backoff(FIRST_PAUSE_S, LONGEST_PAUSE_S)
 
     @property
     def attempt_s(self) -> float:
@@ -55,9 +56,8 @@ class RetryBackoff:
             failure: the error to raise when the time is over.
             limit_s: a shorter limit, for failures that do not justify waiting for the whole time.
         """
-        wait_s = self._pause_s * (0.5 + secrets.randbelow(1000) / 1000)
+        wait_s = next(self._delays) * (0.5 + secrets.randbelow(1000) / 1000)
         limit_s = self._timeout_s if limit_s is None else min(limit_s, self._timeout_s)
         if self._loop.time() + wait_s > self._began_s + limit_s:
             raise failure
-        self._pause_s = min(2 * self._pause_s, LONGEST_PAUSE_S)
         await asyncio.sleep(wait_s)

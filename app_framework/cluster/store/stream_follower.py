@@ -16,6 +16,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
+from app_framework._internal.backoff import backoff_delay
 from app_framework._internal.concurrency.background import wait_briefly
 from app_framework.cluster.errors import NoAnswerError, NoQuorumError
 from app_framework.cluster.store.interface import Change
@@ -94,7 +95,7 @@ class StreamFollower:
 
     async def messages(self) -> AsyncGenerator[StreamMessage | None, None]:
         """Yield the messages, and None after each batch. A batch ends after `BATCH` messages or about `ROUND_S`."""
-        pause_s = PAUSE_S[0]
+        retries = 0
         while not self._closed.is_set():
             name = f"af-{secrets.token_hex(8)}"
             arrived: asyncio.Queue[Message | None] = asyncio.Queue()
@@ -112,7 +113,8 @@ class StreamFollower:
                         delivered = await _delivered(arrived, number)
                         if delivered is None:
                             break
-                        number, pause_s = number + 1, PAUSE_S[0]
+                        number += 1
+                        retries = 0
                         self.last = delivered.stored.revision
                         yield delivered
                     yield None
@@ -120,8 +122,9 @@ class StreamFollower:
                 logger.debug("resubscribing to stream %s: %s", self._api.stream, error)
             finally:
                 await self._forget(name, subscription)
-            await wait_briefly(self._closed, pause_s * (0.75 + secrets.randbelow(500) / 1000))
-            pause_s = min(2 * pause_s, PAUSE_S[1])
+            delay_s = backoff_delay(*PAUSE_S, retries=retries)
+            await wait_briefly(self._closed, delay_s * (0.75 + secrets.randbelow(500) / 1000))
+            retries += 1
 
     def close(self) -> None:
         """End the messages."""

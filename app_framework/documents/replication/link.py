@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import IO
 
+from app_framework._internal.backoff import backoff
 from app_framework._internal.concurrency.background import BackgroundTasks, wait_briefly
 from app_framework.documents.database import DocumentDatabase
 from app_framework.documents.errors import OutdatedReplicaError
@@ -101,23 +102,23 @@ class Link:
         await self._tasks.stop()
 
     async def _run(self) -> None:
-        pause_s = RETRY_S[0]
+        delays = backoff(*RETRY_S)
         while True:
             await self._wake.wait()
             self._wake.clear()
             try:
                 while await self._pull():
                     pass
-                pause_s = RETRY_S[0]
+                delays = backoff(*RETRY_S)
                 self.state.trouble = self._logged = ""
             except (MessengerError, RemoteError, BrokenPageError, ServiceUnavailableError) as error:
                 self.state.trouble = str(error)
-                if pause_s >= LOGGED_FROM_S:
+                delay_s = next(delays)
+                if delay_s >= LOGGED_FROM_S:
                     self._log_trouble()
                 if getattr(error, "code", "") == OutdatedReplicaError.code:
                     await self._outdated()
-                await self._pause(pause_s)
-                pause_s = min(2 * pause_s, RETRY_S[1])
+                await self._pause(delay_s)
             except Exception as error:
                 _logger.exception("the changes of database %r on %s cannot be taken over", self._database.name, self)
                 self.state.trouble = str(error) or type(error).__name__

@@ -22,6 +22,7 @@ from typing import Any
 
 from typing_extensions import override
 
+from app_framework._internal.backoff import backoff
 from app_framework._internal.clock import Clock, SystemClock
 from app_framework._internal.concurrency.background import BackgroundTasks, wait_briefly
 from app_framework.cluster.errors import ConflictError, UnknownOutcomeError
@@ -368,7 +369,8 @@ class DatabaseTasks(TaskSource, WaitingStorage):
 
     async def _work(self, run: TaskRun) -> None:
         """Do one task until it belongs to another node."""
-        stop_listening, pause_s = run.replica.listen(run.changed.set), RETRY_S[0]
+        stop_listening = run.replica.listen(run.changed.set)
+        delays = backoff(*RETRY_S)
         try:
             while True:
                 run.changed.clear()
@@ -376,9 +378,12 @@ class DatabaseTasks(TaskSource, WaitingStorage):
                 try:
                     while not await self._step(run):
                         pass
-                    trouble, wait_s, pause_s = "", CHECK_S if run.is_saved else SAVE_S, RETRY_S[0]
+                    trouble = ""
+                    wait_s = CHECK_S if run.is_saved else SAVE_S
+                    delays = backoff(*RETRY_S)
                 except (UserError, FrameworkError) as error:
-                    trouble, wait_s, pause_s = str(error), pause_s, min(2 * pause_s, RETRY_S[1])
+                    trouble = str(error)
+                    wait_s = next(delays)
                 except Exception as error:  # people see that the task has trouble, and not that it stands still
                     _logger.exception("task %r of database %r failed, retrying", run.name, run.database)
                     trouble, wait_s = type(error).__name__, RETRY_S[1]

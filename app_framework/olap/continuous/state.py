@@ -19,6 +19,7 @@ from dataclasses import dataclass, field, replace
 from itertools import pairwise
 from types import MappingProxyType
 
+from app_framework._internal.backoff import backoff_delay
 from app_framework._internal.marks import has_faults
 from app_framework.database.commits.commit_listener import CommitNews
 from app_framework.database.model.rows import Row
@@ -230,7 +231,7 @@ def _after_run(watch: Watch, event: Answered | Untouched | Failed, now_s: float)
     if isinstance(event, Failed):
         if not event.passing:
             return replace(watch, failure=event.error, failures=0)
-        wait_s = max(watch.pace_s, min(RETRY_S * 2**watch.failures, RETRY_MAX_S))
+        wait_s = max(watch.pace_s, backoff_delay(RETRY_S, RETRY_MAX_S, retries=watch.failures))
         return replace(watch, failure=event.error, failures=watch.failures + 1, next_s=now_s + wait_s)
     if isinstance(event, Answered):
         watch = replace(watch, answer=event.cells, tables=event.tables)

@@ -16,6 +16,7 @@ from sqlalchemy import Connection
 from sqlalchemy.exc import SQLAlchemyError
 from typing_extensions import override
 
+from app_framework._internal.backoff import backoff_delay
 from app_framework._internal.concurrency.uninterrupted import in_thread
 from app_framework.database.core import BACKGROUND_TIMEOUT_S
 from app_framework.database.database import Database, core_of
@@ -114,7 +115,7 @@ class SqlTableFeed(TableFeed):
         super()._handle(error)
 
     async def _pause(self) -> None:
-        retry_s = min(RETRY_S * 2 ** min(self._failures, 16), RETRY_MAX_S)
+        retry_s = backoff_delay(RETRY_S, RETRY_MAX_S, retries=self._failures)
         await self._refreshes.pause(retry_s if self._failures else self._pause_s())
 
     def _pause_s(self) -> float:

@@ -19,6 +19,7 @@ from weakref import WeakSet
 
 from typing_extensions import override
 
+from app_framework._internal.backoff import backoff
 from app_framework._internal.files.cuttable_sqlite import CuttableConnection, CuttableCursor
 from app_framework.testing.virtual_time import OWNER
 
@@ -82,7 +83,8 @@ class _Connection(CuttableConnection):
         plain.execute("PRAGMA busy_timeout = 0").close()
 
     def retry_while_busy(self, work: Callable[..., T], *args: Any) -> T:
-        end_s, pause_s = time.monotonic() + self.timeout_s, PAUSES_S[0]
+        end_s = time.monotonic() + self.timeout_s
+        delays = backoff(*PAUSES_S)
         while not self.machine.halt_if_killed():
             self.owner = OWNER.get()
             try:
@@ -90,8 +92,7 @@ class _Connection(CuttableConnection):
             except sqlite3.OperationalError as error:
                 if getattr(error, "sqlite_errorcode", 0) != sqlite3.SQLITE_BUSY or time.monotonic() >= end_s:
                     raise
-            time.sleep(pause_s)
-            pause_s = min(2 * pause_s, PAUSES_S[1])
+            time.sleep(next(delays))
         raise sqlite3.InterfaceError("the node was killed")
 
     @override
