@@ -30,7 +30,9 @@ from benchmarks.verdict import Judge, Measurement
 RESULTS = Path(__file__).with_name("results.md")
 ROUNDS = 9
 ROUNDS_MIN = 3
-QUICK_ROUNDS, QUICK_TRIALS, QUICK_ROWS = 3, 1, 600_000
+QUICK_ROUNDS = 3
+QUICK_TRIALS = 1
+QUICK_ROWS = 600_000
 LATE_AFTER_S = 24 * 60
 """From then on, everything is repeated as little as possible, so that a slow machine finishes within half an hour."""
 TIMEOUT_S = 900
@@ -40,9 +42,11 @@ TIMEOUT_S = 900
 def main(arguments: Sequence[str], *, timeout_s: int | None = None) -> int:
     """Run the selected benchmarks, one after the other."""
     options = _parse_options(arguments)
-    machine, started = machine_facts(), time.perf_counter()
+    machine = machine_facts()
+    started = time.perf_counter()
     tell = partial(_print_progress, started)
-    page, sections = _open_page(options, machine), (*SECTIONS, ON_REQUEST)
+    page = _open_page(options, machine)
+    sections = (*SECTIONS, ON_REQUEST)
     judge = Judge(page, is_elsewhere=page.recorded_on != name_processors(machine), accept=options.accept)
     benchmarks = {name: each for section in sections for name, each in section.benchmarks.items()}
 
@@ -69,13 +73,15 @@ def main(arguments: Sequence[str], *, timeout_s: int | None = None) -> int:
         if options.is_whole or not options.update or not page.origin:
             when = f"on {datetime.now(UTC):%Y-%m-%d}, in {(time.perf_counter() - started) / 60:.0f} minutes"
             page.origin = f"`make bench` wrote this page {when}. Fact tables have {options.rows:,} rows."
-            page.machine, page.elsewhere = machine, {}
+            page.machine = machine
+            page.elsewhere = {}
         for name in options.only:
             page.elsewhere.pop(name, None)
             if name_processors(machine) != name_processors(page.machine):
                 page.elsewhere[name] = name_processors(machine)
         if not options.update:
-            page.rows, page.headlines = {name: page.rows[name] for name in options.only}, {}
+            page.rows = {name: page.rows[name] for name in options.only}
+            page.headlines = {}
         page.headlines |= judge.headlines
         if output := options.output or (RESULTS if options.update else None):
             output.write_text(page.render(sections, fact_rows=options.rows), encoding="utf-8")
@@ -201,7 +207,8 @@ def _parse_checkout(text: str) -> Path:
 
 def _parse_names(text: str) -> list[str]:
     """Return the benchmarks that a list of names selects, in the order in which they run."""
-    choices, names = _list_choices(), text.split(",")
+    choices = _list_choices()
+    names = text.split(",")
     if unknown := [name for name in names if name not in choices]:
         raise argparse.ArgumentTypeError(f"there is no {', '.join(unknown)}; choose from {', '.join(choices)}")
     selected = {each for name in names for each in choices[name]}

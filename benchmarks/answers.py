@@ -68,7 +68,8 @@ def receive(port: int, path: str, document: object, accept: str) -> Received:
 @contextlib.contextmanager
 def large_answers(ground: Ground) -> Iterator[Sequence[Case]]:
     """Each time about other sales, beside each other on disk, so that little is spent on finding them."""
-    rows, drilled = min(CELLS // (len(MEASURES) + 1), ground.rows), min(DRILLED, ground.rows)
+    rows = min(CELLS // (len(MEASURES) + 1), ground.rows)
+    drilled = min(DRILLED, ground.rows)
     command = python("-m", "benchmarks.subjects.bare_facts", "{port}", str(ground.copied_file()))
     with served(command, HEALTH) as bare:
         sql = f"""SELECT sale, {", ".join(f"sum({name}) AS {name}" for name in MEASURES)} FROM sales

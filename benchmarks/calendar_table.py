@@ -39,7 +39,9 @@ def compare_with_sums(facts: int, clock: Callable[[], float] = time.perf_counter
     """Yield the comparisons: from rows, from an aggregate, without a kept calendar, and with ten times as many days."""
     with contextlib.ExitStack() as stack:
         short, long = (stack.enter_context(_open_sales(facts, years)) for years in YEARS)
-        rows, kept, longer = _build_cube(short), _build_cube(short), _build_cube(long)
+        rows = _build_cube(short)
+        kept = _build_cube(short)
+        longer = _build_cube(long)
         kept.aggregates.build(kept.aggregates.shape(["year", "month", "date", "region"])).result()
         cases = []
         for name, title in TITLES.items():
@@ -49,9 +51,11 @@ def compare_with_sums(facts: int, clock: Callable[[], float] = time.perf_counter
             ):
                 plain = {"a plain sum": _time_query(cube, "amount", clock)}
                 cases.append(Case(f"calendar-{name}{suffix}", text, _time_query(cube, name, clock), plain, target))
-            first, plain = _time_first_query(short, name, clock), {"a plain sum": _time_query(rows, "amount", clock)}
+            first = _time_first_query(short, name, clock)
+            plain = {"a plain sum": _time_query(rows, "amount", clock)}
             cases.append(Case(f"calendar-{name}-first", "… first query after a commit, from the rows", first, plain))
-            fewer, linear = {f"{YEARS[0]} years": _time_query(rows, name, clock)}, Target(YEARS[1] / YEARS[0])
+            fewer = {f"{YEARS[0]} years": _time_query(rows, name, clock)}
+            linear = Target(YEARS[1] / YEARS[0])
             cases.append(
                 Case(
                     f"calendar-{name}-long", f"… over {YEARS[1]} years", _time_query(longer, name, clock), fewer, linear

@@ -36,7 +36,9 @@ LIVENESS = get("/actuator/health/liveness")
 
 def formation(trials: int, tell: Tell) -> Sequence[Figure]:
     """Three nodes are started together on empty folders: how long until they are a cluster, and a safe one."""
-    working, after_up, safe = [], [], []
+    working = []
+    after_up = []
+    safe = []
     for number in range(1, trials + 1):
         with Trio() as trio:
             up_s = _until_up(trio)
@@ -60,7 +62,11 @@ def formation(trials: int, tell: Tell) -> Sequence[Figure]:
 
 def handover(trials: int, tell: Tell) -> Sequence[Figure]:
     """The leader is stopped with SIGTERM: how long nobody leads, as the followers see it."""
-    gaps, from_signal, from_giving_back, unwritten, lost = [], [], [], [], []
+    gaps = []
+    from_signal = []
+    from_giving_back = []
+    unwritten = []
+    lost = []
     acknowledged = 0
     with Trio() as trio:
         trio.until_safe()
@@ -115,7 +121,11 @@ def machine_death(trials: int, tell: Tell) -> Sequence[Figure]:
 
 
 def _death(what: str, kill: Callable[[ClusterNode], None], trials: int, tell: Tell) -> Sequence[Figure]:
-    leaderless, reads, requests, unwritten, lost = [], [], [], [], []
+    leaderless = []
+    reads = []
+    requests = []
+    unwritten = []
+    lost = []
     acknowledged = 0
     with Trio() as trio:
         trio.until_safe()
@@ -160,15 +170,18 @@ def _death(what: str, kill: Callable[[ClusterNode], None], trials: int, tell: Te
 
 def idle(trials: int, tell: Tell) -> Sequence[Figure]:
     """Nobody asks anything: what the nodes and their servers take of a core."""
-    whole, own = [], []
+    whole = []
+    own = []
     with Trio() as trio:
         trio.until_safe()
         time.sleep(SETTLE_S)
         leader = trio.leader().name
         for number in range(1, trials + 1):
-            before, started_s = _taken(trio), time.monotonic()
+            before = _taken(trio)
+            started_s = time.monotonic()
             time.sleep(IDLE_S)
-            after, elapsed_s = _taken(trio), time.monotonic() - started_s
+            after = _taken(trio)
+            elapsed_s = time.monotonic() - started_s
             shares = {
                 name: [(now - then) / elapsed_s * 100 for now, then in zip(after[name], before[name], strict=True)]
                 for name in trio.nodes

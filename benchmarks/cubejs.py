@@ -40,7 +40,9 @@ def cubejs(ground: Ground) -> Iterator[Sequence[Case]]:
     with contextlib.ExitStack() as stack:
         ours = stack.enter_context(KeepAlive(ground.node.port))
         made, kept = _sides(ours, lambda days: post(QUERY, heavy(days)))
-        absent, made_by, kept_by = {PEER: ABSENT}, dict[str, Side](), dict[str, Side]()
+        absent = {PEER: ABSENT}
+        made_by = dict[str, Side]()
+        kept_by = dict[str, Side]()
         command = cubejs_command(ground.files, os.environ)
         if command is not None:
             theirs = stack.enter_context(KeepAlive(stack.enter_context(served(command, HEALTH)).port))

@@ -123,7 +123,8 @@ def compare(title: str, ours: CellSet, theirs: CellSet) -> None:
 
 
 def _p50_ms(cube: Queryable, question: Question) -> float:
-    asked, taken = question.asked, []
+    asked = question.asked
+    taken = []
     for _ in range(question.block):
         started = time.perf_counter()
         cube.query_sync(asked)

@@ -17,7 +17,8 @@ LINES = CubeQuery(measures=["lines"])
 
 def late_nodes(ground: Ground, trials: int, tell: Tell) -> Sequence[Figure]:
     """One of two data nodes comes late: as a new process, and because its distribution was stopped."""
-    processes, starts = [], []
+    processes = []
+    starts = []
     with Distributed(ground) as cubes:
         cubes.world.query_sync(LINES)
         for number in range(1, trials + 1):

@@ -164,7 +164,8 @@ def replication_lag(trials: int, tell: Tell) -> Sequence[Figure]:
     lags = []
     with Trio() as trio:
         trio.until_working()
-        first, second = trio.nodes["node1"], trio.nodes["node2"]
+        first = trio.nodes["node1"]
+        second = trio.nodes["node2"]
         with KeepAlive(first.port) as writer, KeepAlive(second.port) as reader:
             trio.until(lambda: _is_written(writer, "/databases", {"name": "Spade", "members": NAMES[:2]}), "Spade")
             trio.until(lambda: _topology(reader).count('"state":"member"') == 2, "a complete copy")

@@ -80,7 +80,8 @@ def read_processor_time_s(pid: int) -> float:
 
 def wait_until_idle(pid: int, *, calm_s: float = 0.15, at_most_s: float = 120) -> None:
     """Wait until a process has been idle for some time, which means that its background work is done."""
-    deadline_s, before_s = time.monotonic() + at_most_s, -math.inf
+    deadline_s = time.monotonic() + at_most_s
+    before_s = -math.inf
     while (now_s := read_processor_time_s(pid)) - before_s > calm_s * IDLE_SHARE and time.monotonic() < deadline_s:
         before_s = now_s
         time.sleep(calm_s)

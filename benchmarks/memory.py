@@ -18,7 +18,8 @@ ROUNDS = 3
 
 def memory_after_the_suite(ground: Ground, trials: int, tell: Tell) -> Sequence[Figure]:
     """The resident memory of a node of its own, before and after both cubes were asked the suite three times."""
-    fresh, after = [], []
+    fresh = []
+    after = []
     for trial in range(trials):
         tell(f"memory, {trial + 1} of {trials}")
         with ground.fresh_node() as node, KeepAlive(node.port) as connection:

@@ -35,7 +35,9 @@ MEASURES = {
 @contextlib.contextmanager
 def along_time(ground: Ground) -> Iterator[Sequence[Case]]:
     """Everything in this process. Each query has filters that were hardly asked before, so no kept answer helps."""
-    months, items, days = ["year", "month"], ["year", "month", "product"], ["date"]
+    months = ["year", "month"]
+    items = ["year", "month", "product"]
+    days = ["date"]
     facts, covered = (
         Cube.of(
             CubeDefinition.of(name, base="sales", dimensions=DIMENSIONS, measures=MEASURES, aggregates=kept),

@@ -119,7 +119,8 @@ def whole_copies(ground: Ground) -> Iterator[Sequence[Case]]:
 
 def copied_nodes(ground: Ground, trials: int, tell: Tell) -> Sequence[Figure]:
     """Kill the real node to which a fourth one forwards, while all others are read."""
-    failures, pauses = [], []
+    failures = []
+    pauses = []
     with _write_sales(ground) as file, RealDistribution(Path(file).parent) as distribution:
         nodes = distribution.cluster(app, 4, properties=_configure(file) | {"distribution.placement.sales": WHOLE})
         for _ in range(trials):
@@ -140,7 +141,8 @@ def copied_nodes(ground: Ground, trials: int, tell: Tell) -> Sequence[Figure]:
 
 def _keep_reading(node: Any, rows: int) -> list[tuple[bool, float]]:
     """Return for each read whether it succeeded, and its duration."""
-    reads, end_s = [], time.monotonic() + READING_S
+    reads = []
+    end_s = time.monotonic() + READING_S
     while (began_s := time.monotonic()) < end_s:
         reads.append((_is_exact(node, rows), time.monotonic() - began_s))
     return reads

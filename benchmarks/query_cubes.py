@@ -76,7 +76,8 @@ def processor_time(ground: Ground) -> Iterator[Sequence[Case]]:
             return asyncio.run(manager.query_all([("sales", each) for each in queries]))
 
         world = _open(stack, folder, 2)
-        two, unchecked = partial(_ask, world), partial(_ask, _open(stack, folder, 2, local=["rates"], concealed=["C"]))
+        two = partial(_ask, world)
+        unchecked = partial(_ask, _open(stack, folder, 2, local=["rates"], concealed=["C"]))
         many = partial(_ask, _open(stack, folder, MANY_NODES, concealed=["C"]))
         world.query(["amount"], ["customer"], limit=10)
         if (moved := sum(world.asked.bytes.values())) > FIRST_BYTES_MAX:

@@ -210,7 +210,8 @@ class Load:
 
     def _write(self, batches_per_s: float, stop: threading.Event) -> None:
         request = post_arrow(ROWS_PATH, batch_table(self.batch_per_cell))
-        started, sent = time.monotonic(), 0
+        started = time.monotonic()
+        sent = 0
         with KeepAlive(self.port) as connection:
             while not stop.wait(max(0.0, started + sent / batches_per_s - time.monotonic())):
                 begun = time.perf_counter()

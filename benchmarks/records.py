@@ -43,7 +43,8 @@ def read_ratios(measured: Sequence[Line | Figure]) -> Iterator[Ratio | None]:
         if isinstance(each, Figure):
             yield Ratio(median(each.values), min(each.values)) if each.unit == "x" else None
         else:
-            counts, case = each.case is not case or each.target is not None, each.case
+            counts = each.case is not case or each.target is not None
+            case = each.case
             yield Ratio(each.ratio, each.best_ratio) if counts and each.ratio and each.best_ratio else None
 
 

@@ -15,7 +15,8 @@ from benchmarks.trials import Figure
 Row = dict[str, str]
 """The cells of a row by the heads of their columns."""
 
-FAILED, REGRESSED = "failed", "regressed"
+FAILED = "failed"
+REGRESSED = "regressed"
 RECORDED_ON = "The records are from "
 MEASURED_ELSEWHERE = re.compile(r"Measured later, on (.+): (.+)")
 HEADS = ("benchmark", "ours, ms", "reference", "reference, ms", "ratio", "rounds", "target", "status", "record", "name")
@@ -139,11 +140,13 @@ def select_headlines(results: Sequence[Line | Figure]) -> dict[str, Row]:
         if isinstance(each, Line):
             own = f"{_number(each.ours.median)} ms"
             result = own if each.ratio is None else f"{ratio_text(each.ratio)} times the time ({own})"
-            name, cells = each.case.name, (result, each.reference, str(each.target or ""), each.verdict)
+            name = each.case.name
+            cells = (result, each.reference, str(each.target or ""), each.verdict)
         else:
             _, middle, *_, target, _ = _figure_row(each)
             result = f"{ratio_text(median(each.values))} times the time" if each.unit == "x" else middle
-            name, cells = each.name, (result, each.reference, target, each.verdict)
+            name = each.name
+            cells = (result, each.reference, target, each.verdict)
         if title := HEADLINES.get(name):
             found.setdefault(title, dict(zip(HEADLINE_HEADS, (title, *cells), strict=True)))
     return found
@@ -151,7 +154,8 @@ def select_headlines(results: Sequence[Line | Figure]) -> dict[str, Row]:
 
 def format_rows(results: Sequence[Line | Figure]) -> list[Row]:
     """Return a row for each result, still without its record and name."""
-    rows, case = [], None
+    rows = []
+    case = None
     for each in results:
         if isinstance(each, Line):
             rows.append(dict(zip(HEADS, _row(each, first=each.case is not case), strict=False)))
@@ -176,7 +180,8 @@ def _aligned(rows: Sequence[Sequence[str]]) -> str:
 
 
 def _row(line: Line, *, first: bool) -> tuple[str, ...]:
-    ratio, best = line.ratio, line.best_ratio
+    ratio = line.ratio
+    best = line.best_ratio
     return (
         line.case.title if first else "",
         _times(line.ours) if first else "",

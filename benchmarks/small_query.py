@@ -48,7 +48,8 @@ def compare_small_queries() -> Iterator[Sequence[Case]]:
 
         if not all(is_same_answer(ask_cube(*each), run_sql(*each)) for each in DAYS):
             raise RuntimeError("the cube and its SQL give different answers")
-        title, references = "Small query without HTTP, processor time", {"SQL in DuckDB alone": _time_days(run_sql)}
+        title = "Small query without HTTP, processor time"
+        references = {"SQL in DuckDB alone": _time_days(run_sql)}
         yield [Case("small-query", title, _time_days(ask_cube), references, Target(1, plus_ms=2))]
 
 

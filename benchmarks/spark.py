@@ -43,7 +43,8 @@ def compare_with_spark(trials: int, tell: Tell) -> Sequence[Figure]:
             session.conf.set(name, value)
         engine = Spark(EngineSettings("warehouse", address, TOKEN, refresh_s=3600))
         with record_queries(engine, PLAIN) as (context, sent):
-            theirs, ratios = partial(_ask, session, sent[-1]), []
+            theirs = partial(_ask, session, sent[-1])
+            ratios = []
             theirs()
             for trial in range(trials):
                 tell(f"cube over Spark {trial + 1} of {trials}")

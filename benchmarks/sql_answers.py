@@ -81,7 +81,8 @@ def sql_over_the_wire(ground: Ground) -> Iterator[Sequence[Case]]:
 
 def idle_connections(ground: Ground, trials: int, tell: Tell) -> Sequence[Figure]:
     """How much more memory a node needs for connections that wait, and how much longer a first statement takes."""
-    grown, later = [], []
+    grown = []
+    later = []
     for trial in range(trials):
         tell(f"SQL connections {trial + 1} of {trials}")
         with listening(ground) as (node, url), contextlib.ExitStack() as stack:

@@ -45,7 +45,8 @@ def _opened(ground: Ground) -> Iterator[tuple[Mapping[str, Peer], Mapping[str, s
     """Yield the peers that are here, and why others are not."""
     with contextlib.ExitStack() as stack:
         expected = {question.name: _checksum(ground, question) for question in SUITE}
-        peers, absent = dict[str, Peer](), dict[str, str]()
+        peers = dict[str, Peer]()
+        absent = dict[str, str]()
         for name in PEERS:
             try:
                 peers[name] = open_peer(name, ground.files)

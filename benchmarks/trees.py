@@ -15,7 +15,9 @@ from app_framework.database import Database, Source, Table
 from app_framework.olap import Cube, CubeDefinition, CubeQuery
 from benchmarks.comparison import Case, Side, Target
 
-NODES, CHILDREN, DEPTH = 10_000, 6, 6
+NODES = 10_000
+CHILDREN = 6
+DEPTH = 6
 RATIO_MAX = 1.3
 LEVELS = [f"account_{depth}" for depth in range(1, DEPTH + 1)]
 NODE = "Account 7"
@@ -76,7 +78,8 @@ def _open_books(facts: int) -> Iterator[Database]:
 
 
 def _build_cube(database: Database, dimension: object) -> Cube:
-    dimensions, measures = {"Account": dimension}, {"amount": {"sum": "amount"}}
+    dimensions = {"Account": dimension}
+    measures = {"amount": {"sum": "amount"}}
     definition = CubeDefinition.of(
         "books", base="postings", dimensions=dimensions, measures=measures, aggregates="none"
     )

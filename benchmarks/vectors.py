@@ -15,7 +15,10 @@ from app_framework.database import Database, Insert, Table
 from app_framework.olap import Cube, CubeDefinition, CubeQuery
 from benchmarks.comparison import Case, Target
 
-TRADES, SCENARIOS, BOOKS, QUANTILE = 50_000, 250, 100, 0.01
+TRADES = 50_000
+SCENARIOS = 250
+BOOKS = 100
+QUANTILE = 0.01
 TABLE = Table("trades", key=["trade"], columns={"trade": "bigint", "book": "bigint", "pnl": "double[]"})
 MEASURES = {"pnl": {"sum": "pnl"}, "var": {"array_quantile": "pnl", "q": QUANTILE}}
 WORST_TRADES = CubeQuery(["var"], ["trade"], order=[{"by": "var"}], limit=10)
@@ -47,7 +50,8 @@ class _Portfolio:
     """The same trades in a cube and in a matrix."""
 
     def __init__(self, database: Database, trades: int) -> None:
-        self._database, self._chance = database, np.random.default_rng(1)
+        self._database = database
+        self._chance = np.random.default_rng(1)
         self._pnl: Numbers = self._chance.normal(size=(trades, SCENARIOS))
         self._commit(0, trades)
         definition = CubeDefinition.of(

@@ -54,7 +54,9 @@ class Judge:
         labelled = zip(label_rows(before), before, strict=True)
         records = {label: float(row["record"]) for label, row in labelled if row.get("record")}
         tolerance = TOLERANCE_ELSEWHERE if self._is_elsewhere else TOLERANCE
-        rows, suspects, found = format_rows(measurement.results), self.regressions.get(name), {}
+        rows = format_rows(measurement.results)
+        suspects = self.regressions.get(name)
+        found = {}
         for label, row, ratio in zip(label_rows(rows), rows, read_ratios(measurement.results), strict=True):
             record = records.pop(label, None)
             if ratio is not None and (self._accept or not self._is_elsewhere):

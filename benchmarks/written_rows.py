@@ -19,7 +19,8 @@ from benchmarks.trials import Bound, Figure, Tell, merge_trials
 from benchmarks.wire import KeepAlive, get, post
 
 TABLES = 20
-WRITERS, WRITES = 32, 1_024
+WRITERS = 32
+WRITES = 1_024
 CALM_S, IDLE_S = 8.0, 8.0
 """The time in which a new cluster comes to rest, and the time for which it is then measured."""
 ROWS = "/cubes/plans0/tables/plans0/rows"
@@ -33,7 +34,8 @@ def written_rows(trials: int, tell: Tell) -> Sequence[Figure]:
 
 
 def _try_once(tell: Tell) -> list[Figure]:
-    idle, ids = {}, count()
+    idle = {}
+    ids = count()
     with TemporaryDirectory() as folder:
         Path(folder, "application.yml").write_text(json.dumps(_configure(0)))
         with served(af("run", "--server.port={port}", *SETTINGS), READY, Path(folder)) as one:
@@ -108,14 +110,16 @@ def _measure_row(ports: Sequence[int], ids: Iterator[int], read_time_s: Callable
 
     with ThreadPoolExecutor(WRITERS) as threads:
         [*threads.map(keep_writing, range(WRITERS), [3] * WRITERS)]  # the first writes import modules
-        before_s, each = read_time_s(), WRITES // WRITERS
+        before_s = read_time_s()
+        each = WRITES // WRITERS
         [*threads.map(keep_writing, range(WRITERS), [each] * WRITERS)]
     return (read_time_s() - before_s) / (each * WRITERS)
 
 
 def _measure_pause(trio: Trio, killed: ClusterNode, ids: Iterator[int]) -> float:
     """Return the longest time between two writes through another node, around a kill."""
-    port, times = next(each.port for each in trio.nodes.values() if each is not killed), [time.monotonic()]
+    port = next(each.port for each in trio.nodes.values() if each is not killed)
+    times = [time.monotonic()]
     killed.kill_machine()
     with KeepAlive(port) as connection:
         while len(times) < 10 or times[-1] - times[0] < 8:  # the store may notice the kill later than the first write

@@ -211,7 +211,8 @@ def survives_one_death(url: str) -> bool:
 
 def signpost(nodes: Sequence[DemoNode]) -> str:
     """Return three things to try. The Studio comes last, because people notice the last line most."""
-    first, victim = nodes[0], nodes[1]
+    first = nodes[0]
+    victim = nodes[1]
     pid = victim.process.pid if victim.process is not None else "PID"
     af = shlex.quote(str(AF.relative_to(Path.cwd()) if AF.parent.parent.is_relative_to(Path.cwd()) else AF))
     listed = "\n".join(

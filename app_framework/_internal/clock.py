@@ -47,11 +47,13 @@ class RetentionClock:
 
     def now_s(self) -> float:
         """Return the time in seconds since 1970."""
-        wall_s, monotonic_s = self._clock.now().timestamp(), self._clock.monotonic_s()
+        wall_s = self._clock.now().timestamp()
+        monotonic_s = self._clock.monotonic_s()
         if wall_s - monotonic_s >= self._origin_s + STEP_S:
             if self._jumped_s is None:
                 self._jumped_s = monotonic_s
             if monotonic_s < self._jumped_s + TRUSTED_AFTER_S:
                 return self._origin_s + monotonic_s
-        self._origin_s, self._jumped_s = wall_s - monotonic_s, None
+        self._origin_s = wall_s - monotonic_s
+        self._jumped_s = None
         return wall_s

@@ -95,7 +95,8 @@ def describe_marks(marks: Iterable[Mark], show: Callable[[object], str] = str) -
 
 def describe_mark(mark: Mark, show: Callable[[object], str] = str) -> str:
     """Return one mark as a clause."""
-    node, reason = f"node {mark['node']}", mark.get("reason")
+    node = f"node {mark['node']}"
+    reason = mark.get("reason")
     held = [f"{level} {', '.join(map(show, members))}" for level, members in mark.get("members", {}).items()]
     which = f" for {' and '.join(held)}" if held else ""
     table = f"table {mark['table']}" if "table" in mark else "the data"

@@ -23,7 +23,8 @@ class PrivateState:
 
     def __init__(self, list_names: Callable[[], Sequence[str]], cure: str) -> None:
         self.details: dict[str, str] = {}
-        self._list_names, self._cure = list_names, cure
+        self._list_names = list_names
+        self._cure = cure
         self._peers: dict[str, Sequence[str]] = {}
         self._logged: set[str] = set()
 

@@ -45,7 +45,8 @@ def with_traceparent(value: str | None, state: str | None = None) -> Iterator[No
     if not value or not is_traceparent(value):
         yield
         return
-    token, state_token = _current.set(value), _state.set((state or "")[:STATE_CHARS_MAX])
+    token = _current.set(value)
+    state_token = _state.set((state or "")[:STATE_CHARS_MAX])
     try:
         yield
     finally:

@@ -185,10 +185,8 @@ class BackupAutoConfiguration:
         from app_framework.backup.errors import RecoveryError
         from app_framework.backup.recovery import prepare_recovery
 
-        properties, folder = (
-            context.environment.bind(BackupProperties),
-            context.environment.bind(AppProperties).data_dir,
-        )
+        properties = context.environment.bind(BackupProperties)
+        folder = context.environment.bind(AppProperties).data_dir
         with uncounted_time():
             recovery = await asyncio.to_thread(
                 prepare_recovery, folder, context.node_name, properties.restore_address, properties.restore_installation

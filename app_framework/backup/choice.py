@@ -79,7 +79,8 @@ def choose_installation(
         UnknownBackupError: there is no backup, or no such installation.
         UnclearInstallationError: several installations are possible.
     """
-    address, found = repository.storage.address, list_installations(repository)
+    address = repository.storage.address
+    found = list_installations(repository)
     if not found:
         raise UnknownBackupError(
             f"There is no complete backup at {address}. Check the address, and that its disk is mounted"

@@ -59,7 +59,8 @@ class NodeBackups:
         self.sources: dict[str, BackupSource] = {}
         self._folder = folder
         for source in (each for each in sources if not each._is_unused):
-            kind, name = getattr(source, "kind", ""), type(source).__name__
+            kind = getattr(source, "kind", "")
+            name = type(source).__name__
             if not KIND.fullmatch(kind):
                 raise UserError(f"{name}.kind is {kind!r}. Set it to a word in lower case, such as 'notes'")
             if (other := self.sources.setdefault(kind, source)) is not source:

@@ -231,7 +231,8 @@ class Recovery(PendingRestore):
                 return
 
     async def _restore(self, backup: Backup, node: NodeBackups, *, is_in_cluster: bool) -> None:
-        kind, name = backup.kind, backup.name
+        kind = backup.kind
+        name = backup.name
         if await node.is_free(kind, name):
             await asyncio.to_thread(self._note_begin, backup)
             chain = await asyncio.to_thread(self._repository.chain, backup)

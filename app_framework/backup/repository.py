@@ -163,7 +163,8 @@ class BackupRepository:
         """Return the labels of all installations, as they are stored."""
         ids = [each for each in self.storage.folders(f"{kind}/{name}") if ID.match(each)]
         known = self._labels.get((kind, name), {})
-        unread, read = [each for each in ids if each not in known], partial(self._read_label, kind, name)
+        unread = [each for each in ids if each not in known]
+        read = partial(self._read_label, kind, name)
         labels = [known[each] for each in ids if each in known]
         if isinstance(self.storage, BucketStorage) and len(unread) > BUCKET_READERS:
             with ThreadPoolExecutor(BUCKET_READERS, thread_name_prefix="backup-labels") as readers:
@@ -395,7 +396,8 @@ class BackupRepository:
 
     def remove_old(self, kind: str, name: str, *, before: datetime) -> list[str]:
         """Remove backups of one item that are not needed to restore any time after `before`, and return their ids."""
-        labels, kept = self._list_labels(kind, name), set[str]()
+        labels = self._list_labels(kind, name)
+        kept = set[str]()
         for installation in {each.installation for each in labels}:
             ids = [each.id for each in labels if each.installation == installation]
             needed = self._select([installation]).newest(kind, name, until=before)

@@ -66,7 +66,8 @@ def uncounted_time() -> Iterator[None]:
         yield
         return
     runner, bound = counting
-    began_s, until_s = time.monotonic(), bound.when()
+    began_s = time.monotonic()
+    until_s = bound.when()
     bound.reschedule(None)
     cancel_interruption()
     try:
@@ -326,7 +327,8 @@ class LifecycleRunner:
         )
 
     async def _create(self, definition: Definition) -> Any:
-        store, name = self._store, definition.name
+        store = self._store
+        name = definition.name
         if definition.kind is FactoryKind.PROVIDER:
             return await store.provide(name)
         if isinstance(definition, ContainerDefinition) and definition.kind is FactoryKind.PLAIN:

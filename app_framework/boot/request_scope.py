@@ -194,11 +194,13 @@ class RequestScope:
         return self._made[name]
 
     async def _created(self, definition: Definition) -> Any:
-        wiring, needed = self._store.wiring, {}
+        wiring = self._store.wiring
+        needed = {}
         bindings = wiring.bindings[definition.name]
-        for each in wiring.dependencies(definition.name) if bindings else ():
-            if each not in self._store.providers:
-                needed[each] = await self._resolve(wiring.definitions[each])
+        if bindings:
+            for each in wiring.dependencies(definition.name):
+                if each not in self._store.providers:
+                    needed[each] = await self._resolve(wiring.definitions[each])
         before = _CREATING.get()
         _CREATING.set(True)
         try:

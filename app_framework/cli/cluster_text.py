@@ -10,7 +10,9 @@ from app_framework.cli.output import Tone, table, toned
 View = Mapping[str, Any]
 Node = Mapping[str, Any]
 
-HEALTHY, DEGRADED, NO_QUORUM = 0, 1, 2
+HEALTHY = 0
+DEGRADED = 1
+NO_QUORUM = 2
 
 _HEADS = ("NODE", "URL", "ROLE", "STATUS", "TAG", "TYPE", "VERSION")
 _TONES: Mapping[str, Tone] = {"healthy": "green", "degraded": "yellow", "no-quorum": "red", "none": "yellow"}

@@ -154,7 +154,8 @@ def use_configured_node(connection: Connection, given: Mapping[str, Any]) -> Con
 
 def connection_of(given: Mapping[str, Any]) -> Connection:
     """Return the connection for the values of the options. `--daemon` and `--url` take precedence over AF_URL."""
-    url, certificate = given.get("daemon") or given.get("url") or DEFAULT_URL, given.get("cert")
+    url = given.get("daemon") or given.get("url") or DEFAULT_URL
+    certificate = given.get("cert")
     return Connection(
         url, certificate=certificate, **{name: given.get(name) for name in ("user", "password", "token", "ca")}
     )

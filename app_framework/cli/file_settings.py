@@ -46,7 +46,9 @@ def read_settings(texts: Sequence[str]) -> list[FileChoice]:
         found = found or _OPTION.fullmatch(text)
         if found is None:
             raise CommandError(f"{text!r} is not a setting.", "Write NAME=VALUE, for example decimal=,")
-        files, name, value = found["files"] or "", found["name"].replace("-", "_"), found["value"]
+        files = found["files"] or ""
+        name = found["name"].replace("-", "_")
+        value = found["value"]
         try:
             if name == "columns":
                 choices.append(FileChoice(files, columns=_columns(found["column"], value)))

@@ -26,7 +26,8 @@ class CommandGroup(click.Group):
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
         """Return the command at the start of the arguments, or raise an error with similar names."""
-        name, known = args[0], self.list_commands(ctx)
+        name = args[0]
+        known = self.list_commands(ctx)
         if name not in known and not name.startswith("-") and not ctx.resilient_parsing:
             near = did_you_mean(near_matches(name, known))
             raise click.UsageError(f"There is no command '{name}'. {near}".rstrip(), ctx)

@@ -86,7 +86,8 @@ def listen_address(text: str) -> tuple[str, int]:
         parts = urlsplit(text if "://" in text else f"//{text}")
         host, port = parts.hostname, parts.port
     except ValueError:
-        host, port = None, None
+        host = None
+        port = None
     if not host or port is None:
         raise CommandError(f"'{text}' is not an address to listen on.", "Write host and port, such as 127.0.0.1:8080.")
     return host, port

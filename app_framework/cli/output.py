@@ -30,7 +30,8 @@ def table(heads: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
     web   on
     olap  off
     """
-    rows, width = [[*row] for row in rows], terminal_width()
+    rows = [[*row] for row in rows]
+    width = terminal_width()
     if width is not None and rows:
         others = [max(map(display_width, column)) for column in zip(heads, *rows, strict=True)][:-1]
         room = width - sum(others) - len(GAP) * len(others)

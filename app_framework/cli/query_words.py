@@ -46,7 +46,8 @@ def orders(given: Iterable[str]) -> list[dict[str, Any]]:
     for name in names(given):
         by, colon, direction = name.partition(":")
         if name.startswith("-") and not colon:
-            by, direction = name[1:], "desc"
+            by = name[1:]
+            direction = "desc"
         if direction not in ("", "asc", "desc"):
             raise CommandError(
                 f"--order {name!r}: {direction!r} is not a direction.", "Write NAME, or -NAME for descending."
@@ -74,7 +75,8 @@ def where(
         found = _FILTER.fullmatch(text)
         if found is None:
             raise CommandError(f"{option} {text!r} is not a filter.", "Write NAME=VALUE, or with !=, >=, <=, > or <.")
-        level, sign = found["level"].strip(), found["sign"]
+        level = found["level"].strip()
+        sign = found["sign"]
         kind = _type(level, types, unknown)
         if sign == "=" and kind != "string" and level not in filters and _RELATIVE.search(found["member"]):
             filters[level] = {"relative": found["member"]}

@@ -142,7 +142,8 @@ def _modules_beside(name: str, folder: Path) -> list[str]:
     above = name.split(".")[:-1]
     place = folder.joinpath(*above)
     if not place.is_dir():
-        above, place = [], folder
+        above = []
+        place = folder
     found = [path.stem for path in place.glob("*.py") if path.stem.isidentifier()]
     found += [path.name for path in place.iterdir() if path.name.isidentifier() and any(path.glob("*.py"))]
     return [".".join([*above, each]) for each in sorted(found)]

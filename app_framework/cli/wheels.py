@@ -79,9 +79,10 @@ def _write_wheel(distribution: importlib.metadata.Distribution, folder: Path) ->
 def _contents(distribution: importlib.metadata.Distribution, information: str) -> Iterator[tuple[str, bytes]]:
     """Yield the path and content of each file. Starters have no code."""
     package = Path(app_framework.__file__).parent
-    for file in sorted(package.rglob("*")) if distribution.metadata["Name"] == FRAMEWORK else ():
-        if file.is_file() and "__pycache__" not in file.parts:
-            yield file.relative_to(package.parent).as_posix(), file.read_bytes()
+    if distribution.metadata["Name"] == FRAMEWORK:
+        for file in sorted(package.rglob("*")):
+            if file.is_file() and "__pycache__" not in file.parts:
+                yield file.relative_to(package.parent).as_posix(), file.read_bytes()
     for name in _METADATA:
         if text := distribution.read_text(name):
             yield f"{information}/{name}", text.encode()

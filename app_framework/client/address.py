@@ -40,7 +40,8 @@ class Address:
         given = text.strip()
         try:
             parts = urlsplit(given if "://" in given else f"http://{given}")
-            host, port = parts.hostname, parts.port
+            host = parts.hostname
+            port = parts.port
         except ValueError:
             raise AddressError(_without_password(text)) from None
         if (
@@ -77,7 +78,8 @@ def may_follow(first: str, other: str) -> bool:
     An encrypted connection must not continue unencrypted. A client of another machine must not continue at a loopback
     address, which means the client's own machine.
     """
-    current, next_one = urlsplit(first), urlsplit(other)
+    current = urlsplit(first)
+    next_one = urlsplit(other)
     if current.scheme == "https" and next_one.scheme != "https":
         return False
     return is_loopback(current.hostname) or not is_loopback(next_one.hostname)
@@ -89,7 +91,8 @@ def is_same_node(one: str, other: str) -> bool:
     >>> is_same_node("http://localhost:8080", "http://127.0.0.1:8080"), is_same_node("http://a:1", "http://a:2")
     (True, False)
     """
-    first, second = urlsplit(one), urlsplit(other)
+    first = urlsplit(one)
+    second = urlsplit(other)
     hosts = {first.hostname, second.hostname}
     named_alike = len(hosts) == 1 or ("localhost" in hosts and hosts <= {"localhost", "127.0.0.1", "::1"})
     return named_alike and len({(each.scheme, each.port, each.path.rstrip("/")) for each in (first, second)}) == 1

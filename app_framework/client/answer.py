@@ -164,7 +164,8 @@ class Rows(JsonAnswer, Sequence[Row]):
             detail = f'{self.note} To use such an answer, query with unavailable="partial".'
             problem = {"code": "SERVICE_UNAVAILABLE", "detail": detail, "missing": [*self.missing]}
             raise UnavailableProblemError("", 503, problem)
-        rows, fields = self.to_dicts(), getattr(kind, "model_fields", {})
+        rows = self.to_dicts()
+        fields = getattr(kind, "model_fields", {})
         for column in self.columns:
             alias = getattr(fields.get(column.name), "validation_alias", None)
             name = alias if isinstance(alias, str) else column.name
@@ -397,7 +398,8 @@ class Answer(Rows):
 
     def _with_cross_totals(self, columns: Sequence[str]) -> Answer:
         """Return the answer followed by the totals that a pivot table has, and that are no prefix of the levels."""
-        across, known = sum(1 << self._levels.index(name) for name in {*columns}), {*self.grouping}
+        across = sum(1 << self._levels.index(name) for name in {*columns})
+        known = {*self.grouping}
         crossed = {row & ~across | column & across for row, column in product(known, known)}
         whole = copy(self)
         for bits in sorted(crossed - known):

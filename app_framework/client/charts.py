@@ -24,7 +24,9 @@ PALETTE = (
 )
 _INHERITED = re.compile(r"constructor|hasOwnProperty|isPrototypeOf|propertyIsEnumerable|to\w*String|valueOf|__\w+__")
 """The names that every object of JavaScript has. plotly.js loses members with such a label."""
-GAIN, LOSS, NEUTRAL = PALETTE[0], "#d64545", "#8b96a5"
+GAIN = PALETTE[0]
+LOSS = "#d64545"
+NEUTRAL = "#8b96a5"
 MEMBERS_MAX = 1_000
 """The members of a level whose positions decide their colours."""
 SERIES_MAX = 12
@@ -79,7 +81,8 @@ class _Chart:
     """The detail rows of an answer as series, and their figure."""
 
     def __init__(self, answer: Answer, model: ChartModel, kind: ChartKind | None, by: Sequence[str] | None) -> None:
-        self._answer, self._model = answer, model
+        self._answer = answer
+        self._model = model
         self._notes = [*model.notes, *filter(None, [answer.note])]
         self._parts: tuple[str, ...] = ()  # the parts of a date that the levels along the axis are
         self._levels = [column for column in answer.columns if column.role == "level"]
@@ -217,7 +220,8 @@ class _Chart:
         return adds_up
 
     def _draw_panels(self) -> tuple[list[Settings], Settings]:
-        panels, is_horizontal = self._split_into_panels(), self._kind == "horizontal"
+        panels = self._split_into_panels()
+        is_horizontal = self._kind == "horizontal"
         is_shared = not self._others and any(len(panel) > 1 for panel in panels)
         for at, each in enumerate(each for panel in panels for each in panel if is_shared):
             each.color = _color_at(at)
@@ -231,13 +235,17 @@ class _Chart:
             "height": max(450, min(3_000, 22 * len(places) + 180) if is_horizontal else 170 * len(panels) + 160),
             "showlegend": bool(self._others) or is_shared,
         }
-        data, gap, in_legend = [], 0.3 / len(panels), set()
+        data = []
+        gap = 0.3 / len(panels)
+        in_legend = set()
         size = (1 - gap * (len(panels) - 1)) / len(panels)
         for at, panel in enumerate(panels):
-            number, is_stacked = str(at + 1) if at else "", self._is_stacked(panel)
+            number = str(at + 1) if at else ""
+            is_stacked = self._is_stacked(panel)
             start = (at if is_horizontal else len(panels) - 1 - at) * (size + gap)
             caption = ", ".join(dict.fromkeys(self._caption(each.measure) for each in panel))
-            axis, domain = _value_axis(panel[0].measure, caption), [start, min(1, start + size)]
+            axis = _value_axis(panel[0].measure, caption)
+            domain = [start, min(1, start + size)]
             if self._kind == "histogram":
                 layout[f"xaxis{number}"] = {**axis, "anchor": f"y{number}"}
                 layout[f"yaxis{number}"] = {"title": {"text": "Count"}, "anchor": f"x{number}", "domain": domain}
@@ -290,11 +298,13 @@ class _Chart:
 
     def _draw_heat(self) -> tuple[list[Settings], Settings]:
         """Zero has the palest colour. Losses are red and gains are blue."""
-        series, most = self._series, max(each.largest for each in self._series) or 1
+        series = self._series
+        most = max(each.largest for each in self._series) or 1
         scale: Settings = {"colorscale": [[0, "#f3f7fd"], [1, GAIN]]}
         if any((value or 0) < 0 for each in series for value in each.values):
             scale = {"colorscale": [[0, LOSS], [0.5, "#fafafa"], [1, GAIN]], "zmin": -most, "zmax": most}
-        x, y = _make_labels([each.name for each in series]), _make_labels(self._names)
+        x = _make_labels([each.name for each in series])
+        y = _make_labels(self._names)
         trace = {
             "type": "heatmap",
             "x": x,
@@ -375,7 +385,8 @@ def _color_of(path: Key, positions: Sequence[Mapping[str, int]]) -> str:
         return NEUTRAL
     position = 0
     for member, known in zip(path, positions, strict=True):
-        name, own = "null" if member is None else str(member), 0
+        name = "null" if member is None else str(member)
+        own = 0
         for letter in name:
             own = (own * 31 + ord(letter)) % 9973
         position = position * (len(known) + 1) + known.get(name, len(PALETTE) + own)

@@ -407,7 +407,8 @@ class Client:
         url = nodes.ready_node(request)
         if not url:
             return BACKGROUND.run(nodes.send(request, timeout_s))
-        began_s, attempt_s = time.monotonic(), timeout_s if request.only else timeout_s / len(nodes.urls)
+        began_s = time.monotonic()
+        attempt_s = timeout_s if request.only else timeout_s / len(nodes.urls)
         attempt = Attempt(url, attempt_s)
         timeout = httpx.Timeout(attempt_s, connect=min(attempt_s, nodes.connect_s_max))
         try:

@@ -102,7 +102,8 @@ class WrittenVersions:
         read = str(query.get("branch", "master"))
         # Release 0.4 would wait in vain for a version of master in an ordinary branch.
         seen = {read, "master"} if (cube, read) in self._following else {read}
-        found, now_s = dict[str, int](), time.monotonic()
+        found = dict[str, int]()
+        now_s = time.monotonic()
         for (name, branch, node), (version, end_s) in self._known.items():
             if name != cube or end_s <= now_s:
                 continue

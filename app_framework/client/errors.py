@@ -95,7 +95,8 @@ class ProblemError(UserError):
 
 
 def _mistake(error: Mapping[str, Any]) -> str:
-    field, hint = error.get("field"), did_you_mean(error.get("near") or ())
+    field = error.get("field")
+    hint = did_you_mean(error.get("near") or ())
     detail = str(error.get("detail") or "")
     where = f"{field}: " if field and f" {field} " not in f" {detail}" else ""
     return f"{where}{detail}" + (f" {hint}?" if hint and hint not in detail else "")

@@ -82,7 +82,8 @@ def read_arrow(stream: bytes) -> pyarrow.Table:
 def write_arrow(rows: object) -> bytes:
     """Return a table or a data frame as an Arrow IPC stream, without the unnamed index of pandas."""
     arrow = _library("pyarrow", "Arrow tables")
-    table, sink = arrow.table(include_index(rows)), arrow.BufferOutputStream()
+    table = arrow.table(include_index(rows))
+    sink = arrow.BufferOutputStream()
     table = table.drop_columns([name for name in table.column_names if name.startswith("__index_level_")])
     with arrow.ipc.new_stream(sink, table.schema) as writer:
         writer.write_table(table)
@@ -111,7 +112,8 @@ def to_pandas(table: pyarrow.Table, levels: int, *, exact: bool) -> pandas.DataF
     Raises:
         MissingLibraryError: if pandas is not installed.
     """
-    library, arrow = _library("pandas", "pandas frames"), _library("pyarrow", "Arrow tables")
+    library = _library("pandas", "pandas frames")
+    arrow = _library("pyarrow", "Arrow tables")
     frame: pandas.DataFrame
     if exact:
         frame = table.to_pandas(integer_object_nulls=True)
@@ -156,7 +158,8 @@ def pivot(frame: pandas.DataFrame, levels: Sequence[str], count: int) -> pandas.
     kept = [name for name in frame.index.names if name not in levels]
     places = {key: place for place, key in enumerate(zip(_members(frame, kept), _members(frame, levels), strict=True))}
     first = [key for key, place in places.items() if place < count]
-    rows, columns = order_keys(first), order_keys((column, row) for row, column in first)
+    rows = order_keys(first)
+    columns = order_keys((column, row) for row, column in first)
     found: dict[Key, Any] = {}
     for measure in frame.columns:
         values = frame[measure].reset_index(drop=True)
@@ -239,9 +242,11 @@ def _with_floats(table: pyarrow.Table, levels: int) -> pyarrow.Table:
 
 def warn(text: str) -> None:
     """Issue an `AnswerWarning` at the line that called the client."""
-    depth, caller = 2, sys._getframe(1)
+    depth = 2
+    caller = sys._getframe(1)
     while caller.f_back is not None and str(caller.f_globals.get("__name__")).startswith("app_framework.client."):
-        depth, caller = depth + 1, caller.f_back
+        depth = depth + 1
+        caller = caller.f_back
     warnings.warn(text, AnswerWarning, stacklevel=depth)
 
 

@@ -88,7 +88,8 @@ def end_login(node: str, *, tls: ssl.SSLContext | None = None) -> bool:
     Raises:
         UnreachableError: the node does not answer, so the login ends only on this machine.
     """
-    token, logins = saved_token(node), _read()
+    token = saved_token(node)
+    logins = _read()
     write_private(_file(), {url: each for url, each in logins.items() if not is_same_node(url, node)})
     if token is not None:
         _post(f"{node}/logout", {}, {"Authorization": f"Bearer {token}"}, tls)

@@ -280,7 +280,8 @@ class AsyncKeyedTable:
                 # The owner did not answer in time, and another one is chosen now.
                 if error.code != "TIMEOUT" or time.monotonic() > end_s:
                     raise
-                unclear, first = error, ""
+                unclear = error
+                first = ""
 
     async def _change(self, do: str, key: str, **more: Any) -> dict[str, Any]:
         return (await self.execute([{"do": do, "key": key, **more}]))[0]

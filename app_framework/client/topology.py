@@ -174,7 +174,8 @@ def _stored(path: Path) -> NodeTopology | None:
             tuple(Address.of(f"{url}/").url for url in document[name][:NODES_MAX])
             for name in ("members", "others", "aliases")
         )
-        revision, id_ = int(document["revision"]), str(document.get("id") or "")
+        revision = int(document["revision"])
+        id_ = str(document.get("id") or "")
         return NodeTopology(str(document["name"]), revision, members, others, aliases, id_)
     except (OSError, ValueError, TypeError, KeyError, AttributeError, RecursionError, UserError):
         return None

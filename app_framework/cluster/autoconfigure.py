@@ -278,7 +278,8 @@ class ClusterAutoConfiguration:
 
         folder = cluster_folder(environment.bind(AppProperties).data_dir)
         assert address is not None  # every messenger over NATS has one
-        directory, binary = (folder / "nats").resolve(), find_binary(nats.binary)
+        directory = (folder / "nats").resolve()
+        binary = find_binary(nats.binary)
         start_timeout_s = nats.start_timeout.total_seconds()
         return EmbeddedBackend(directory, binary, address.listening, address.host, certificate, start_timeout_s)
 
@@ -466,7 +467,8 @@ class ClusterMeters:
         for name, (description, value) in gauges.items():
             metrics.gauge(name, _reader(node, value), description)
         metrics.only_grow("cluster.elections")
-        self._node, self._metrics = node, metrics
+        self._node = node
+        self._metrics = metrics
         self._add_clock_gauges(node.view())
         node.listen(self._add_clock_gauges)
 
@@ -542,7 +544,8 @@ def check_messenger(environment: Environment) -> None:
     Raises:
         TlsFileError: if the messenger has servers or a protocol of its own.
     """
-    kind, reason = canonical_name(messenger_type(environment)), ""
+    kind = canonical_name(messenger_type(environment))
+    reason = ""
     if environment.bind(NatsProperties).servers:
         reason = "encrypts the connections of the NATS servers that nodes run, but this node uses those of nats.servers"
     elif kind not in ("nats", "in-memory"):

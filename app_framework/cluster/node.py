@@ -155,7 +155,8 @@ class ClusterNode(ClusterService, ClusterFeatures):
         async def there(agent: ClusterAgent) -> T:
             if agent.session is None:
                 raise NoQuorumError(str(agent.ready_reason()))
-            status, call = agent.session.status, asyncio.ensure_future(run(agent.session))
+            status = agent.session.status
+            call = asyncio.ensure_future(run(agent.session))
             try:
                 while is_read and not (await asyncio.wait({call}, timeout=MAJORITY_CHECK_S))[0]:
                     if refusal := status.no_majority():
@@ -176,7 +177,8 @@ class ClusterNode(ClusterService, ClusterFeatures):
         """
 
         async def there(agent: ClusterAgent) -> Sequence[Entry]:
-            session, loop = agent.session, asyncio.get_running_loop()
+            session = agent.session
+            loop = asyncio.get_running_loop()
             end_s = loop.time() + COPY_S
             while session is not None and not session.registry_store.is_copied and loop.time() < end_s:
                 if session.status.leader_id() is None:

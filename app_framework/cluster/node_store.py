@@ -108,7 +108,8 @@ class NodeConsensusStore(FollowedStore):
         Writes have an id, by which the store recognises one that was done although its answer was lost.
         """
         loop = asyncio.get_running_loop()
-        began_s, unclear = loop.time(), None
+        began_s = loop.time()
+        unclear = None
         while True:
             self._check_open()
             try:

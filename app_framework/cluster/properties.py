@@ -67,7 +67,8 @@ class ClusterSslProperties(ConfigProperties):
         if self.certificate is None:
             return None
         password = self.key_password.get_secret_value() if self.key_password else None
-        key, authorities = self.certificate_private_key, self.trust_certificate
+        key = self.certificate_private_key
+        authorities = self.trust_certificate
         return TlsFiles(self.certificate, key, password, authorities, "need", "cluster.ssl")
 
 

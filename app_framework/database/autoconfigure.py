@@ -247,7 +247,8 @@ class DatabaseAutoConfiguration:
         if problems := _source_problems(properties):
             raise ModelError(problems)
         opener = _Opener(properties, context.environment.bind(AppProperties), clock, context.node_name, reference_beans)
-        tables, open_database = list_tables(properties, table_beans), partial(opener.open, path=properties.path)
+        tables = list_tables(properties, table_beans)
+        open_database = partial(opener.open, path=properties.path)
         rehearsal = Rehearsal(placer.place(tables) if placer else tables, opener.references, open_database)
         context.events.listen(MigrationDue, lambda _: rehearsal.run())
         return rehearsal
@@ -374,7 +375,8 @@ def _source_problems(properties: DatabaseProperties) -> list[ModelProblem]:
     """Return the mistakes in sources that are not files: settings for files, and a query without a key."""
     problems: list[ModelProblem] = []
     for name, table in properties.tables.items():
-        source, path = table.source, ("database", "tables", name)
+        source = table.source
+        path = ("database", "tables", name)
         if source is None or not (source.followed_by or source.sql):
             continue
         followed = source.documents or source.table or "the query"

@@ -32,7 +32,8 @@ class DatabaseBackups(BackupSource):
 
     @override
     async def write(self, name: str, position: Mapping[str, Any] | None, path: Path) -> BackupContent:
-        database, core = self._database, core_of(self._database)
+        database = self._database
+        core = core_of(self._database)
         branches = {name: branch.version for name, branch in sorted(database.branches.items())}
         file: dict[str, object] = {"id": core.file_id or self._memory_id, "isDerived": core.is_derived}
         state = {**file, "version": database.version, "branches": branches}

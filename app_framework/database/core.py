@@ -131,10 +131,12 @@ class DatabaseCore:
 
     def adopt_start(self, start: Start, opened_ms: int) -> None:
         """Take over what the start has found and done. It began at `opened_ms`."""
-        self._reports, self.widenings = start.reports, start.widenings
+        self._reports = start.reports
+        self.widenings = start.widenings
         self.found_version, self.written = start.found_version, start.written
         self.file_sources = start.file_sources
-        self.is_derived, self._sourceless = not (start.written or start.branches), start.sourceless
+        self.is_derived = not (start.written or start.branches)
+        self._sourceless = start.sourceless
         self.writer.opened_ms = opened_ms
         self.writer.is_provisional = start.is_provisional
         for table, rows in start.loaded_rows.items():

@@ -134,7 +134,8 @@ class Database:
             try:
                 opened_ms = milliseconds(clock)
                 ledger = PostponedStatements(engine) if is_light else None
-                keep, given_up = limits.versions_kept, [discard] if isinstance(discard, str) else discard
+                keep = limits.versions_kept
+                given_up = [discard] if isinstance(discard, str) else discard
                 start = start_tables(
                     engine, tables, references, clock, keep, ledger, provisional=provisional, given_up=given_up
                 )

@@ -62,7 +62,8 @@ def add_metrics(metrics: Metrics, database: Database, tables: Mapping[str, Table
     """Add the meters that show how a database grows, and whether its tables follow their sources."""
     sources = {name: table.source for name, table in tables.items() if table.source is not None}
     local = [name for name in database.tables if not (name in sources and sources[name].engine)]
-    core, usage = core_of(database), DatabaseUsage(database, local)
+    core = core_of(database)
+    usage = DatabaseUsage(database, local)
     metrics._before_reading("database.", partial(asyncio.to_thread, usage.measure))
     core.writer.on_commit = metrics.timer("database.commit", "Duration of transactions, without waiting.").record
     for name, about in (

@@ -268,7 +268,8 @@ class DistributionAutoConfiguration:
         from app_framework.olap.properties import OlapProperties
 
         listed = properties.definitions()
-        data_cubes, query_cubes = [*listed[0], *data_cubes], [*listed[1], *query_cubes]
+        data_cubes = [*listed[0], *data_cubes]
+        query_cubes = [*listed[1], *query_cubes]
         problems = [*problems_of(data_cubes, query_cubes), *messenger_problems([*data_cubes, *query_cubes], messengers)]
         if messengers is None:
             reason = f"the node has no messenger. {MESSAGING} brings one: {install_command(MESSAGING)}"
@@ -277,7 +278,8 @@ class DistributionAutoConfiguration:
         if problems:
             raise ModelError(problems)
         app = environment.bind(AppProperties)
-        path, inventory = app.data_dir / STORE_FILE, app._open_inventory()
+        path = app.data_dir / STORE_FILE
+        inventory = app._open_inventory()
         store = inventory.guard_store(path, lambda: decision_store(node, path), is_in_cluster=node is not None)()
         try:
             distribution = Distribution(
@@ -354,7 +356,8 @@ class DistributionAutoConfiguration:
         cubes = [cube.name for cube in read_model(schemas, {}).cubes] or None
         if definitions.providing(CubeDefinition) or definitions.providing(Sequence[CubeDefinition]):
             cubes = None
-        properties, database = environment.bind(DistributionProperties), environment.bind(DatabaseProperties)
+        properties = environment.bind(DistributionProperties)
+        database = environment.bind(DatabaseProperties)
         problems = problems_of(*properties.definitions(), cubes)
         if properties.placement and not (definitions.providing(Table) or definitions.providing(Sequence[Table])):
             problems += DeclaredPlacement(properties.placement, database, "").find_problems(database.declared())

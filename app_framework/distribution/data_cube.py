@@ -131,7 +131,8 @@ class DataCube:
         for name, reason in self._concealed.revealing.items():
             _logger.warning("data cube '%s' also conceals measure %r, because it %s", self.id, name, reason)
         self._database = database
-        followed, tables = sources or {}, {join.table.name for join in cube.model.joins.joins.values()}
+        followed = sources or {}
+        tables = {join.table.name for join in cube.model.joins.joins.values()}
         joined = tables - {cube.model.joins.base.name}
         if problems := [*_check_local_tables(local_tables, joined, concealed.path)]:
             raise ModelError(problems)
@@ -374,7 +375,8 @@ class DataCube:
 
     async def _follow_record(self) -> None:
         """Apply what others write into the record, such as the masks of a backup."""
-        key, logged = SubjectNames(self.cluster).cube(self.id.node, self.id.cube), ""
+        key = SubjectNames(self.cluster).cube(self.id.node, self.id.cube)
+        logged = ""
         while True:
             try:
                 async for change in self._store.watch(key):
@@ -444,14 +446,16 @@ class DataCube:
             try:
                 self._check_caught_up()
                 await self._publisher.read(self._record.turn, self._masks, self._record.masks_version)
-                self.trouble, self._failure = "", None
+                self.trouble = ""
+                self._failure = None
             except (UserError, FrameworkError) as error:
                 if not isinstance(error, ServiceUnavailableError):
                     if str(error) != self.trouble:
                         _logger.error("the members of data cube '%s' cannot be read: %s", self.id, error)
                 elif not self.trouble:
                     _logger.info("data cube '%s' is not published yet: %s", self.id, error)
-                self.trouble, self._failure = str(error), error
+                self.trouble = str(error)
+                self._failure = error
 
     async def _read_outline(self) -> PublishedModel:
         """Return the published model with the calendars of the newest rows."""
@@ -459,7 +463,8 @@ class DataCube:
             await survey.wait()
         if (model := self.cube._models.get()) is not self._outlined:
             levels = [level for level in model.levels if level.full_name in self.outline.levels]
-            self.outline, self._outlined = add_calendars(self.outline, levels), model
+            self.outline = add_calendars(self.outline, levels)
+            self._outlined = model
         if self._service is not None:
             self._service.use_calendars(model)
         return self.outline
@@ -471,7 +476,8 @@ class DataCube:
                 raise IncompleteTableError(name, "it has not caught up with its source since the start")
 
     def _read_stored(self) -> StoredVersions | None:
-        database, (opened_ms, start) = self._database, self._record.opened or (None, 0)
+        database = self._database
+        (opened_ms, start) = self._record.opened or (None, 0)
         if opened_ms != core_of(database).writer.opened_ms:
             return None
         written = core_of(database).find_last_write([*self._tables, *self._looked_up])

@@ -162,18 +162,20 @@ def unruled_data_cubes(
         ):
             text = f"cube {name!r} has rules, so query cube {query_cube.name!r}, which has its rows, needs rules too."
             yield ModelProblem(("security", "cube-rules"), "UNRESTRICTED_CUBE", text)
-        for each in own if rules.restricts(query_cube.name) else ():
-            if each.cube not in rules.by_cube:
-                text = (
-                    f"cube {each.cube!r} has no rules, but it has rows of query cube {query_cube.name!r}, whose rules"
-                    f" protect them. Write rules for {each.cube!r}. To show it to everybody with a login:"
-                    f" {{cube: {each.cube}, groups: '*'}}."
-                )
-                yield ModelProblem(("security", "cube-rules"), "UNRESTRICTED_CUBE", text)
+        if rules.restricts(query_cube.name):
+            for each in own:
+                if each.cube not in rules.by_cube:
+                    text = (
+                        f"cube {each.cube!r} has no rules, but it has rows of query cube {query_cube.name!r}, whose"
+                        f" rules protect them. Write rules for {each.cube!r}. To show it to everybody with a login:"
+                        f" {{cube: {each.cube}, groups: '*'}}."
+                    )
+                    yield ModelProblem(("security", "cube-rules"), "UNRESTRICTED_CUBE", text)
 
 
 def _cube_problems(definition: DataCubeDefinition, cubes: Collection[str] | None) -> Iterator[ModelProblem]:
-    name, path = definition.cube, definition.path
+    name = definition.cube
+    path = definition.path
     if cubes is not None and name not in cubes:
         yield ModelProblem(path, "UNKNOWN_CUBE", f"there is no cube {name!r}.", near_matches(name, cubes), of_key=True)
     if not definition.application:
@@ -182,7 +184,8 @@ def _cube_problems(definition: DataCubeDefinition, cubes: Collection[str] | None
 
 
 def _query_cube_problems(definition: QueryCubeDefinition) -> Iterator[ModelProblem]:
-    name, path = definition.name, definition.path
+    name = definition.name
+    path = definition.path
     if "/" in name:
         text = f"a cube cannot be called {name!r}: its name is a part of URLs, without `/`."
         yield ModelProblem(path, "INVALID_NAME", text, of_key=True)

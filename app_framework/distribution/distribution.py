@@ -246,7 +246,8 @@ class Distribution(CubeSource):
 
     @override
     def _take_over(self, cubes: Sequence[Cube]) -> Mapping[str, Queryable]:
-        placed, self._local = {}, {cube.name: cube for cube in cubes}
+        placed = {}
+        self._local = {cube.name: cube for cube in cubes}
         for cube in (each for each in cubes if each.model.joins.base.parts):
             placed[cube.name] = self._placed.get(cube.name) or self._create_placed(cube)
             placed[cube.name].local = cube
@@ -260,7 +261,8 @@ class Distribution(CubeSource):
             if not cubes or not any(table._copy for table in cubes[0].database.tables.values()):
                 return {}
             assert self._messengers is not None, "the start reports it"
-            messenger, rules = self._messengers.get(""), self._rules or CubeRules()
+            messenger = self._messengers.get("")
+            rules = self._rules or CubeRules()
             followed = {*self._followed, *(name for name, each in cubes[0].database.tables.items() if each._is_logged)}
             self._copies = ClusterCopies(self.node, cubes[0].database, messenger, self.limits, rules, followed)
             self._copies.read_records = lambda: self._shared.comparison.records if self._shared else {}
@@ -301,7 +303,8 @@ class Distribution(CubeSource):
         problems: list[ModelProblem] = []
         for name, declared in self._declared.items():
             if declared.cube not in cubes.keys() - self._query_cubes.keys():
-                text, near = f"there is no cube {declared.cube!r} with rows.", near_matches(declared.cube, cubes)
+                text = f"there is no cube {declared.cube!r} with rows."
+                near = near_matches(declared.cube, cubes)
                 problems.append(ModelProblem(declared.path, "UNKNOWN_CUBE", text, near, of_key=True))
                 continue
             try:
@@ -310,13 +313,14 @@ class Distribution(CubeSource):
                 problems += error.problems
         if database is not None and any(table._placement for table in database.tables.values()):
             self._shared = self._share_tables(database)
-        for name, cube in self._query_cubes.items() if not problems else ():
-            cube._guard, cube._shared = self._guard, self._shared if self._is_private(name) else None
-            cube._answer_rows_max = self._answer_rows_max
-            if database is not None:
-                cube._connect(database, self._data_cubes.values)
-            own = [each for key, each in self._data_cubes.items() if key.startswith(f"{name}/")]
-            problems += check_query_cube(self._query_cubes_declared[name], cube, own, database)
+        if not problems:
+            for name, cube in self._query_cubes.items():
+                cube._guard, cube._shared = self._guard, self._shared if self._is_private(name) else None
+                cube._answer_rows_max = self._answer_rows_max
+                if database is not None:
+                    cube._connect(database, self._data_cubes.values)
+                own = [each for key, each in self._data_cubes.items() if key.startswith(f"{name}/")]
+                problems += check_query_cube(self._query_cubes_declared[name], cube, own, database)
         if problems:
             raise ModelError(problems)
         for placed in self._placed.values():
@@ -521,12 +525,15 @@ class Distribution(CubeSource):
 
     def _connect_placed(self, cube: PlacedCube) -> None:
         """Add a cube over a placed table, and its data cube."""
-        name, own = cube.name, f"{cube.name}/{cube.name}"
+        name = cube.name
+        own = f"{cube.name}/{cube.name}"
         self._query_cubes[name] = cube
         self._declared[own] = DataCubeDefinition(name, name, path=(*SECTION, cube.local.model.joins.base.name))
         self._data_cubes[own] = self._data_cube(own, cube.local)
         self._data_cubes[own]._followed = cube._followed = self._followed
-        cube.cluster, cube._guard, cube._shared = self._find_cluster(name), self._guard, self._shared
+        cube.cluster = self._find_cluster(name)
+        cube._guard = self._guard
+        cube._shared = self._shared
         cube._answer_rows_max = self._answer_rows_max
         cube._connect(cube.local.database, self._data_cubes.values)
 

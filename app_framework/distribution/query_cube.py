@@ -287,10 +287,8 @@ class QueryCube(BaseCube, Forwarder):
         """The state that decides the marks of answers; see `olap.freshness.read_state`."""
         if (registry := self._registry) is None:
             return ""
-        view, gaps = (
-            registry.view.newest,
-            core_of(self._own.database).sources.condition if self._own and (self._looked_up or self._shared) else "",
-        )
+        view = registry.view.newest
+        gaps = core_of(self._own.database).sources.condition if self._own and (self._looked_up or self._shared) else ""
         # The tables of a node are compared only while it answers.
         silent = [id_ for id_ in view.published.keys() - registry.usable if view.published[id_].contribution.joined]
         return f"{view.condition} {sorted(silent)} {gaps}"
@@ -344,7 +342,8 @@ class QueryCube(BaseCube, Forwarder):
 
     def describe(self) -> dict[str, object]:
         """Describe the applications with their distributing levels, and the state of the data cubes."""
-        nodes, unchecked = self.nodes, list_unchecked_tables(self._registry.view.newest) if self._registry else []
+        nodes = self.nodes
+        unchecked = list_unchecked_tables(self._registry.view.newest) if self._registry else []
         return {
             "kind": "query cube",
             "caption": self.caption,
@@ -504,7 +503,8 @@ class QueryCube(BaseCube, Forwarder):
             await registry.writes.accept(id_)
 
     async def _send_write(self, write: TableWrite, node: str | None) -> CubeCommit:
-        registry, shared = self._started.registry, self._shared
+        registry = self._started.registry
+        shared = self._shared
         if shared is None or registry.is_restricted:
             return await CubeWriter(registry).write(write, node)
         if registry.view.topology.gate.placement is None:  # its data cubes are all on this node
@@ -513,7 +513,8 @@ class QueryCube(BaseCube, Forwarder):
             return await CubeWriter(registry).write(write, node)
 
     async def _send_branch_change(self, change: BranchChange, caller: Caller | None) -> dict[str, int]:
-        registry, shared = self._started.registry, self._shared
+        registry = self._started.registry
+        shared = self._shared
         if shared is None or registry.is_restricted:
             return await BranchWriter(registry, change, caller).run()
         if registry.view.topology.gate.placement is None:
@@ -652,7 +653,8 @@ class QueryCube(BaseCube, Forwarder):
         def written(stored: Entry | None) -> bytes:
             nonlocal state
             state = change(QueryCubeRecord.parse(stored.value).state if stored is not None else "")
-            rules, tables = self._rules.digest(self.name), tuple(sorted(self._looked_up))
+            rules = self._rules.digest(self.name)
+            tables = tuple(sorted(self._looked_up))
             return QueryCubeRecord(self.node, self.name, state, tuple(self.applications), rules, tables).to_bytes()
 
         await change_record(self._store, SubjectNames(self.cluster).query_cube(self.node, self.name), written)
@@ -722,7 +724,8 @@ class ReadableQueryCube(QueryCube):
                 registry = cast("DataCubeRegistry", ReadableRegistry(registry, self._part))
             if self._part.closed and not self._part.hide:  # `hide` takes away all unused columns
                 registry = cast("DataCubeRegistry", ClosedColumnsRegistry(registry, self._part.closed))
-            self._readable, self._made_for = replace(runner, registry=registry, dates=self._dates), runner
+            self._readable = replace(runner, registry=registry, dates=self._dates)
+            self._made_for = runner
         return self._readable
 
     @property

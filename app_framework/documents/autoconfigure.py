@@ -136,7 +136,8 @@ class StorageService(Lifecycle):
         self._storage = storage
         self._declared = declared
         self._background = background
-        self._is_alone, self._may_have_peers = is_alone, may_have_peers
+        self._is_alone = is_alone
+        self._may_have_peers = may_have_peers
         self._refusal = ""
         self._tasks = BackgroundTasks(type(self).__name__)
 
@@ -180,16 +181,17 @@ class StorageService(Lifecycle):
         reasons: dict[str, str] = {}
         try:
             while missing := [name for name in self._declared if name not in self._storage.records]:
-                for name in () if self.refusal else missing:  # it must not take the files from a restarting owner
-                    try:
-                        await self._declared[name]()
-                    except DatabaseExistsError:  # another node was quicker, and its record arrives soon
-                        continue
-                    except (ServiceUnavailableError, UserError, OSError) as error:
-                        reason = error.reason if isinstance(error, NoQuorumError) else str(error)
-                        if reason != reasons.get(name):
-                            reasons[name] = reason
-                            _logger.info("%r will be created later: %s", name, reason)
+                if not self.refusal:  # it must not take the files from a restarting owner
+                    for name in missing:
+                        try:
+                            await self._declared[name]()
+                        except DatabaseExistsError:  # another node was quicker, and its record arrives soon
+                            continue
+                        except (ServiceUnavailableError, UserError, OSError) as error:
+                            reason = error.reason if isinstance(error, NoQuorumError) else str(error)
+                            if reason != reasons.get(name):
+                                reasons[name] = reason
+                                _logger.info("%r will be created later: %s", name, reason)
                 tried.set()
                 await asyncio.sleep(RETRY_S)
         finally:

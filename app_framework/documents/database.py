@@ -329,7 +329,8 @@ class DocumentDatabase:
             async with asyncio.timeout(timeout_s):
                 await waiter.done
         except TimeoutError:
-            confirmed, copies = self.copies_of(written), len(self.record.members)
+            confirmed = self.copies_of(written)
+            copies = len(self.record.members)
             texts = list(map(str, vectors))
             raise ReplicationTimeoutError(self.name, wanted, confirmed, timeout_s, texts, copies) from None
         finally:

@@ -112,7 +112,8 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
         is_durable: bool = True,
         known: KnownEntries | None = None,
     ) -> None:
-        limits, clock = limits or DocumentLimits(), clock or SystemClock()
+        limits = limits or DocumentLimits()
+        clock = clock or SystemClock()
         self.node = node
         self._folder = folder
         self._messenger = messenger
@@ -335,7 +336,8 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
 
         With `is_stale`, return it as this node last knew it, which needs no majority.
         """
-        id_, read = self.record(name).id, self.registry.known_entries if is_stale else self.store.entries
+        id_ = self.record(name).id
+        read = self.registry.known_entries if is_stale else self.store.entries
         return {
             f"{prefix}/{entry.key.removeprefix(f'{prefix}.{id_}').removeprefix('.')}": entry.value
             for prefix in ENTRIES
@@ -383,7 +385,8 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
         except (EntryExistsError, ConflictError):
             raise DatabaseExistsError(record.name) from None
         self.registry.receive(record)
-        name, first = record.name, record.members[0]
+        name = record.name
+        first = record.members[0]
         await self.registry.until(lambda: name in self if first.node == self.node else self.records[name].is_founded)
         return self.records[name]
 
@@ -433,7 +436,8 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
             with database.file.changes(cursors, seen) as page:
                 yield page
             return
-        record, pull = self.record(name), Pull("", "", NO_RESTARTS.tell_reader(cursors), seen)
+        record = self.record(name)
+        pull = Pull("", "", NO_RESTARTS.tell_reader(cursors), seen)
         reasons: list[str] = []
         async with AsyncExitStack() as stack:
             for member in record.members:

@@ -205,7 +205,8 @@ class NodeAccess:
 
         If the node is still creating the database at its start, this waits for it.
         """
-        databases, name = self._databases, self._name
+        databases = self._databases
+        name = self._name
         await databases.registry.require_files()
         if name not in databases and (name in self._declared or name in databases.records):
             await databases.registry.until(
@@ -232,21 +233,22 @@ class NodeAccess:
         """
         failures: list[tuple[str, str]] = []
         is_repeated = False
-        for node in self._others() if self._messenger is not None else ():
-            try:
-                answer = b"".join([chunk async for chunk in self._stream(node, operation, arguments, timeout_s)])
-            except MessengerError as error:
-                failures.append((node, str(error)))
-                is_repeated = is_repeated or not isinstance(error, NoRespondersError)
-                continue
-            except RemoteError as error:
-                failures.append((node, error.detail))
-                continue
-            outcome = parse(answer)
-            if "problem" not in outcome:
-                return outcome["result"]
-            refusal = error_of(node, outcome["problem"])
-            raise _RepeatedError(refusal) if is_repeated and refusal.code in CONCURRENCY_CODES else refusal
+        if self._messenger is not None:
+            for node in self._others():
+                try:
+                    answer = b"".join([chunk async for chunk in self._stream(node, operation, arguments, timeout_s)])
+                except MessengerError as error:
+                    failures.append((node, str(error)))
+                    is_repeated = is_repeated or not isinstance(error, NoRespondersError)
+                    continue
+                except RemoteError as error:
+                    failures.append((node, error.detail))
+                    continue
+                outcome = parse(answer)
+                if "problem" not in outcome:
+                    return outcome["result"]
+                refusal = error_of(node, outcome["problem"])
+                raise _RepeatedError(refusal) if is_repeated and refusal.code in CONCURRENCY_CODES else refusal
         raise AllNodesDownError(self._name, failures or [("this node", "it is alone, and has no copy")])
 
     async def _follow(self, after: str, collection: str) -> AsyncIterator[Event]:

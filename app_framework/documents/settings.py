@@ -130,8 +130,9 @@ def _strategy(
                 raise DatabaseSettingsError(key, "write the tag of a node, such as A, as change vectors show it", value)
             return of_node(tag)
         if "union" in value and set(value) <= {"union", "by"} and all(isinstance(each, str) for each in value.values()):
-            for name in () if is_stored else value.values():
-                _check_union(key, name, value)
+            if not is_stored:
+                for name in value.values():
+                    _check_union(key, name, value)
             return union_of(value["union"], value.get("by", ""))
         if set(value) == {"function"}:
             return None if resolvers is None else _function(key, value["function"], resolvers)

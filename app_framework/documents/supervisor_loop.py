@@ -50,13 +50,16 @@ class DatabaseSupervisor:
 
     async def run(self) -> None:
         """Supervise whenever this node leads, until cancelled."""
-        term, since_s, looked_s = 0, 0.0, 0.0
+        term = 0
+        since_s = 0.0
+        looked_s = 0.0
         while True:
             await asyncio.sleep(self._rules.report_s)
             now_s = self._clock.monotonic_s()
             # After a pause of this process, everybody seems to be silent. So it begins to watch again.
             if self._term() != term or now_s - looked_s > TIMEOUT_S + 2 * self._rules.report_s:
-                term, since_s = self._term(), now_s
+                term = self._term()
+                since_s = now_s
                 self._reports.clear()
                 self._former.clear()
             looked_s = now_s

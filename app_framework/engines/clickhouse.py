@@ -141,7 +141,8 @@ class ClickHouse(CellEngine):
             return [*find_definitions(exp.to_table(table, dialect="clickhouse"), ask)]
 
     def _write_table(self, table: SentTable, bind: Callable[[object], str]) -> str:
-        lists, columns = [], []
+        lists = []
+        columns = []
         for number, (name, column) in enumerate(table.items()):
             lists.append(f"{{{bind(column.texts)}: Array(Nullable(String))}} AS _text{number}")
             value = f"CAST(_text{number} AS Nullable({_SENT.get(column.type, column.type)}))"
@@ -169,7 +170,8 @@ class ClickHouse(CellEngine):
         try:
             yield self._connected()
         except (ClickHouseError, OSError, pa.ArrowInvalid) as error:
-            reason, code = _reason(error), getattr(error, "code", None)
+            reason = _reason(error)
+            code = getattr(error, "code", None)
             if code in TIME_IS_OVER:
                 raise QueryTimeoutError(timeout_s) from error
             if code == TOO_MANY_ROWS and self.settings.rows_read_max:

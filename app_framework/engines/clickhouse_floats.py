@@ -62,7 +62,9 @@ def compare(node: exp.Binary) -> exp.Expr:
 
 def between(node: exp.Between) -> exp.Expr:
     """Return whether a value is in a range."""
-    value, low, high = node.this, node.args["low"], node.args["high"]
+    value = node.this
+    low = node.args["low"]
+    high = node.args["high"]
     if not any(map(may_be_nan, (value, low, high))):
         return node
     return call("and", _compare_floats(exp.GTE, value, low), _compare_floats(exp.LTE, value, high))
@@ -134,10 +136,8 @@ def interpolate(value: exp.Expr, fraction: exp.Expr, quantile: Callable[[exp.Exp
         return call("greaterOrEquals", call("ceil", place.copy()), call("minus", total.copy(), count(condition)))
 
     is_nan = call("isNaN", value.copy())
-    has_nan, has_high = (
-        reaches(is_nan),
-        reaches(call("or", is_nan.copy(), call("equals", value.copy(), _special("inf")))),
-    )
+    has_nan = reaches(is_nan)
+    has_high = reaches(call("or", is_nan.copy(), call("equals", value.copy(), _special("inf"))))
     has_low = call("less", call("floor", place.copy()), count(is_low))
     return call(
         "multiIf",

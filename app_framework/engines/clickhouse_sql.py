@@ -113,12 +113,14 @@ def _as_sent(column: exp.Expr) -> exp.Expr:
 
 def _among_paths(node: exp.Exists) -> exp.Expr:
     """Return whether the members of a row are one of many paths, which are bound as one list for each level."""
-    source, where = node.this.args.get("from_"), node.this.args.get("where")
+    source = node.this.args.get("from_")
+    where = node.this.args.get("where")
     paths = source.this.unnest() if source is not None else None
     if not isinstance(paths, exp.Select) or paths.args.get("from_") or where is None:
         raise UntranslatableError("exists")
     compared = [each.meta[_COMPARED] for each in where.find_all(exp.Expr) if _COMPARED in each.meta]
-    places, members = [path.find(exp.Column).name for path, _ in compared], [member for _, member in compared]
+    places = [path.find(exp.Column).name for path, _ in compared]
+    members = [member for _, member in compared]
     lists = {each.alias: each.this for each in paths.expressions}
     if sorted(places) != sorted(lists):
         raise UntranslatableError("exists")

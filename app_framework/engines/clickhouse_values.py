@@ -48,7 +48,8 @@ def _split_list(values: Sequence[object]) -> Iterator[list[object]]:
         own = len(text.encode()) + len(_ESCAPED.findall(text)) + _ELEMENT_BYTES
         if piece and size + own > PIECE_BYTES:
             yield piece
-            piece, size = [], 0
+            piece = []
+            size = 0
         piece.append(_canonical(value))
         size += own
     yield piece

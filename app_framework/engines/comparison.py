@@ -106,8 +106,9 @@ def _compared(engine: CellEngine, expected: Mapping[str, object]) -> Iterator[Co
         middle = len(expressions) // 2
         if not middle:
             yield Compared(expressions[0], expected[expressions[0]], None, str(error))
-        for half in (expressions[:middle], expressions[middle:]) if middle else ():
-            yield from _compared(engine, {expression: expected[expression] for expression in half})
+        if middle:
+            for half in (expressions[:middle], expressions[middle:]):
+                yield from _compared(engine, {expression: expected[expression] for expression in half})
     else:
         yield from (Compared(name, expected[name], values) for name, values in zip(expressions, found, strict=True))
 

@@ -108,7 +108,9 @@ class Conversation:
     def _read_tree(self, join: Join, recursion: str) -> SentTable:
         """Return the flattened rows of a tree. They are read and checked once for each version."""
         assert join.flat is not None, "the join of a tree"
-        key, table, engine = (recursion, self._zone, self._rows.version), join.table.name, self._rows.engine
+        key = (recursion, self._zone, self._rows.version)
+        table = join.table.name
+        engine = self._rows.engine
         if (known := self._rows.trees.get(key)) is not None:
             return known
         types = {name: each.type.sql for name, each in join.table.columns.items() if quote(name)[1:-1] in recursion}
@@ -133,7 +135,8 @@ class Conversation:
         marks = {f"#level {number}": level for number, level in enumerate(levels)}
         marked = parse_query(replace_parts(sql, {level.sql: quote(mark) for mark, level in marks.items()}), len(values))
         for _ in range(ATTEMPTS_MAX):
-            query, attempt = marked.copy(), _Attempt(values, {**trees})
+            query = marked.copy()
+            attempt = _Attempt(values, {**trees})
             for select in reversed([*query.find_all(exp.Select)]):  # inner ones first
                 # Filters first, so that the other levels are not computed for rows that these leave out.
                 for part in filter(None, [select.args.get("where"), select]):

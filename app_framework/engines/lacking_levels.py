@@ -95,7 +95,8 @@ def _check_part(node: exp.Expr) -> None:
 
 
 def _check_cast(node: exp.Cast) -> None:
-    kind, value = node.to.this.name, node.this.unnest()
+    kind = node.to.this.name
+    value = node.this.unnest()
     if isinstance(value, exp.Literal):
         is_doubtful = kind in ("INTERVAL", "TIME") or (kind not in TEXTS and bool(_ODD_TIME.search(value.name)))
     elif has_type(value, TEXTS):

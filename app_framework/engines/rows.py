@@ -164,8 +164,10 @@ class EngineRows(OutsideRows):
             EngineUnavailableError: the engine refuses the query, or does not answer in time.
             UntranslatableError: the engine does not compute a part of it like DuckDB.
         """
-        translator, tables = self._engine.translator, {**self._tables}
-        kinds, bound = tuple(map(translator.kind, values)), {f"p{place}": value for place, value in enumerate(values)}
+        translator = self._engine.translator
+        tables = {**self._tables}
+        kinds = tuple(map(translator.kind, values))
+        bound = {f"p{place}": value for place, value in enumerate(values)}
 
         def bind(value: object) -> str:
             bound[name := f"p{len(bound)}"] = value

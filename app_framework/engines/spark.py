@@ -103,7 +103,8 @@ def _cast(node: exp.Cast) -> exp.Expr:
 
 def _begin_of_period(node: exp.TimestampTrunc | exp.DateTrunc) -> exp.Expr:
     """Return `date_trunc`. Spark's function gives every time a zone, which moves those that the clocks skip."""
-    zoned, unit = _COMMON[type(node)](node.copy()), node.args["unit"].name.upper()
+    zoned = _COMMON[type(node)](node.copy())
+    unit = node.args["unit"].name.upper()
     if not has_type(node.this, {"DATE", "TIMESTAMP", "TIMESTAMPNTZ"}):
         return zoned
     value = exp.cast(node.this, "TIMESTAMPNTZ")
@@ -236,7 +237,8 @@ class Spark(CellEngine):
         return dict(self._ask(lambda session: session.table(table).dtypes))
 
     def _write_table(self, table: SentTable, bind: Callable[[object], str]) -> str:
-        rows, columns = bind(json.dumps([*zip(*(each.texts for each in table.values()), strict=True)])), []
+        rows = bind(json.dumps([*zip(*(each.texts for each in table.values()), strict=True)]))
+        columns = []
         for number, (name, column) in enumerate(table.items()):
             value = f"CAST(col[{number}] AS {_SENT.get(column.type, column.type)})"
             value = f"timestamp_micros({value})" if column.type == ZONED else value
@@ -268,7 +270,8 @@ class Spark(CellEngine):
             with _ending(session, timeout_s):
                 return ask(session)
         except PySparkException as error:
-            reason, kind = str(error).strip().split("\n")[0][:500], error.getCondition() or ""
+            reason = str(error).strip().split("\n")[0][:500]
+            kind = error.getCondition() or ""
             if kind.startswith("INVALID_HANDLE") or isinstance(error, PySparkAssertionError):
                 with self._opening:
                     self._sessions.pop(time_zone, None)

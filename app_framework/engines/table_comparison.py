@@ -51,7 +51,8 @@ def compare_table(engine: CellEngine, name: str, across_partitions: bool | None)
     Raises:
         EngineUnavailableError: the engine does not answer, or does not have the table.
     """
-    table, result = engine._open_table(name, across_partitions), ComparedTable()
+    table = engine._open_table(name, across_partitions)
+    result = ComparedTable()
     with closing(Engine(MEMORY, threads=1)) as duckdb, closing(duckdb.cursor()) as cursor:
         cursor.execute(f"SET TimeZone = {literal(TIME_ZONE)}")
         for column, kind in table.columns.items():

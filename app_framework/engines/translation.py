@@ -294,7 +294,8 @@ def _with_names(sql: str, names: Sequence[str]) -> str:
     """Return the query with a name at each question mark that stands for a value."""
     marks = [token for token in sqlglot.tokenize(sql, read="duckdb") if token.token_type == TokenType.PLACEHOLDER]
     assert len(marks) == len(names), "each value has a question mark"
-    pieces, end = [], 0
+    pieces = []
+    end = 0
     for mark, name in zip(marks, names, strict=True):
         pieces += [sql[end : mark.start], f"${name}"]
         end = mark.end + 1

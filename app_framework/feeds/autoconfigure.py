@@ -156,7 +156,8 @@ class FeedsAutoConfiguration:
         from app_framework.feeds.directory import DirectoryFeed
         from app_framework.feeds.retention import FileRetention
 
-        confirmed, retentions = environment.bind(DatabaseProperties).confirm_date, []
+        confirmed = environment.bind(DatabaseProperties).confirm_date
+        retentions = []
         periods = {name: each.keep for name, each in properties.feeds.items()}
         for feed in feeds.feeds:
             if isinstance(feed, DirectoryFeed) and (period := periods.get(feed.name)):

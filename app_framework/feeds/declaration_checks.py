@@ -69,7 +69,8 @@ def _directory_problems(path: tuple[str, ...], feed: FeedProperties) -> Iterator
         yield ModelProblem((*path, "directory"), "NO_DIRECTORY", f"{shown(directory)} is a file, not a directory.")
         return
     beside = [entry.name for entry in directory.parent.iterdir()] if directory.parent.is_dir() else []
-    text, near = f"there is no directory {shown(directory)}; create it first.", near_matches(directory.name, beside)
+    text = f"there is no directory {shown(directory)}; create it first."
+    near = near_matches(directory.name, beside)
     yield ModelProblem((*path, "directory"), "NO_DIRECTORY", text, near, word=directory.name)
 
 

@@ -213,7 +213,8 @@ class DirectoryFeed:
     def _read(self, scanned: ScannedFile, file: IO[bytes]) -> Iterator[Insert]:
         """Yield the change that inserts the rows of a file."""
         written = self._format_of(scanned)
-        path, settings = self._folder.path / scanned.name, self._rules.settings.over(self._schema.settings)
+        path = self._folder.path / scanned.name
+        settings = self._rules.settings.over(self._schema.settings)
         if is_row_format(written, settings) and not compression_of(path):
             yield read_rows(file, written, self._schema)
         else:

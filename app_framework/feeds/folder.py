@@ -197,7 +197,8 @@ class Folder:
         """Return an unused path in a subdirectory, because files with the same name may arrive repeatedly."""
         target = self.path / folder
         target.mkdir(exist_ok=True)
-        path, number = target / name, 1
+        path = target / name
+        number = 1
         while path.exists():
             number += 1
             path = target / f"{Path(name).stem}-{number}{Path(name).suffix}"

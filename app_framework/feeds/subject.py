@@ -172,7 +172,8 @@ class SubjectFeed:
         ).digest()
         outcome = self._events.get(event)
         if outcome is None or (outcome.done() and isinstance(outcome.result(), Exception)):
-            optional, message = _read_optional_fields(call), self._enqueue(call)
+            optional = _read_optional_fields(call)
+            message = self._enqueue(call)
             message.optional = optional
             outcome = self._events.keep(event, message.outcome)
             self._has_event = True

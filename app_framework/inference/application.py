@@ -102,13 +102,16 @@ def build_application(
     reader: Reader, database: Database, study: TableStudy, references: Sequence[FoundReference], main_table: str
 ) -> InferredApplication:
     """Return the application with some references, whose cube counts the rows of a table."""
-    tables, roles, known = study.tables, study.roles, study.declarations
+    tables = study.tables
+    roles = study.roles
+    known = study.declarations
     base = next(each for each in roles if each.profile.name == main_table)
     profiles = {each.profile.name: each.profile for each in roles}
     referred = referred_tables(base, roles, references)
     times = dict(_describe_times([ReferredTable(base, (), ()), *referred]))
     zone = next((each for each in times.values() if each != SPREADSHEET_DATE), "UTC")
-    base, referred = _drop_zone(base, zone), [replace(e, table=_drop_zone(e.table, zone)) for e in referred]
+    base = _drop_zone(base, zone)
+    referred = [replace(e, table=_drop_zone(e.table, zone)) for e in referred]
     cube = replace(infer_cube(reader, base, referred), _time_zone="" if zone == "UTC" else zone)
     add_trees(reader, cube, referred)
     add_columns(cube, base, referred, known)

@@ -85,7 +85,8 @@ def _add_types(reader: Reader, database: Database, properties: DatabasePropertie
     """Return the properties with which numbers and dates are not read as text; None if none were."""
     typed = {}
     for table in properties.declared():
-        declared, columns = properties.tables[table.name], database.tables[table.name].columns.values()
+        declared = properties.tables[table.name]
+        columns = database.tables[table.name].columns.values()
         words: tuple[str, ...] = ()
         if declared.source is not None and has_dumped_nulls(reader, table, columns):
             words = (DUMPED_NULL,)

@@ -54,7 +54,8 @@ class _ColumnAdder:
 
     def add(self, table: ReferredTable, role: ColumnRole, order: Sequence[object]) -> None:
         """Make a column available under its name, or note why it is left out."""
-        column, text = role.column, table.expression(role.column)
+        column = role.column
+        text = table.expression(role.column)
         full_name = ".".join((*table.path, column.name))
         fields = [self._measures[text]] if text in self._measures and role.role is not Use.LEVEL else []
         if column.type.family not in ("array", "other"):
@@ -79,7 +80,8 @@ class _ColumnAdder:
 
     def _add_values(self, table: ReferredTable, role: ColumnRole) -> tuple[str, dict[str, Any]]:
         """Add the level with the values of a column. It is hidden if other fields show this column."""
-        column, text = role.column, table.expression(role.column)
+        column = role.column
+        text = table.expression(role.column)
         stem, hierarchy, shown = _name_column(table, role)
         is_date = table.table.write_date(role, text) in self._dates
         if is_date or column.name in table.keys or not (table.path or role.role in (Use.OMITTED, Use.ID)):
@@ -95,13 +97,17 @@ class _ColumnAdder:
 
     def _add_parts(self, table: ReferredTable, role: ColumnRole) -> None:
         """Add the parts of a date that the first view lacks."""
-        column, (stem, hierarchy, shown) = role.column, _name_column(table, role)
+        column = role.column
+        (stem, hierarchy, shown) = _name_column(table, role)
         date = table.table.write_date(role, table.expression(column))
         if date in self._dates:
             dimension, known = self._dates[date]
-            stem, hierarchy, shown = column.name, dimension, dimension
+            stem = column.name
+            hierarchy = dimension
+            shown = dimension
         else:
-            dimension, known = choose_heading(hierarchy, self._cube.dimensions), []
+            dimension = choose_heading(hierarchy, self._cube.dimensions)
+            known = []
             levels = {self._names.choose(f"{stem}_{part}"): part for part in STANDARD}
             self._cube.dimensions[dimension] = {**_caption_of(hierarchy, shown), "date": date, "levels": levels}
             self._taken.update(levels)

@@ -47,7 +47,8 @@ def correct_cube(inferred: InferredCube, fields: Mapping[Path, FieldSettings]) -
     Raises:
         CorrectionError: the settings do not fit the fields or each other.
     """
-    cube, before = deepcopy(inferred), list_fields(inferred)
+    cube = deepcopy(inferred)
+    before = list_fields(inferred)
     for path, body in [*_walk_fields(cube)]:
         wanted = fields[path]
         if wanted == before[path]:
@@ -122,7 +123,8 @@ def _rename_headings(cube: InferredCube, path: Path, before: str, after: str) ->
 
 def _aggregate(cube: InferredCube, name: str, before: str, wanted: FieldSettings) -> dict[str, Any]:
     """Give a measure another aggregation, and return its new declaration."""
-    column, pattern = cube.measures[name][before], cube.measures[name].get("format", "")
+    column = cube.measures[name][before]
+    pattern = cube.measures[name].get("format", "")
     body: dict[str, Any] = {str(wanted.aggregation): column}
     if wanted.aggregation == "closing":
         taken = {each.casefold() for each in (*cube.measures, *(level.name for level in cube.definition.levels))}

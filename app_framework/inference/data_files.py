@@ -119,7 +119,8 @@ def _table(
     name: str, group: Sequence[DataFile], choices: Sequence[FileChoice], others: Sequence[Sequence[DataFile]]
 ) -> Table:
     """Return a table without the settings that can only be meant for other tables."""
-    files, written = [file.name for file in group], group[0].format
+    files = [file.name for file in group]
+    written = group[0].format
     choice = choice_for([*files, *(file.label for file in group)], choices)
     settings = settings_for(written, choice.settings, [other[0].format for other in others])
     if group[0].sheets:
@@ -227,7 +228,8 @@ def _pattern(file: str) -> str:
 
 def _unique(name: str, taken: Iterable[str]) -> str:
     names = {each.casefold() for each in taken}
-    chosen, number = name, 1
+    chosen = name
+    number = 1
     while chosen.casefold() in names:
         number += 1
         chosen = f"{name}_{number}"

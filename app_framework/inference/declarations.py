@@ -35,7 +35,8 @@ def read_declarations(table: pyarrow.Table) -> Declarations:
     import pyarrow
 
     orders: dict[str, Sequence[object]] = {}
-    zones, remarks = {}, []
+    zones = {}
+    remarks = []
     for name, values in zip(table.column_names, table.columns, strict=True):
         kind = values.type
         if pyarrow.types.is_dictionary(kind):

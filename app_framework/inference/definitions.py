@@ -39,7 +39,8 @@ def define_fields(inferred: InferredCube, definitions: Definitions) -> InferredC
     for name, part in split_formulas(definitions).items():
         if name != part.owner and (name in known or name in inferred.measures):
             raise CorrectionError(f"The formula of {part.owner!r} needs the name {name!r}. Call it something else.")
-        body, levels = dict(part.declaration), _find_levels(cube, name) if name in known else None
+        body = dict(part.declaration)
+        levels = _find_levels(cube, name) if name in known else None
         _release_aliases(cube, name, is_level=name in defined)
         if name in defined:
             cube.measures.pop(name, None)

@@ -29,15 +29,17 @@ def has_dumped_nulls(reader: Reader, table: Table, columns: Iterable[Column]) ->
     if source is None or source.settings.null_words is not True:
         return False
     declared = {name.casefold() for name in table.columns}
-    for column in columns if "null_words" in FORMATS[format_of_files(source.format)].settings else ():
-        if column.type.family == "text" and column.name.casefold() not in declared:
-            name, rows = quote(column.name), f"FROM {quote(table.name)}"
-            if reader.rows(f"SELECT 1 {rows} WHERE {name} = {literal(DUMPED_NULL)} LIMIT 1"):
-                others = reader.rows(
-                    f"SELECT {name} {rows} WHERE {name} <> {literal(DUMPED_NULL)} LIMIT {SAMPLE_TEXTS}"
-                )
-                if {kind_of(str(text)) for (text,) in others} - {""} in ({"number"}, {"date"}):
-                    return True
+    if "null_words" in FORMATS[format_of_files(source.format)].settings:
+        for column in columns:
+            if column.type.family == "text" and column.name.casefold() not in declared:
+                name = quote(column.name)
+                rows = f"FROM {quote(table.name)}"
+                if reader.rows(f"SELECT 1 {rows} WHERE {name} = {literal(DUMPED_NULL)} LIMIT 1"):
+                    others = reader.rows(
+                        f"SELECT {name} {rows} WHERE {name} <> {literal(DUMPED_NULL)} LIMIT {SAMPLE_TEXTS}"
+                    )
+                    if {kind_of(str(text)) for (text,) in others} - {""} in ({"number"}, {"date"}):
+                        return True
     return False
 
 

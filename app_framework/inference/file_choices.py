@@ -29,10 +29,12 @@ class FileChoice:
 
 def choice_for(files: Sequence[str], choices: Iterable[FileChoice]) -> FileChoice:
     """Return all choices for the files of one table. Those that name a file take precedence, then later ones."""
-    settings, columns = RECOGNISED, dict[str, str]()
+    settings = RECOGNISED
+    columns = dict[str, str]()
     for choice in sorted(choices, key=lambda each: bool(each.files)):
         if any(map(choice.concerns, files)):
-            settings, columns = choice.settings.over(settings), columns | dict(choice.columns)
+            settings = choice.settings.over(settings)
+            columns = columns | dict(choice.columns)
     return FileChoice("", settings, columns)
 
 

@@ -108,8 +108,10 @@ def _belong_together(first: Sequence[DataFile], second: Sequence[DataFile]) -> b
     """Return whether files with different columns are one table, to which columns were added over time."""
     if (first[0].format, first[0].sheets) != (second[0].format, second[0].sheets):
         return False
-    one, other = columns_of(first), columns_of(second)
-    shared, every = len(one & other), len(one | other)
+    one = columns_of(first)
+    other = columns_of(second)
+    shared = len(one & other)
+    every = len(one | other)
     if {file.series for file in first} & {file.series for file in second}:
         is_part = shared == min(len(one), len(other))
         return not one or not other or (2 * shared >= every and (is_part or bool(FORMATS[first[0].format].objects)))

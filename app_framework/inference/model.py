@@ -310,14 +310,14 @@ class _Builder:
     def _other_part(self, part: ColumnRole) -> _Dimension:
         """Return the dimension of a second year, or of the hours of a time."""
         column = part.column
-        name, level, members = column.name, _level(column), column.distinct
+        name = column.name
+        level = _level(column)
+        members = column.distinct
         if part.part in ("clock", "time"):
             text = f"{quote(name)} // 100" if part.part == "clock" else f"hour({quote(name)})"
-            name, level, members = (
-                f"{name}_hour",
-                {"expression": text, "caption": f"Hour of {_inside(column)}"},
-                24,
-            )
+            name = f"{name}_hour"
+            level = {"expression": text, "caption": f"Hour of {_inside(column)}"}
+            members = 24
         document: dict[str, object] = {"levels": {self._name(name, owner=column.name): level}}
         return _Dimension(_caption(column), document, {(): part.reason}, Use.PART, members, is_text=False)
 
@@ -329,7 +329,8 @@ class _Builder:
             reason = f"each {_shown(hierarchy[-1].column.name)} has one {_shown(hierarchy[-2].column.name)}"
         levels = {self.names.name_column(each.column.name): _level(each.column) for each in hierarchy}
         is_text = first.kind == "text"
-        role, members = hierarchy[0].role, first.distinct
+        role = hierarchy[0].role
+        members = first.distinct
         return _Dimension(
             _caption(first), {"levels": levels}, {(): reason}, role, members, is_deep=bool(others), is_text=is_text
         )
@@ -361,7 +362,8 @@ class _Builder:
         means = sorted(self._base.having(Use.MEAN), key=lambda each: 2 * each.column.filled < each.column.rows)
         first = [*sums[:1], *means[:2]]
         for each in [*first, *(role for role in self._base.having(Use.SUM, Use.MEAN) if role not in first)]:
-            column, text = each.column, _caption(each.column)
+            column = each.column
+            text = _caption(each.column)
             if each.role is Use.SUM:
                 document = {"sum": column_text(column.name), "caption": text, "format": _format(each)}
                 self._measure(self.names.name_column(column.name), document, each.reason)

@@ -67,13 +67,15 @@ def add_own_fields(cube: InferredCube, own: Mapping[str, OwnDefinition]) -> tupl
     cube, names = define_fields(cube, _list_definitions(own)), {name: name for name in own}
     leading = [name for name, each in own.items() if isinstance(each, PageFormula)]
     measures = {name: cube.measures[name] for name in leading} | cube.measures
-    dimensions, reasons = dict(cube.dimensions), cube.reasons | {("measures", name): REASON for name in leading}
+    dimensions = dict(cube.dimensions)
+    reasons = cube.reasons | {("measures", name): REASON for name in leading}
     # Links and views may define ranges under the caption, so the level needs another name.
     taken = {name.casefold() for name in (*measures, *own, *(each.name for each in cube.definition.levels))}
     for caption, each in own.items():
         if not isinstance(each, NumberRanges):
             continue
-        name, dimension = re.sub(r"\W+", "_", caption.lower()).strip("_") or "ranges", caption
+        name = re.sub(r"\W+", "_", caption.lower()).strip("_") or "ranges"
+        dimension = caption
         while name.casefold() in taken:
             name += "_"
         while dimension.casefold() in map(str.casefold, dimensions):
@@ -118,7 +120,8 @@ def _list_levels(cube: InferredCube) -> dict[str, Any]:
 def _find_column(cube: InferredCube, name: str, ranges: str) -> str:
     """Return the expression over the rows that a level or a measure reads."""
     body = _list_levels(cube).get(name) or cube.measures.get(name)
-    for key in ("column", "expression", "sum", "avg") if isinstance(body, dict) else ():
-        if body and key in body:
-            return str(body[key]) if re.fullmatch(r'[\w."]+', body[key]) else f"({body[key]})"
+    if isinstance(body, dict):
+        for key in ("column", "expression", "sum", "avg"):
+            if body and key in body:
+                return str(body[key]) if re.fullmatch(r'[\w."]+', body[key]) else f"({body[key]})"
     raise CorrectionError(f"{name!r} has no column of numbers to group into ranges. Edit or delete {ranges!r}.")

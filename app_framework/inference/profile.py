@@ -239,7 +239,8 @@ def _number_date(reader: Reader, table: str, column: ColumnProfile) -> ColumnPro
         is_named or (column.distinct > 4 and not has_word(column.words, CODES | TOTALS))
     ):
         return column
-    is_day, is_month = 1900_01_01 <= low <= high <= 2100_12_31, is_named and 1900_01 <= low <= high <= 2100_12
+    is_day = 1900_01_01 <= low <= high <= 2100_12_31
+    is_month = is_named and 1900_01 <= low <= high <= 2100_12
     text = f"CAST(TRY_CAST({quote(column.name)} AS BIGINT) AS VARCHAR)"
     return _as_date(reader, table, column, text, ["%Y%m%d"] * is_day + ["%Y%m"] * is_month)
 
@@ -254,7 +255,8 @@ def _as_date(reader: Reader, table: str, column: ColumnProfile, text: str, forma
     fitting = [place for place in range(len(formats)) if found[3 * place] == column.filled]
     if len(fitting) != 1:
         return column  # 01/02/2024 may be in January or in February
-    form, (low, high) = formats[fitting[0]], found[3 * fitting[0] + 1 : 3 * fitting[0] + 3]
+    form = formats[fitting[0]]
+    (low, high) = found[3 * fitting[0] + 1 : 3 * fitting[0] + 3]
     grain: Grain = "month" if "%d" not in form else "day"
     return replace(column, kind="date", date_format=form, grain=grain, low=_bound(low), high=_bound(high))
 

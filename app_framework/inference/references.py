@@ -118,7 +118,8 @@ def list_rejected(
     base: str,
 ) -> list[RejectedReference]:
     """Return the likeliest reference between each two tables that have none, with the reason against it."""
-    nouns, in_cube = _name_rows([table.profile.name for table in tables]), reach_tables(references, base)
+    nouns = _name_rows([table.profile.name for table in tables])
+    in_cube = reach_tables(references, base)
     rejected = []
     for pair in combinations(sorted(tables, key=lambda table: -table.profile.rows), 2):
         one, other = (table.profile.name for table in pair)
@@ -141,7 +142,8 @@ def _reject(
     reader: Reader, candidate: _Candidate, references: Sequence[FoundReference], tables: int
 ) -> RejectedReference | None:
     """Return a candidate with the reason against it; None if nobody would expect it."""
-    rival, is_named = _find_rival(candidate, references), candidate.evidence is _Evidence.TABLE_NAME
+    rival = _find_rival(candidate, references)
+    is_named = candidate.evidence is _Evidence.TABLE_NAME
     if not is_named and (rival or (tables > 2 and split_name(candidate.column.name) == ("id",))):
         return None
     reference = _reference(candidate.source, (candidate.column,), candidate.target, (candidate.key,), 0).reference
@@ -222,7 +224,8 @@ def _list_candidates(
     source: TableRoles, target: TableRoles, nouns: Mapping[str, set[str]], keys: Mapping[str, Sequence[str]]
 ) -> Iterator[_Candidate]:
     """Yield the pairs of columns whose names or texts suggest a reference, with all that speaks against it."""
-    start, goal = source.profile.name, target.profile.name
+    start = source.profile.name
+    goal = target.profile.name
     unique = [*filter(_is_key, _keys(target))]
     ids = [
         key
@@ -249,7 +252,8 @@ def _list_candidates(
 
 
 def _find_obstacle(candidate: _Candidate) -> str:
-    column, key = candidate.column, candidate.key
+    column = candidate.column
+    key = candidate.key
     if not column.type.comparable_to(key.type):
         return f"their types differ: {column.type.name} and {key.type.name}"
     if key.distinct != key.filled:
@@ -259,8 +263,11 @@ def _find_obstacle(candidate: _Candidate) -> str:
 
 def _find_doubt(candidate: _Candidate, nouns: set[str], tables: int) -> str:
     """Return the reason not to guess a reference, whatever it finds. `nouns` are those of the referring table."""
-    column, key, evidence = candidate.column, candidate.key, candidate.evidence
-    start, goal = candidate.source.profile.name, candidate.target.profile.name
+    column = candidate.column
+    key = candidate.key
+    evidence = candidate.evidence
+    start = candidate.source.profile.name
+    goal = candidate.target.profile.name
     if not _are_few(key.rows - key.filled, key.rows):
         return f"{key.rows - key.filled:,} of the {key.rows:,} rows of {goal} have no {key.name}"
     if column.kind == "date":
@@ -316,8 +323,10 @@ def _names_table(column: ColumnProfile, key: ColumnProfile, nouns: set[str]) -> 
 
 def _find_rival(candidate: _Candidate, found: Sequence[FoundReference]) -> str:
     """Return the reason why the references with better evidence leave no room for another one, if they do not."""
-    start, goal = candidate.source.profile.name, candidate.target.profile.name
-    column, key = (candidate.column.name,), (candidate.key.name,)
+    start = candidate.source.profile.name
+    goal = candidate.target.profile.name
+    column = (candidate.column.name,)
+    key = (candidate.key.name,)
     for each in (one.reference for one in found):
         is_same_pair = (each.source, each.target) == (start, goal)
         if is_same_pair and (each.target_columns != key or candidate.column.words == ("id",)):
@@ -342,7 +351,10 @@ def _keys(table: TableRoles) -> list[ColumnProfile]:
 
 def _share(reader: Reader, candidate: _Candidate) -> float:
     """Return the share of a column's values that a key has."""
-    source, column, target, key = candidate.source, candidate.column, candidate.target, candidate.key
+    source = candidate.source
+    column = candidate.column
+    target = candidate.target
+    key = candidate.key
     values = f"SELECT DISTINCT {quote(column.name)} AS v FROM {quote(source.profile.name)}"
     known = f"SELECT {quote(key.name)} FROM {quote(target.profile.name)} WHERE {quote(key.name)} IS NOT NULL"
     share = reader.rows(f"SELECT avg(CAST(v IN ({known}) AS INTEGER)) FROM ({values}) WHERE v IS NOT NULL")[0][0]

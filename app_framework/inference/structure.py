@@ -43,7 +43,8 @@ async def declare_references(database: Database, references: Sequence[FoundRefer
     Raises:
         ModelError: the rows do not allow one of them; nothing was changed.
     """
-    core, wanted = core_of(database), [each.reference for each in references]
+    core = core_of(database)
+    wanted = [each.reference for each in references]
     dropped = [each for each in database.references if each not in wanted]
     added = [each for each in wanted if each not in database.references]
     if added or dropped:
@@ -60,10 +61,12 @@ async def restructure(
     Raises:
         CorrectionError: there is no such table.
     """
-    study, name = application._study, application.cube.name
+    study = application._study
+    name = application.cube.name
     assert study is not None
     if not main_table:
-        present, best = application.cube.definition.base, base_table(study.roles, references).profile.name
+        present = application.cube.definition.base
+        best = base_table(study.roles, references).profile.name
         is_new = present in reach_tables(references, best) - reach_tables(application.references, best)
         main_table = best if is_new else present
     if main_table not in application.profiles:

@@ -149,7 +149,9 @@ class BrowserSessions(Sessions, Lifecycle):
         """End sessions of earlier credentials, also on nodes that still have the earlier configuration."""
         if not records:
             return
-        key, outdated, unstamped = await self.key(), [], []
+        key = await self.key()
+        outdated = []
+        unstamped = []
         for record in records:
             id_ = record.id
             if not self._stamps.has_stamp(id_):
@@ -221,7 +223,8 @@ class BrowserSessions(Sessions, Lifecycle):
         return known.get(f"{SECURE_PREFIX}{self.cookie}") or known.get(self.cookie)
 
     def _unseal(self, proof: bytes) -> Session | None:
-        sealed, key = self._sealed(proof), self._known_key()
+        sealed = self._sealed(proof)
+        key = self._known_key()
         document = key.open("session", sealed) if sealed and key is not None else None
         return None if document is None else Session.of(document)
 

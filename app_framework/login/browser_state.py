@@ -55,7 +55,8 @@ def delete_session_cookie(response: Response, sessions: BrowserSessions) -> None
 
 def remember_login(request: Request, response: Response, key: SessionKey, state: str, goal: str) -> None:
     """Bind a login to this browser, beside those of other tabs. The oldest ones are dropped if there are too many."""
-    path, is_secure = _login_path(request), request.url.scheme == "https"
+    path = _login_path(request)
+    is_secure = request.url.scheme == "https"
     name = f"{BEGUN}-{state[:8]}"
     sealed = key.seal(BEGUN, {"state": state, "next": goal, "until": int(time.time()) + BEGUN_S})
     response.set_cookie(name, sealed, max_age=BEGUN_S, path=path, httponly=True, samesite="lax", secure=is_secure)

@@ -124,7 +124,8 @@ def _values(claims: Mapping[str, Any], path: str, name: str) -> tuple[str, ...]:
     Raises:
         UnauthenticatedError: some of them would be lost.
     """
-    found, elsewhere = _claim(claims, path), claims.get("_claim_names")
+    found = _claim(claims, path)
+    elsewhere = claims.get("_claim_names")
     is_elsewhere = (isinstance(elsewhere, dict) and path in elsewhere) or (path == "groups" and claims.get("hasgroups"))
     if is_elsewhere and not found:
         raise UnauthenticatedError(

@@ -109,7 +109,8 @@ class CompanyLogin:
             "redirect_uri": callback,
             "code_verifier": key.word("verifier", answer["state"]),
         }
-        client_id, secret = self._settings.client_id, self._settings.client_secret.get_secret_value()
+        client_id = self._settings.client_id
+        secret = self._settings.client_secret.get_secret_value()
         id_token, access_token = await self.provider.exchange(form, client_id, secret)
         token = await self.provider.verify(id_token, is_from_provider=True)
         token.check_id_token(client_id, key.word("nonce", answer["state"]))

@@ -52,8 +52,10 @@ async def ask_for_program(
 
 async def allow_program(request: Request, sessions: Autowired[BrowserSessions]) -> Response:
     """Pass a code to the program, or show it if the program runs on another machine."""
-    session, form = _session(request, sessions), await read_form(request)
-    port, challenge = form.get("port", "0"), form.get("challenge", "")
+    session = _session(request, sessions)
+    form = await read_form(request)
+    port = form.get("port", "0")
+    challenge = form.get("challenge", "")
     if not (port.isascii() and port.isdecimal() and len(port) <= 5 and int(port) <= PORT_MAX):
         raise UnauthenticatedError("a form that this node did not make")
     document = {"session": session.to_cookie(), "challenge": challenge, "until": sessions.records.now_s() + CODE_S}
@@ -65,7 +67,8 @@ async def allow_program(request: Request, sessions: Autowired[BrowserSessions]) 
 
 async def exchange_code(request: Request, sessions: Autowired[BrowserSessions]) -> Response:
     """Return the token of a new session for a code and the secret of the program."""
-    form, key = await read_form(request), await sessions.key()
+    form = await read_form(request)
+    key = await sessions.key()
     found = key.open(PURPOSE, form.get("code", ""))
     challenge = encoded(sha256(form.get("secret", "").encode()).digest())
     if (
@@ -74,7 +77,8 @@ async def exchange_code(request: Request, sessions: Autowired[BrowserSessions]) 
         or not secrets.compare_digest(found["challenge"].encode(), challenge.encode())
     ):
         raise LoginRefusedError("the code is wrong, or older than a minute")
-    carried, ended = Session.of(found["session"]), LoginRefusedError("the session that allowed it has ended")
+    carried = Session.of(found["session"])
+    ended = LoginRefusedError("the session that allowed it has ended")
     allowing = await sessions.resolve(carried)
     if allowing is None:
         raise ended

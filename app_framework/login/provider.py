@@ -44,7 +44,8 @@ ANSWER_CHARS = 300
 """The beginning of an unexpected answer that the log shows."""
 DISCOVERY = "/.well-known/openid-configuration"
 ENDPOINTS = ("jwks_uri", "authorization_endpoint", "token_endpoint", "userinfo_endpoint", "end_session_endpoint")
-BASIC, POST = "client_secret_basic", "client_secret_post"
+BASIC = "client_secret_basic"
+POST = "client_secret_post"
 ENTRA_VERSION_1 = (
     ". This is a version 1 token of Entra ID: set requestedAccessTokenVersion to 2 in the manifest of the API's app"
     " registration, and use its application (client) ID as security.oidc.audience"
@@ -161,7 +162,8 @@ class IdentityProvider:
             raise UnauthenticatedError("the identity provider refuses security.oidc.client-id or client-secret")
         if status != httpx.codes.OK:
             raise UnauthenticatedError(describe_refusal(document))
-        id_token, access_token = document.get("id_token"), document.get("access_token")
+        id_token = document.get("id_token")
+        access_token = document.get("access_token")
         if not isinstance(id_token, str):
             raise UnauthenticatedError("the identity provider sent no ID token")
         return id_token, access_token if isinstance(access_token, str) else ""
@@ -211,7 +213,8 @@ class IdentityProvider:
 
     def _check_issuer(self, claims: Mapping[str, Any], what: str) -> None:
         """Refuse another issuer, and name it in the log, because it is usually a mistake in a registration."""
-        issuer, expected = claims.get("iss"), self._addresses["issuer"]
+        issuer = claims.get("iss")
+        expected = self._addresses["issuer"]
         if issuer == expected or (expected == GOOGLE and issuer == "accounts.google.com"):  # both are documented
             return
         named = f"of the issuer {issuer[:ANSWER_CHARS]!r}" if isinstance(issuer, str) else "without an issuer"

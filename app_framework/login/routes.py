@@ -84,7 +84,8 @@ async def log_in(
 ) -> Response:
     """Begin a session with a name and a password."""
     form = await read_form(request)
-    name, goal = form.get("name", ""), own_path(request, form.get("next", ""))
+    name = form.get("name", "")
+    goal = own_path(request, form.get("next", ""))
     basic = b"Basic " + b64encode(f"{name}:{form.get('password', '')}".encode())
     try:
         principal = await identify_sender(authenticator, basic)
@@ -100,7 +101,8 @@ async def begin_session(
     """Return the redirect that begins a session in the browser."""
     request.scope[REQUEST_CONTEXT].stop_watching()  # this login may end the session that the request came with
     attributes = {name: tuple(values) for name, values in principal.attributes.items()}
-    ends_s, groups = sessions.records.now_s() + sessions.lifetime_s, tuple(sorted(principal.groups))
+    ends_s = sessions.records.now_s() + sessions.lifetime_s
+    groups = tuple(sorted(principal.groups))
     earlier = find_session(request, sessions)
     replaced = (earlier.id, *sessions.records.details(earlier.id).replaced)[:REPLACED_MAX] if earlier else ()
     if user is None:

@@ -184,7 +184,8 @@ class SessionRecords:
 
     async def remove_expired(self) -> None:
         """Remove the records of sessions whose time is over. If no majority agrees on the time, the earliest counts."""
-        now_s, clocks = self._retention_clock.now_s(), self.clock.compare()
+        now_s = self._retention_clock.now_s()
+        clocks = self.clock.compare()
         if clocks.reference:
             now_s = min(now_s, self.now_s() + min(clocks.offsets_s.values()))
         if not (expired := [each for each in self._known() if each.ends_s < now_s]):

@@ -49,7 +49,8 @@ class SessionStamps:
 
     def matches(self, key: SessionKey, id_: str, session: Session | SessionRecord) -> bool:
         """Return whether the user still has the credentials with which an id was stamped."""
-        parts, version = id_.split(SEPARATOR, 2), self._version_of(session.name, session.subject)
+        parts = id_.split(SEPARATOR, 2)
+        version = self._version_of(session.name, session.subject)
         return version is None or hmac.compare_digest(parts[2], _stamp(key, parts[0], version))
 
 

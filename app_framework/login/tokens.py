@@ -56,7 +56,8 @@ class ProviderToken:
         try:
             signed = jws.extract_compact(text.encode("ascii"), registry=_REGISTRY)
             _REGISTRY.check_header(signed.headers())
-            algorithm, claims = signed.headers()["alg"], json.loads(signed.payload)
+            algorithm = signed.headers()["alg"]
+            claims = json.loads(signed.payload)
         except _LIBRARY_ERRORS:
             raise UnauthenticatedError("a token that cannot be read") from None
         if not isinstance(claims, dict):
@@ -108,7 +109,8 @@ class ProviderToken:
             UnauthenticatedError: the token is not a logout token for this application.
         """
         self._validate(client_id, "exp" if "exp" in self.claims else "iat")
-        events, names = self.claims.get("events"), [self.claims.get(name) for name in ("sub", "sid")]
+        events = self.claims.get("events")
+        names = [self.claims.get(name) for name in ("sub", "sid")]
         is_logout = isinstance(events, dict) and LOGOUT_EVENT in events and "nonce" not in self.claims
         if not is_logout or not any(isinstance(name, str) and name for name in names):
             raise UnauthenticatedError("a token that is not for a logout")

@@ -56,7 +56,9 @@ class MemberCheck:
     """
 
     def __init__(self, manager: Manager, access: AccessCheck, cube: str, time_zone: str | None = None) -> None:
-        self._manager, self._access, self._cube = manager, access, cube
+        self._manager = manager
+        self._access = access
+        self._cube = cube
         self._described: Described = manager.describe(cube)
         self._time_zone = time_zone or str(self._described.get("time_zone", "")) or None
         self._levels = list(named_levels(self._described))
@@ -89,7 +91,8 @@ class MemberCheck:
     def _resolve(self, written: str, filter_: Filter) -> Iterator[tuple[str, DataType, Filter]]:
         """Yield the levels that a filter names, each with its type and its part of the filter."""
         for name, hierarchy, level in self._levels:
-            kind, full = DataType.parse(level["type"]), level["full_name"]
+            kind = DataType.parse(level["type"])
+            full = level["full_name"]
             if not isinstance(filter_, AtPath):
                 if written in (level["name"], f"{hierarchy['name']}.{level['name']}", full, *level.get("aliases", ())):
                     yield name, kind, filter_
@@ -136,7 +139,8 @@ class MemberCheck:
 
     async def _explain(self, field: str, level: str, missing: object, filter_: Filter) -> QueryProblem:
         """Return the problem of a missing member, with the members that were probably meant."""
-        members, near = await self._read(level), list[str]()
+        members = await self._read(level)
+        near = list[str]()
         relation = "that begins with " if isinstance(filter_, StartsWith) else ""
         text = f"level {level!r} has no member {relation}{_quote(missing)}."
         if isinstance(missing, str):
@@ -181,7 +185,8 @@ def find_similar(text: str, members: Sequence[Any]) -> list[str]:
     >>> find_similar("delta airlines", ["Alaska Airlines Inc.", "Delta", "Delta Air Lines Inc."])[:2]
     ['Delta', 'Delta Air Lines Inc.']
     """
-    names, words = [str(each) for each in members], f" {fold_text(text)} "
+    names = [str(each) for each in members]
+    words = f" {fold_text(text)} "
     parts = [each for each in names if each and f" {fold_text(each)} " in words]
     chunks = (names[start : start + NEAR_KNOWN_MAX] for start in range(0, len(names), NEAR_KNOWN_MAX))
     spelled = near_matches(text, [each for chunk in chunks for each in near_matches(text, chunk)])

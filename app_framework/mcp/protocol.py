@@ -16,7 +16,9 @@ OLDER = ("2025-11-25", "2025-06-18", "2025-03-26")
 VERSION_KEY = "io.modelcontextprotocol/protocolVersion"
 CAPABILITIES_KEY = "io.modelcontextprotocol/clientCapabilities"
 SERVER_KEY = "io.modelcontextprotocol/serverInfo"
-VERSION_HEADER, METHOD_HEADER, NAME_HEADER = "MCP-Protocol-Version", "Mcp-Method", "Mcp-Name"
+VERSION_HEADER = "MCP-Protocol-Version"
+METHOD_HEADER = "Mcp-Method"
+NAME_HEADER = "Mcp-Name"
 SERVER = {"name": "app-framework", "version": __version__}
 CHANGES = {"ttlMs": 0, "cacheScope": "private"}
 """The time for which clients may keep the list of tools."""
@@ -63,7 +65,9 @@ async def answer(message: object, headers: Iterable[tuple[str, str]], tools: Seq
         return refusal
     if "id" not in message:
         return McpReply(202)
-    id_, method, params = message["id"], message["method"], message.get("params") or {}
+    id_ = message["id"]
+    method = message["method"]
+    params = message.get("params") or {}
     is_newest = VERSION_KEY in _meta(message)
     result: dict[str, Any]
     if method == "initialize" and not is_newest:
@@ -75,7 +79,8 @@ async def answer(message: object, headers: Iterable[tuple[str, str]], tools: Seq
     elif method == "tools/list":
         result = {"tools": list(tools), **(CHANGES if is_newest else {})}
     elif method == "tools/call":
-        name, arguments = params.get("name"), params.get("arguments")
+        name = params.get("name")
+        arguments = params.get("arguments")
         if name not in [tool["name"] for tool in tools] or not isinstance(arguments, Mapping | None):
             known = ", ".join(tool["name"] for tool in tools)
             return McpReply.error(200, id_, INVALID_PARAMS, f"`name` is one of {known}, and `arguments` is an object")
@@ -120,7 +125,8 @@ def _check_envelope(message: Mapping[str, Any], headers: Sequence[tuple[str, str
     def values(header: str) -> list[str]:
         return [value for name, value in headers if name.lower() == header.lower()]
 
-    id_, meta = message.get("id"), _meta(message)
+    id_ = message.get("id")
+    meta = _meta(message)
     version = meta.get(VERSION_KEY, next(iter(values(VERSION_HEADER)), OLDER[0]))
     if VERSION_KEY not in meta and (version in OLDER or message["method"] == "initialize"):
         return None
@@ -135,7 +141,8 @@ def _check_envelope(message: Mapping[str, Any], headers: Sequence[tuple[str, str
                 return McpReply.error(400, id_, HEADER_MISMATCH, text)
     if version == NEWEST:
         return None
-    requested, supported = str(version)[:ECHOED_CHARS_MAX], [NEWEST] if VERSION_KEY in meta else [NEWEST, *OLDER]
+    requested = str(version)[:ECHOED_CHARS_MAX]
+    supported = [NEWEST] if VERSION_KEY in meta else [NEWEST, *OLDER]
     text = f"this server does not speak version {requested!r} of the protocol"
     return McpReply.error(400, id_, UNSUPPORTED_VERSION, text, supported=supported, requested=requested)
 

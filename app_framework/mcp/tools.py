@@ -24,7 +24,8 @@ from app_framework.olap.model.level_names import named_levels
 from app_framework.security.data_use import DataUse
 from app_framework.web.access import AccessCheck
 
-ROWS_DEFAULT, ROWS_MAX = 100, 1_000
+ROWS_DEFAULT = 100
+ROWS_MAX = 1_000
 CUBES_MAX = 50
 NAMES_AT_ONCE = 60
 """The most measures and levels of a cube that the list of cubes has in full."""
@@ -149,7 +150,8 @@ class CubeTools:
     async def describe_cube(self, cube: str) -> Mapping[str, Any]:
         """Return the measures and levels of a cube."""
         target, described = self._cube(cube)
-        levels, until_s = [], time.monotonic() + EXAMPLES_S
+        levels = []
+        until_s = time.monotonic() + EXAMPLES_S
         for name, hierarchy, level in _levels(described):
             examples: Sequence[object] = ()
             if time.monotonic() < until_s:
@@ -225,7 +227,8 @@ class CubeTools:
         names = [column.name for column in cells.columns]
         details = [row for row, bits in zip(cells.rows, cells.grouping, strict=True) if not bits or not levels]
         total = next((row for row, bits in zip(cells.rows, cells.grouping, strict=True) if bits), None)
-        is_cut, zone = len(details) > limit, f"&zone={quote_plus(time_zone)}" if time_zone else ""
+        is_cut = len(details) > limit
+        zone = f"&zone={quote_plus(time_zone)}" if time_zone else ""
         return {
             "columns": names,
             "rows": details[:limit],
@@ -306,7 +309,8 @@ def _list_trees(cube: Mapping[str, Any]) -> dict[str, list[str]]:
 
 
 def _summary(cube: Mapping[str, Any]) -> Mapping[str, Any]:
-    measures, levels = [each["name"] for each in _shown(cube["measures"])], [name for name, _, _ in _levels(cube)]
+    measures = [each["name"] for each in _shown(cube["measures"])]
+    levels = [name for name, _, _ in _levels(cube)]
     few = len(measures) + len(levels) <= NAMES_AT_ONCE
     if not few:
         return {"name": cube["name"], **_explained(cube), "measures": len(measures), "levels": len(levels)}

@@ -237,7 +237,8 @@ class MessagingAutoConfiguration:
         self, error: UnknownMessengerError, environment: Environment
     ) -> FailureAnalysis | None:
         """Explain which setting requires the messenger, and how to install it."""
-        wanted, origin = messenger_type(environment), environment.origin("messaging.type")
+        wanted = messenger_type(environment)
+        origin = environment.origin("messaging.type")
         if canonical_name(error.name) != canonical_name(wanted):
             return None  # a component has requested it
         reason = f"messaging.type is {wanted} ({origin})" if origin else "a node with a section cluster needs it"

@@ -36,7 +36,8 @@ class BaseBus(Bus, Generic[S]):
         self._closed = False
         self._subscriptions: set[S] = set()
         self._listeners: list[tuple[Callable[[BusEvent], None], asyncio.AbstractEventLoop | None]] = []
-        self._inbox_prefix, self._inboxes = f"_INBOX.{secrets.token_hex(8)}", itertools.count(1)
+        self._inbox_prefix = f"_INBOX.{secrets.token_hex(8)}"
+        self._inboxes = itertools.count(1)
 
     def new_inbox(self) -> str:
         """Return a unique subject for answers."""
@@ -106,8 +107,10 @@ class QueuedSubscription(ABC):
         self.bus = bus
         self.subject = subject
         self.queue = queue
-        self._handler, self._pending_max = handler, pending_max
-        self._loop, self._thread = asyncio.get_running_loop(), threading.get_ident()
+        self._handler = handler
+        self._pending_max = pending_max
+        self._loop = asyncio.get_running_loop()
+        self._thread = threading.get_ident()
         self._pending: deque[Message] = deque()
         self._pending_bytes = 0
         self._wake: asyncio.Future[None] | None = None

@@ -226,9 +226,11 @@ async def _send_beats(writer: asyncio.StreamWriter) -> None:
 
 async def _send_error(error: Exception, writer: asyncio.StreamWriter) -> None:
     """Send an error: code and message of our own errors, only the class of all others. Services do the same."""
-    code, detail = "INTERNAL", f"{type(error).__name__} in the producer of a direct stream"
+    code = "INTERNAL"
+    detail = f"{type(error).__name__} in the producer of a direct stream"
     if isinstance(error, UserError | FrameworkError):
-        code, detail = error.code, str(error)
+        code = error.code
+        detail = str(error)
     else:
         logger.error("the producer of a direct stream failed", exc_info=error)
     body = json.dumps({"code": code, "detail": detail[:2_000]}).encode()
@@ -326,8 +328,10 @@ def _read_ticket(ticket: bytes) -> tuple[str, int, bytes]:
         raise BadTicketError(f"it has {len(ticket):,} bytes, and the limit is {TICKET_BYTES_MAX:,}")
     try:
         body = json.loads(ticket)
-        host, port = str(body["host"]), int(body["port"])
-        payload_id, secret = bytes.fromhex(body["id"]), bytes.fromhex(body["token"])
+        host = str(body["host"])
+        port = int(body["port"])
+        payload_id = bytes.fromhex(body["id"])
+        secret = bytes.fromhex(body["token"])
     except (ValueError, KeyError, TypeError) as error:
         raise BadTicketError("it does not name a host, a port, an id and a token") from error
     if len(payload_id) != ID_BYTES or len(secret) != TOKEN_BYTES or not 0 < port < 65_536:

@@ -118,7 +118,8 @@ class MemoryNetwork:
         """
         with self._router.lock:
             self._router.group_of = {name: number for number, group in enumerate(groups) for name in group}
-            self._router.is_split, self._router.is_silent = bool(groups), silent
+            self._router.is_split = bool(groups)
+            self._router.is_silent = silent
 
     def heal(self) -> None:
         """Undo `split`."""
@@ -251,7 +252,8 @@ class MemoryBus(BaseBus["MemorySubscription"]):
         """Close at once, and cancel the handlers."""
         if self._closed:
             return
-        self._closed, self._connected = True, False
+        self._closed = True
+        self._connected = False
         self._router.remove_bus(self)
         subscriptions, self._subscriptions = self._subscriptions, set()
         for subscription in subscriptions:

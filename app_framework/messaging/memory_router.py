@@ -54,7 +54,8 @@ class MemoryRouter:
     def reaches(self, a: str, b: str) -> bool:
         """Return whether messages from one node reach another now."""
         there = all(any(bus.connected for bus in self.buses.get(name, ())) for name in (a, b))
-        link, there = self.links.get((a, b)), there and (a, b) not in self.cuts
+        link = self.links.get((a, b))
+        there = there and (a, b) not in self.cuts
         return there and (not self.is_split or self.are_together(a, b)) and not (link is not None and link.is_held)
 
     def are_together(self, a: str, b: str) -> bool:
@@ -86,7 +87,8 @@ class MemoryRouter:
         """Return what happens to the packets of a connection from one node to another."""
         if self.is_split and not self.are_together(a, b):
             return "blocked" if self.is_silent else "refused"
-        link, drop = self.links.get((a, b)), self._faults_between(a, b).drop
+        link = self.links.get((a, b))
+        drop = self._faults_between(a, b).drop
         is_blocked = (link is not None and link.is_held) or (drop and self._random.random() < drop)
         return "blocked" if is_blocked or (a, b) in self.cuts else "open"
 
@@ -164,7 +166,8 @@ class MemoryRouter:
         return not self.is_split or self.is_silent or self.are_together(sender.name, receiver.bus.name)
 
     def _send(self, sender: MemoryBus, receiver: MemorySubscription, message: Message, now_s: float) -> None:
-        a, b = sender.name, receiver.bus.name
+        a = sender.name
+        b = receiver.bus.name
         deliver = partial(self._deliver, a, receiver, message)
         link = self.links.get((a, b))
         faults = self._faults_between(a, b)
@@ -196,9 +199,10 @@ class MemoryRouter:
 
     def _faults_between(self, a: str, b: str) -> Faults:
         usual = NO_FAULTS if a == b else self.latency
-        for rule in ((a, b), (a, ANY_NODE), (ANY_NODE, b), (ANY_NODE, ANY_NODE)) if self.faults else ():
-            if (faults := self.faults.get(rule)) is not None:
-                return faults if faults.delay_s or usual is NO_FAULTS else replace(faults, delay_s=usual.delay_s)
+        if self.faults:
+            for rule in ((a, b), (a, ANY_NODE), (ANY_NODE, b), (ANY_NODE, ANY_NODE)):
+                if (faults := self.faults.get(rule)) is not None:
+                    return faults if faults.delay_s or usual is NO_FAULTS else replace(faults, delay_s=usual.delay_s)
         return usual
 
     def _deliver(self, sender: str, receiver: MemorySubscription, message: Message) -> None:

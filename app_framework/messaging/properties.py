@@ -218,7 +218,9 @@ class NatsProperties(ConfigProperties, prefix="nats"):
 
     @model_validator(mode="after")
     def _one_identity(self) -> NatsProperties:
-        has_user, has_password, has_token = bool(self.user), self.password is not None, self.token is not None
+        has_user = bool(self.user)
+        has_password = self.password is not None
+        has_token = self.token is not None
         if has_token + (has_user or has_password) + (self.credentials is not None) + (self.nkey is not None) > 1:
             raise ValueError("must have only one of a token, user and password, credentials, and nkey")
         if has_user != has_password:
@@ -258,9 +260,11 @@ class NatsProperties(ConfigProperties, prefix="nats"):
 def warn_of_unused_settings(nats: NatsProperties, *, in_cluster: bool) -> None:
     """Name the settings for a server of a single node that the servers in use do not follow."""
     if nats.servers:
-        unused, reason = ("max_message_size", "start_timeout"), "the servers of nats.servers have their own settings"
+        unused = ("max_message_size", "start_timeout")
+        reason = "the servers of nats.servers have their own settings"
     elif in_cluster:
-        unused, reason = ("max_message_size", "port"), "the servers of a cluster choose their ports and allow 1MiB"
+        unused = ("max_message_size", "port")
+        reason = "the servers of a cluster choose their ports and allow 1MiB"
     else:
         return
     defaults = NatsProperties()

@@ -261,7 +261,8 @@ class Rpc:
     def count_loss(self, subject: str, reason: str) -> None:
         """Count and log a message that is not handled. A burst does not flood the log."""
         self.traffic.errors += 1
-        logged_s, now_s = self._losses_logged_s, time.monotonic()
+        logged_s = self._losses_logged_s
+        now_s = time.monotonic()
         if now_s - logged_s.get((subject, reason), -math.inf) >= LOSS_LOG_INTERVAL_S:
             if len(logged_s) >= LOSS_KINDS_MAX:
                 logged_s.clear()

@@ -107,7 +107,8 @@ def configuration(settings: NatsServerSettings, version: str = "") -> str:
     there. Accounts have JetStream even on a server without it, so that its clients reach the servers that store
     streams.
     """
-    directory, credentials = settings.directory, settings.credentials
+    directory = settings.directory
+    credentials = settings.credentials
     document: dict[str, Any] = {
         "server_name": settings.name,
         "listen": f"{bracketed(settings.host)}:{settings.client_port}",

@@ -91,7 +91,8 @@ class StreamReader:
                 self.ended = True
                 return
             elif kind == "ticket":
-                self.ticket, self.ended = message.data, True
+                self.ticket = message.data
+                self.ended = True
                 return
             else:
                 yield message.data

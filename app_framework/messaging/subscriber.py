@@ -19,7 +19,9 @@ class Subscriber:
 
     def __init__(self, rpc: Rpc, subject: str, handler: Handler, on_end: Callable[[Subscriber], object]) -> None:
         self.subject = subject
-        self._rpc, self._handler, self._on_end = rpc, handler, on_end
+        self._rpc = rpc
+        self._handler = handler
+        self._on_end = on_end
         self._handling: asyncio.Task[object] | None = None
         self._is_stopped = False
 

@@ -47,7 +47,8 @@ def convert_frame(name: str, frame: Any) -> ConvertedFrame:
     Raises:
         UserError: it is none of these, or has no column that can be read.
     """
-    result, taken = ConvertedFrame(), set[str]()
+    result = ConvertedFrame()
+    taken = set[str]()
     for own, read in _list_columns(name, frame, result):
         column = own if own.strip() else "column"
         while column.casefold() in taken:  # the engine ignores case
@@ -132,7 +133,8 @@ def _name_index(frame: Any) -> Any:
 def _read_polars(series: Any, result: ConvertedFrame) -> Any:
     kind = type(series.dtype).__name__
     if kind == "Enum":
-        codes, categories = series.to_physical().to_arrow(), series.dtype.categories.to_list()
+        codes = series.to_physical().to_arrow()
+        categories = series.dtype.categories.to_list()
         return pyarrow.DictionaryArray.from_arrays(codes, pyarrow.array(categories, pyarrow.string()), ordered=True)
     if kind in ("Object", "Int128", "UInt128"):  # Arrow lacks these types
         return _read_objects(series.name, series.to_list(), result)
@@ -142,7 +144,8 @@ def _read_polars(series: Any, result: ConvertedFrame) -> Any:
 def _read_pandas(name: str, series: Any, result: ConvertedFrame) -> Any:
     kind = series.dtype.name
     if kind == "category":
-        codes, categories = series.cat.codes.to_numpy(), _read_pandas(name, series.cat.categories.to_series(), result)
+        codes = series.cat.codes.to_numpy()
+        categories = _read_pandas(name, series.cat.categories.to_series(), result)
         if isinstance(categories, pyarrow.ChunkedArray):
             categories = categories.combine_chunks()
         categories, change = _convert_type(categories)
@@ -177,7 +180,8 @@ def _read_objects(name: str, values: Any, result: ConvertedFrame) -> Any:
 
 def _convert_type(values: Any) -> tuple[Any, str]:
     """Return values with a type that levels can have, and a note if they have changed."""
-    kind, types = values.type, pyarrow.types
+    kind = values.type
+    types = pyarrow.types
     if types.is_null(kind):
         return values.cast(pyarrow.string()), ""
     if types.is_duration(kind):  # Parquet would keep the number and lose its unit

@@ -40,8 +40,10 @@ class OpenedCube(Cube):
     def __init__(self, inputs: Inputs) -> None:
         self._node = node = NotebookNode(inputs)
         super().__init__(node.client, node.model.application.cube.name)
-        self.url, self._summary = node.url, node.summary
-        earlier, _open[node] = dict(_open), weakref.ref(self)
+        self.url = node.url
+        self._summary = node.summary
+        earlier = dict(_open)
+        _open[node] = weakref.ref(self)
         # A notebook keeps the outputs of its cells, so it cannot be left to the garbage collector to close a cube.
         for other, reference in earlier.items():
             if (cube := reference()) is None:
@@ -115,10 +117,13 @@ class OpenedCube(Cube):
             ProblemError: if the cube refuses the query.
         """
         page = cube_url(self.name)
-        values, down, across = names(measures), names(levels), names(columns)
+        values = names(measures)
+        down = names(levels)
+        across = names(columns)
         if not values:
             first = self._node.client.get_json(f"{page}?format=json")["first"]
-            values, down = first["values"], down if down or across else first["rows"]
+            values = first["values"]
+            down = down if down or across else first["rows"]
         answer = self.query(values, [*down, *across], where=where, branch=branch, limit=CELLS_MAX + 1)
         model = self._node.cube.model  # the page knows neither full names nor aliases
         short = {name: level.name for name in (*down, *across, *(where or ())) for level in model.find_levels(name)}

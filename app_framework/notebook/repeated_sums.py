@@ -25,7 +25,8 @@ def describe_repeated_sums(model: CubeModel, definitions: Definitions) -> Iterat
             path = path[:-1]
         reference = model.joins.joins[path].reference
         if reference is not None and _is_repeated(model, path):
-            each, keys = f"{part.owner}_each", [".".join((*path, key)) for key in reference.target_columns]
+            each = f"{part.owner}_each"
+            keys = [".".join((*path, key)) for key in reference.target_columns]
             cure = {each: f"max({measure.text})", "total": {"per": keys, "of": each, "aggregate": measure.kind}}
             yield (
                 f"{part.owner}: {measure.kind}({measure.text}) counts a row of {reference.target} once for each row of"
@@ -37,7 +38,8 @@ def describe_repeated_sums(model: CubeModel, definitions: Definitions) -> Iterat
 def _is_repeated(model: CubeModel, path: Path) -> bool:
     """Return whether several facts may lead to the same row. Keys rule this out, also for rows that are added later."""
     for length in range(len(path)):
-        source, reference = model.joins.joins[path[:length]].table, model.joins.joins[path[: length + 1]].reference
+        source = model.joins.joins[path[:length]].table
+        reference = model.joins.joins[path[: length + 1]].reference
         if reference is None or reference.latest or not source.key or not {*source.key} <= {*reference.source_columns}:
             return True
     return False

@@ -81,7 +81,8 @@ async def explain_change(manager: Manager, cube: str, question: ChangeQuestion) 
     asked = [(level, False) for level in question.levels] or _other_levels(described, question)
     with localcontext(prec=80):  # decimals have up to 38 digits, and Python would round their differences to 28
         before, after = await explainer.totals()
-        change, levels = _difference(before, after), [await explainer.explain(*each) for each in asked]
+        change = _difference(before, after)
+        levels = [await explainer.explain(*each) for each in asked]
     found = [level for level in levels if level is not None]
     found.sort(key=lambda level: -max((abs(each["effect"]) for each in level["members"]), default=0))
     return {
@@ -117,7 +118,8 @@ async def _pinned(manager: Manager, cube: str, question: ChangeQuestion) -> Chan
         query = await pin_periods(manager.cube(cube), manager.read(cube, {**question.query_of({}), "where": where}))
         return query.to_dict()["where"]
 
-    before, after = await pinned(question.before), await pinned(question.after)
+    before = await pinned(question.before)
+    after = await pinned(question.after)
     return replace(question, before=before, after=after, where=await pinned(question.where))
 
 
@@ -128,7 +130,8 @@ class _Explainer:
         self._manager = manager
         self._cube = cube
         self._question = question
-        self._is_additive, self._is_estimated = kind in ADDITIVE, kind in ESTIMATED
+        self._is_additive = kind in ADDITIVE
+        self._is_estimated = kind in ESTIMATED
         bounds = MEMBERS_MAX if self._is_additive or self._is_estimated else COMPUTED_MAX
         self._members_max = bounds[bool(question.levels)]
         # Reading only the rows of the periods is faster, but would change the members of levels from measures.
@@ -216,7 +219,8 @@ class _Explainer:
 
     async def _without_change(self, level: str, *groups: Sequence[Any]) -> Sequence[Any]:
         """Return the measure in the second period for each group of members, as if they had their rows of the first."""
-        question, found = self._question, list[Any]()
+        question = self._question
+        found = list[Any]()
         at_once = max(1, DEFINED_MAX - len(question.scope.get("define", ())))
         for first in range(0, len(groups), at_once):
             define = {

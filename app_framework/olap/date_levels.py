@@ -16,7 +16,8 @@ if TYPE_CHECKING:
     from app_framework.olap.model.cube_model import CubeModel
     from app_framework.olap.model.dimension import Hierarchy, Level
 
-_MONTH_NAMES, _DAY_NAMES = PARTS["month_name"].members, PARTS["weekday_name"].members
+_MONTH_NAMES = PARTS["month_name"].members
+_DAY_NAMES = PARTS["weekday_name"].members
 PART_VALUES: Mapping[str, Callable[[date], object]] = {
     "year": lambda day: day.year,
     "quarter": lambda day: (day.month + 2) // 3,
@@ -140,7 +141,8 @@ class DateLevels:
 
     def find(self, name: str) -> DayLevels | None:
         """Return the finest levels for the date that a level or a hierarchy is about, None if there are none."""
-        levels, hierarchies = self.model.find_levels(name), self.model.find_hierarchies(name)
+        levels = self.model.find_levels(name)
+        hierarchies = self.model.find_hierarchies(name)
         if len(levels or hierarchies) != 1:
             return None
         named = levels or hierarchies[0].levels
@@ -156,7 +158,8 @@ class DateLevels:
         return own.unit if own else ""
 
     def _find_for(self, level: Level) -> DayLevels | None:
-        own, part = self._as_dates(level), self.read_part(level)
+        own = self._as_dates(level)
+        part = self.read_part(level)
         if own is not None and own.unit == "day":
             return own
         if own is None and part is None:
@@ -180,7 +183,8 @@ class DateLevels:
     def _as_path(self, hierarchy: Hierarchy, level: Level) -> DayLevels | None:
         """Return the first levels of a hierarchy, as far as they are parts of the same date as `level`."""
         parts: list[tuple[str, str]] = []
-        unit, own = "", self.read_part(level)
+        unit = ""
+        own = self.read_part(level)
         for each in hierarchy.levels:
             part = self.read_part(each)
             if part is None or own is None or part[1] != own[1] or part[0] not in _STEPS.get(unit, ()):
@@ -195,7 +199,8 @@ class DateLevels:
         found = next(filter(None, (pattern.fullmatch(text) for pattern in (*_COMPUTED, _COLUMN))), None)
         if found is None:
             return None
-        part, of = found["part"].replace("_", ""), found.groupdict().get("of", "")
+        part = found["part"].replace("_", "")
+        of = found.groupdict().get("of", "")
         part = _SAME.get(part, part)
         is_text = part.endswith("name")
         # Columns number their weeks and name their months in many ways.

@@ -54,7 +54,8 @@ class FiscalCalendar:
 
     def filter_around(self, period: RelativePeriod, day: date) -> Mapping[str, object]:
         """Return the filter for all days that a period may have, and for more than a year around them."""
-        longest, day = LENGTHS[period.unit][1], min(max(period.move_back(day), FIRST_DAY), LAST_DAY)
+        longest = LENGTHS[period.unit][1]
+        day = min(max(period.move_back(day), FIRST_DAY), LAST_DAY)
         back = period.back[0] if period.is_back_fiscal else 0
         low = max(day - timedelta(longest * (back + max(0, -period.first) + 1) + 400), FIRST_DAY)
         high = min(day + timedelta(longest * (max(0, period.last) + 1) + 400), LAST_DAY)
@@ -66,7 +67,8 @@ class FiscalCalendar:
         Raises:
             FilterShapeError: the calendar does not have these periods.
         """
-        last, day = len(self.levels) - 1, period.move_back(day)
+        last = len(self.levels) - 1
+        day = period.move_back(day)
         days = sorted((row for row in rows if None not in row[: last + 1]), key=lambda row: cast("date", row[last]))
         members = [_list_spans(days, depth, last) for depth in range(1, last + 1)]
         name = f"hierarchy {self.levels[0].dimension}.{self.levels[0].hierarchy}"

@@ -191,7 +191,8 @@ class Manager:
         Handlers of requests receive this manager. With ``security.component-queries: as-user``, it also answers the
         components that they call.
         """
-        rules, closed = self._rules, self._find_closed_tables(principal)
+        rules = self._rules
+        closed = self._find_closed_tables(principal)
         branches = self._find_closed_branches(principal)
         if not rules and not closed and not branches:
             return self.unrestricted()

@@ -210,7 +210,8 @@ class Modeler:
         self, definitions: Sequence[CubeDefinition], others: Sequence[Queryable]
     ) -> list[ModelProblem]:
         """Return problems for names that a source also uses, and for missing cubes that a source needs."""
-        names, taken = [cube.name for cube in definitions], _names(others)
+        names = [cube.name for cube in definitions]
+        taken = _names(others)
         return [
             *(
                 ModelProblem(cube.path, "DUPLICATE_CUBE", f"there is a query cube called {cube.name!r}.", of_key=True)
@@ -256,7 +257,9 @@ def build_cubes(
     Raises:
         ModelError: a cube has problems; the error has those of all cubes.
     """
-    definitions, known, replaced = tuple(definitions), tuple(known), tuple(replaced)
+    definitions = tuple(definitions)
+    known = tuple(known)
+    replaced = tuple(replaced)
     if flat := [definition.name for definition in definitions if definition.flat]:
         _log.warning("`facts: flat` has no effect and can be removed from the cubes: %s", ", ".join(flat))
     if database is None:
@@ -298,8 +301,9 @@ def build_cubes(
         for model in models
     ]
     for cube in cubes:
-        for warning in list_warnings(cube.model) if cube not in replaced else ():
-            _log.warning("cube %r, %s", cube.name, warning)
+        if cube not in replaced:
+            for warning in list_warnings(cube.model):
+                _log.warning("cube %r, %s", cube.name, warning)
     return cubes
 
 

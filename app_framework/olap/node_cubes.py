@@ -49,7 +49,8 @@ T = TypeVar("T")
 ROWS_IN_LOOP_MAX = 20_000
 """Longer answers are converted in a thread, so that the node serves other requests meanwhile."""
 
-JSON, CSV = "application/json", "text/csv"
+JSON = "application/json"
+CSV = "text/csv"
 _UNCHANGED = ("string", "int8", "int16", "int32", "int64", "uint", "decimal", "boolean")
 """The types of columns whose values a client reads from JSON as the engine returns them."""
 
@@ -184,7 +185,8 @@ class NodeCubeAccess(CubeAccess):
                 body, missing = await asyncio.to_thread(b"".join, arrow.cell_pieces(stream)), stream.missing
         else:
             cells = await manager.query(cube, manager.read(cube, query))
-            body, missing = await asyncio.to_thread(_encode_cells, cells, accept), cells.missing
+            body = await asyncio.to_thread(_encode_cells, cells, accept)
+            missing = cells.missing
         return body, missing_text(to_json_value(missing)) if missing and accept != JSON else ""
 
     @in_node
@@ -193,7 +195,8 @@ class NodeCubeAccess(CubeAccess):
         from app_framework.olap.cellset import shown_in
         from app_framework.olap.query import CubeQuery
 
-        found, options = self._manager._route_members(cube, wanted["level"]), dict(wanted)
+        found = self._manager._route_members(cube, wanted["level"])
+        options = dict(wanted)
         least = options.pop("min-version", {})
         await catch_up(found, CubeQuery(["-"], branch=options["branch"], min_version=least))
         members = await found.members(**options)

@@ -87,7 +87,8 @@ def _options() -> dict[str, object]:
             found.setdefault(key, [_FRACTION])
     for form in FORMS.values():
         for option in form.options:
-            schemas, schema = found.setdefault(option.name, []), dict(option.shape.schema)
+            schemas = found.setdefault(option.name, [])
+            schema = dict(option.shape.schema)
             if schema not in schemas:
                 schemas.append(schema)
     return {key: schemas[0] if len(schemas) == 1 else {"anyOf": schemas} for key, schemas in found.items()}

@@ -793,8 +793,10 @@ def _read_mapping(value: Mapping[object, object]) -> Filter:
         for inclusive, exclusive in (("from", "above"), ("to", "below")):
             if {inclusive, exclusive} <= keys:
                 raise FilterShapeError(f"a range has `{inclusive}` or `{exclusive}`, not both.")
-        above, below = "above" in keys, "below" in keys
-        low, high = _bound(value, "above" if above else "from"), _bound(value, "below" if below else "to")
+        above = "above" in keys
+        below = "below" in keys
+        low = _bound(value, "above" if above else "from")
+        high = _bound(value, "below" if below else "to")
         if low is None and high is None:
             raise FilterShapeError("a range needs a bound: `from`, `above`, `to` or `below`.")
         return Between(low, high, above and low is not None, below and high is not None)

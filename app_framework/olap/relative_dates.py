@@ -38,7 +38,8 @@ Filters = Mapping[str, object]
 
 PERIODS_MAX = 100
 LATEST_KEPT = 100
-_ROWS, _LAST = "rows until the latest day", "the latest day"
+_ROWS = "rows until the latest day"
+_LAST = "the latest day"
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,7 +100,8 @@ class RelativeDates:
             key = self._key(probe)
             known = self._recall(key, probe) or self._keep(key, levels, probe, await self._cube.query(probe))
             latest[name] = known[1]
-        pinned, found = self._pinned(query, latest), {}
+        pinned = self._pinned(query, latest)
+        found = {}
         for each in await run_aside(lambda: self._list_fiscal(pinned), if_long=is_long(query)):
             found[each.name, each.period] = self._recall_days(each) or self._count(
                 each, await self._cube.query(each.probe)
@@ -115,7 +117,8 @@ class RelativeDates:
             key = self._key(probe)
             known = self._recall(key, probe) or self._keep(key, levels, probe, self._cube.query_sync(probe))
             latest[name] = known[1]
-        pinned, found = self._pinned(query, latest), {}
+        pinned = self._pinned(query, latest)
+        found = {}
         for each in self._list_fiscal(pinned):
             found[each.name, each.period] = self._recall_days(each) or self._count(
                 each, self._cube.query_sync(each.probe)
@@ -171,14 +174,17 @@ class RelativeDates:
             if (period := _valid_period(body)) and period.is_fiscal and not period.found
         ]
         found = []
-        for field, name, period in periods if len(periods) <= PERIODS_MAX else ():
-            model, day = self._date_levels(query).model, cast("date", period.as_of)
-            with suppress(FilterShapeError, ValueError, OverflowError):  # `expand` reports it
-                if _is_known(model, name):
-                    calendar = FiscalCalendar.find(model, name)
-                    levels, where = [each.full_name for each in calendar.levels], calendar.filter_around(period, day)
-                    probe = replace(_count_rows(query, levels), where=where, all_members=levels)
-                    found.append(_FiscalFilter(field, name, period, day, calendar, probe))
+        if len(periods) <= PERIODS_MAX:
+            for field, name, period in periods:
+                model = self._date_levels(query).model
+                day = cast("date", period.as_of)
+                with suppress(FilterShapeError, ValueError, OverflowError):  # `expand` reports it
+                    if _is_known(model, name):
+                        calendar = FiscalCalendar.find(model, name)
+                        levels = [each.full_name for each in calendar.levels]
+                        where = calendar.filter_around(period, day)
+                        probe = replace(_count_rows(query, levels), where=where, all_members=levels)
+                        found.append(_FiscalFilter(field, name, period, day, calendar, probe))
         return found
 
     def _recall_days(self, fiscal: _FiscalFilter) -> Span | None:
@@ -207,7 +213,8 @@ class RelativeDates:
             return probe
         probe = replace(probe, where={level.full_name: {"to": f"{LAST_DAY}T23:59:59"}})
         # Every row may have a time of its own, so look for a way that does not list them all.
-        column, member = dates.expression_of(level), '"{}"'.format(level.full_name.replace('"', '""'))
+        column = dates.expression_of(level)
+        member = '"{}"'.format(level.full_name.replace('"', '""'))
         ways = (
             replace(probe, levels=slicing, measures=[_LAST, _ROWS], define={**define, _LAST: {"max": column}}),
             replace(probe, levels=[*slicing, _LAST], define={**define, _LAST: {"expression": f"{member}::date"}}),
@@ -265,7 +272,8 @@ class _Expander:
         return plain
 
     def _expand_one(self, field: str, name: str, period: RelativePeriod, taken: set[str]) -> Filters:
-        model, levels = self._dates.model, _find_days(self._dates, name, period)
+        model = self._dates.model
+        levels = _find_days(self._dates, name, period)
         if levels is None:
             if not _is_known(model, name):
                 return {name: In(())}  # the planner reports the name
@@ -373,7 +381,8 @@ def _filters(query: CubeQuery) -> Iterator[tuple[str, Filters]]:
 
 
 def _filters_in(place: str, body: Mapping[str, object]) -> Iterator[tuple[str, Filters]]:
-    where, alternatives = body.get("where"), body.get("any")
+    where = body.get("where")
+    alternatives = body.get("any")
     if isinstance(where, Mapping):
         yield f"{place}where", where
     for position, each in enumerate(alternatives if isinstance(alternatives, list | tuple) else ()):

@@ -83,8 +83,9 @@ class ReadableManager(Manager):
             for each in questions
         ]
         results = await run(self, checked)
-        for each in results if closed else ():
-            hide_branches(closed, each)
+        if closed:
+            for each in results:
+                hide_branches(closed, each)
         return results
 
     def _is_distributed(self, cube: str) -> bool:
@@ -111,7 +112,9 @@ class WholeManager(ReadableManager):
 
     def __init__(self, whole: Manager) -> None:
         super().__init__(whole, lambda cube: WHOLE)
-        self._rules, self._modeler, self._sources = whole._rules, whole._modeler, whole._sources
+        self._rules = whole._rules
+        self._modeler = whole._modeler
+        self._sources = whole._sources
 
     @property
     def cubes(self) -> Mapping[str, Queryable]:
@@ -141,7 +144,8 @@ def find_part(
 
 def explain_rules(whole: Queryable, seen: Manager, rules: CubeRules, principal: Principal) -> dict[str, object]:
     """Return the visible and hidden names of a cube for a user, and the meaning of each rule."""
-    every, visible = _names(whole), _names(seen.cubes[whole.name]) if whole.name in seen.cubes else []
+    every = _names(whole)
+    visible = _names(seen.cubes[whole.name]) if whole.name in seen.cubes else []
     part = rules.part(whole.name, principal)
     return {
         "cube": whole.name,
@@ -187,7 +191,8 @@ class _ReadableCubes(Mapping[str, Queryable]):
 
     def __getitem__(self, name: str) -> Queryable:
         if name not in self._made:
-            cube, part = self._whole[name], self._part_of(name)
+            cube = self._whole[name]
+            part = self._part_of(name)
             if part is None:
                 raise KeyError(name)
             cube = cube if _is_whole(cube, part) else cube.readable(part)

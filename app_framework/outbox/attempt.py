@@ -44,8 +44,11 @@ class Attempt:
         keep_claim: Callable[[], Awaitable[None]],
         on_overdue: Callable[[], None],
     ) -> None:
-        self._name, self._timeout_s, self._limits = name, timeout_s, limits
-        self._keep_claim, self._on_overdue = keep_claim, on_overdue
+        self._name = name
+        self._timeout_s = timeout_s
+        self._limits = limits
+        self._keep_claim = keep_claim
+        self._on_overdue = on_overdue
         self._loop = asyncio.get_running_loop()
         self._variables = contextvars.copy_context()  # without the listener's transaction and this guard
         self._deadline = asyncio.timeout(None)

@@ -81,9 +81,11 @@ class OutboxAutoConfiguration:
         from app_framework.sql.errors import ReadOnlyDatabaseError
         from app_framework.sql.properties import MAIN
 
-        database, subscriptions = databases[MAIN], Subscriptions.of(context)
+        database = databases[MAIN]
+        subscriptions = Subscriptions.of(context)
         if (properties.durable.connections or 0) > (size := database.settings.pool_size):
-            key, action = "messaging.durable.connections", "Lower it, or raise sql.pool-size."
+            key = "messaging.durable.connections"
+            action = "Lower it, or raise sql.pool-size."
             mistake = f"{key} is {properties.durable.connections}, but the pool has only {size} connections"
             raise ConfigurationError(
                 [ConfigProblem("bad-value", mistake, context.environment.origin(key), (), action, key=key)]

@@ -21,7 +21,8 @@ class Delays:
     """The delayed events of one application."""
 
     def __init__(self, queue: Queue) -> None:
-        self._queue, self._clock = queue, queue.clock
+        self._queue = queue
+        self._clock = queue.clock
         self._trusted_clock = RetentionClock(queue.clock)
         self._is_ours = _row.application == queue.application
         limits = (sa.func.min(_row.due), sa.func.max(_row.created))
@@ -60,7 +61,8 @@ class Delays:
             pass
 
     def _match_due(self) -> sa.ColumnElement[bool]:
-        trusted_s, now_s = self._trusted_clock.now_s(), self._clock.now_s()
+        trusted_s = self._trusted_clock.now_s()
+        now_s = self._clock.now_s()
         is_due = _row.due <= now_s
         if now_s > trusted_s + AHEAD_S:  # a jump ahead does not end the delays that began before it
             is_due &= (_row.due <= trusted_s) | (_row.created > trusted_s)

@@ -59,7 +59,10 @@ class Dispatcher:
         self.revivable: list[int] = []
         self._margin_s = min(max(target.timeout_s / 5, 1.0), MARGIN_S_MAX)
         self._queue = replace(queue, lease_s=target.longest_s + self._margin_s)
-        self._sessions, self._limits, self._clock, self._poll_s = sessions, limits, queue.clock, poll_s
+        self._sessions = sessions
+        self._limits = limits
+        self._clock = queue.clock
+        self._poll_s = poll_s
         self._claimed: deque[Claim] = deque()  # those that wait for a worker
         self._returned: list[Claim] = []  # those that have to be released
         self._in_threads: set[int] = set()  # the ids of those whose threads outlive the stop
@@ -167,8 +170,10 @@ class Dispatcher:
 
     async def _take_over(self) -> None:
         """Retry orphans. Suspects run one at a time, so that one which crashes the process dies alone."""
-        self._may_take_over, self._may_have_work = False, True
-        limits, held = self._limits, list(self.running)
+        self._may_take_over = False
+        self._may_have_work = True
+        limits = self._limits
+        held = list(self.running)
 
         async def take(count: int, attempts: int | None) -> Sequence[Claim]:
             return await self._sessions.commit(self._queue.take_over, self.target.name, count, held, attempts)
@@ -192,15 +197,19 @@ class Dispatcher:
         self.look_for_takeovers()
 
     async def _revive(self) -> None:
-        free, target = self._count_free_places(), self.target
-        ids, self.revivable, self._may_have_work = self.revivable[:free], self.revivable[free:], True
+        free = self._count_free_places()
+        target = self.target
+        ids = self.revivable[:free]
+        self.revivable = self.revivable[free:]
+        self._may_have_work = True
         is_fresh = isinstance(target, ListenerTarget)  # no listener has seen it yet
         self._start_workers(await self._sessions.commit(self._queue.revive, ids, target.is_refused, is_fresh=is_fresh))
 
     async def _claim_ready(self) -> None:
         free = self._count_free_places()
         count = max(free, min(BATCH_MAX, int(free * BATCH_S / max(self._attempt_s, 1e-3))))
-        window, began_s = max(count, self._window), loop_time_s()
+        window = max(count, self._window)
+        began_s = loop_time_s()
         claims, read = await self._sessions.commit(self._queue.claim, self.target.name, count, window)
         self._may_have_work |= read == window or len(claims) == count
         self._window = min(2 * window, WINDOW_MAX) if read == window and not claims else 0
@@ -247,7 +256,8 @@ class Dispatcher:
     async def _deliver(self, claim: Claim, worker: asyncio.Task[None], *, claims_next: bool) -> Claim | None:
         target = self.target
         following: Claim | None = None
-        timeout_s, claimed_s = target.choose_timeout(claim), claim.claimed_until - self._queue.lease_s
+        timeout_s = target.choose_timeout(claim)
+        claimed_s = claim.claimed_until - self._queue.lease_s
 
         async def complete() -> None:
             nonlocal following
@@ -279,7 +289,8 @@ class Dispatcher:
         return following
 
     async def _fail(self, claim: Claim, error: Exception) -> None:
-        name, reason = self.target.label, describe_error(error)
+        name = self.target.label
+        reason = describe_error(error)
         pause_s = self.target.choose_pause(claim, error)
         is_recorded = None
         if not (isinstance(error, ReadOnlyDatabaseError) and error.section == self._sessions.database.settings.section):

@@ -66,7 +66,9 @@ class MessagesEndpoint(Endpoint):
     writable = reveals_data = needs_admin = True
 
     def __init__(self, outbox: Outbox) -> None:
-        self._outbox, self._sessions, self._application = outbox, outbox.sessions, outbox.application
+        self._outbox = outbox
+        self._sessions = outbox.sessions
+        self._application = outbox.application
 
     @override
     async def read(self, request: EndpointRequest) -> EndpointResponse:
@@ -129,7 +131,8 @@ class MessagesEndpoint(Endpoint):
         return EndpointResponse({"retried" if action == "retry" else "discarded": count})
 
     async def _retire(self, name: str, only: str | None = None) -> EndpointResponse:
-        target, subscriptions = await self._find_target(name), self._outbox.subscriptions
+        target = await self._find_target(name)
+        subscriptions = self._outbox.subscriptions
         if target.startswith(FORWARD):
             raise InvalidBodyError(f"{name!r} is not a listener. Remove it from messaging.forward instead")
         users = find_users(subscriptions, self._outbox.running, target)
@@ -166,7 +169,8 @@ class MessagesEndpoint(Endpoint):
         return subscriptions.list_retired(target) - find_users(subscriptions, self._outbox.running, target).keys()
 
     async def _find_target(self, name: str) -> str:
-        backlogs, subscriptions = await self._outbox.count_backlogs(), self._outbox.subscriptions
+        backlogs = await self._outbox.count_backlogs()
+        subscriptions = self._outbox.subscriptions
         if (target := subscriptions.find_target(name)) not in backlogs and not subscriptions.knows(name):
             raise UnknownNameError("target", name, [subscriptions.find_name(each) for each in backlogs])
         return target
@@ -190,7 +194,8 @@ def add_metrics(metrics: Metrics, events: DurableEvents) -> None:
         ):
             metrics.gauge(meter, partial(read_backlog, name, field), about, labels={"target": label}, unit=unit)
         for outcome in ("delivered", "failed", "dead"):
-            read, labels = partial(read_attempts, name, outcome), {"target": label, "outcome": outcome}
+            read = partial(read_attempts, name, outcome)
+            labels = {"target": label, "outcome": outcome}
             metrics.gauge("messages.attempts", read, "Attempts to deliver durable events.", labels=labels)
     metrics.only_grow("messages.attempts")
 

@@ -74,7 +74,10 @@ class Heartbeat:
         self.id = uuid.uuid4().hex
         self.peers: dict[str, Peer] = {}
         self.on_departure: Callable[[], None] = lambda: None
-        self._sessions, self._database, self._clock, self._private = sessions, sessions.database, clock, private
+        self._sessions = sessions
+        self._database = sessions.database
+        self._clock = clock
+        self._private = private
         self._lock = ProcessLock(self.id)
         self._keeps_row = False
         self._values = {"id": self.id, "application": application}
@@ -140,30 +143,37 @@ class Heartbeat:
 
     def _beat(self, connection: sa.Connection) -> None:
         self._clock.adjust(connection)
-        now_s, is_first = self._clock.now_s(), self._last_s is None
+        now_s = self._clock.now_s()
+        is_first = self._last_s is None
         # Reading comes first, so that two processes never both take the other for the older one.
         rows = connection.execute(_OTHERS, self._values).all()
         self._record.has_lock = self._lock.hold(connection)
         connection.execute(add_schema(connection, _BEAT), {**self._values, "now": now_s, "work": self._record.encode()})
         if self._last_s is not None and time.monotonic() - self._last_s > BEAT_S * SILENT_BEATS / 2:
             self._forget_silence()  # whatever has held up this process may have held up the others
-        self._last_s, peers = time.monotonic(), {}
+        self._last_s = time.monotonic()
+        peers = {}
         for row in rows:
             if (peer := self.peers.get(row.id)) is None:
-                record, late_s = ProcessRecord.decode(row.work), now_s - row.seen - RECENT_S
+                record = ProcessRecord.decode(row.work)
+                late_s = now_s - row.seen - RECENT_S
                 is_stale = late_s > 0 and not may_be_busy(connection, row.id, record, late_s)
                 peer = Peer(record, row.beats, is_older=is_first, is_stale=is_stale)
             elif peer.beats == row.beats:
                 peer.missed += 1
             else:
-                peer.beats, peer.missed, peer.is_confirmed, peer.is_stale = row.beats, 0, True, False
+                peer.beats = row.beats
+                peer.missed = 0
+                peer.is_confirmed = True
+                peer.is_stale = False
             late_s = (peer.missed - SILENT_BEATS) * BEAT_S
             if late_s < 0 or may_be_busy(connection, row.id, ProcessRecord.decode(row.work), late_s):
                 peers[row.id] = peer
             else:
                 connection.execute(processes.delete().where(_row.id == row.id, _row.beats == row.beats))
                 ProcessLock(row.id).remove_leftover(connection)
-        departed, self.peers = self.peers.keys() - peers.keys(), peers
+        departed = self.peers.keys() - peers.keys()
+        self.peers = peers
         if departed:
             self._loop.call_soon_threadsafe(self.on_departure)
         living = (each.record for each in peers.values() if each.is_confirmed or not each.is_older)

@@ -39,7 +39,9 @@ class Inbox:
     """The subscriptions of an application with durable listeners."""
 
     def __init__(self, outbox: Outbox, messenger: Messenger, properties: MessagingProperties) -> None:
-        self._outbox, self._messenger, self._properties = outbox, messenger, properties
+        self._outbox = outbox
+        self._messenger = messenger
+        self._properties = properties
         self._name = _escape(outbox.application)
         self._subscriptions: list[Any] = []
         self._tasks = BackgroundTasks("the inbox")
@@ -50,8 +52,10 @@ class Inbox:
         Raises:
             FrameworkError: when a stream cannot be read.
         """
-        messenger, keep = self._messenger, self._subscriptions.append
-        subject, concurrency = name_inbox(self._outbox.application), self._properties.durable.concurrency
+        messenger = self._messenger
+        keep = self._subscriptions.append
+        subject = name_inbox(self._outbox.application)
+        concurrency = self._properties.durable.concurrency
         keep(await messenger.serve(subject, self._receive, queue=self._name, concurrency_max=concurrency))
         for stream in self._properties.streams:
             subject = f"af.stream.{stream}.{self._name}"
@@ -109,10 +113,8 @@ class Inbox:
             "ack_wait": int(min(ACK_WAIT_S, self._properties.durable.timeout.total_seconds()) * 1e9),
             "max_ack_pending": 1,  # for the order
         }
-        api, body = (
-            f"$JS.API.CONSUMER.CREATE.{stream}.{self._name}",
-            json.dumps({"stream_name": stream, "config": config}),
-        )
+        api = f"$JS.API.CONSUMER.CREATE.{stream}.{self._name}"
+        body = json.dumps({"stream_name": stream, "config": config})
         try:
             raise_jetstream_error(api, (await self._messenger.ask(api, body.encode(), timeout_s=ACK_WAIT_S)).data)
         except (MessengerError, RemoteError) as error:

@@ -20,7 +20,8 @@ class ConnectionBudget:
     """
 
     def __init__(self, places: int, listeners: int) -> None:
-        self._free, self._reserved = places, int(listeners > 1)
+        self._free = places
+        self._reserved = int(listeners > 1)
         self._held: Counter[str] = Counter()
         self._waiting: dict[asyncio.Future[None], str] = {}
 

@@ -64,8 +64,10 @@ class Outbox(EventStore):
     def __init__(
         self, application: str, sessions: Sessions, subscriptions: Subscriptions, properties: MessagingProperties
     ) -> None:
-        self.application, self.sessions = application, sessions
-        self.subscriptions, self.clock = subscriptions, subscriptions.clock
+        self.application = application
+        self.sessions = sessions
+        self.subscriptions = subscriptions
+        self.clock = subscriptions.clock
         self.running: list[ProcessRecord] = []
         self.served: set[str] = set()
         self.overdue: Counter[str] = Counter()
@@ -204,9 +206,12 @@ class Outbox(EventStore):
                 raise
 
     def _insert(self, connection: sa.Connection, envelope: Envelope) -> None:
-        kind, delay_s = envelope.kind, envelope.delay_s
-        subject, key = kind.subject, kind.read_key(envelope.message)
-        listeners, receivers = self.subscriptions.by_subject.get(subject, {}), sorted(self._receivers.get(subject, ()))
+        kind = envelope.kind
+        delay_s = envelope.delay_s
+        subject = kind.subject
+        key = kind.read_key(envelope.message)
+        listeners = self.subscriptions.by_subject.get(subject, {})
+        receivers = sorted(self._receivers.get(subject, ()))
         keys: dict[str, str | None] = dict.fromkeys(receivers, key)
         for name, each in listeners.items():
             is_same = each.kind in (kind, None) and each.key == kind.key

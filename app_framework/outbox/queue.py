@@ -29,7 +29,9 @@ ERROR_CHARS_MAX = 2_000
 FORGOTTEN_MAX = 5_000
 """The number of ids that one transaction removes."""
 
-_row, _other, _value = deliveries.c, deliveries.alias("other").c, sa.bindparam
+_row = deliveries.c
+_other = deliveries.alias("other").c
+_value = sa.bindparam
 
 
 def _select_first(sequence: Any) -> sa.ScalarSelect[Any]:

@@ -61,7 +61,9 @@ class DurableEvents(Lifecycle):
     ) -> None:
         self.outbox = outbox
         self.dispatchers: dict[str, Dispatcher] = {}
-        self._context, self._messenger, self._properties = context, messenger, properties
+        self._context = context
+        self._messenger = messenger
+        self._properties = properties
         self._sessions = outbox.sessions
         timeout_s = properties.durable.timeout.total_seconds()
         lease_s = timeout_s + max(timeout_s / 5, 1.0)
@@ -78,7 +80,8 @@ class DurableEvents(Lifecycle):
 
     @override
     async def start(self) -> None:
-        properties, subscriptions = self._properties, self.outbox.subscriptions
+        properties = self._properties
+        subscriptions = self.outbox.subscriptions
         await self._subscribe()
         targets = self._bind_listeners()
         has_listeners = bool(targets)
@@ -90,7 +93,8 @@ class DurableEvents(Lifecycle):
             targets.append(ReceiverTarget(FORWARD + name, subject, self._messenger, properties.durable))
         for target in targets:
             self.dispatchers[target.name] = Dispatcher(target, self._queue, self._sessions, limits, self._poll_s)
-        self.outbox.on_commit, self._heartbeat.on_departure = self.wake, self._look_for_takeovers
+        self.outbox.on_commit = self.wake
+        self._heartbeat.on_departure = self._look_for_takeovers
         record = ProcessRecord(
             sorted(self.dispatchers),
             types=subscriptions.own_types,
@@ -143,10 +147,11 @@ class DurableEvents(Lifecycle):
         if any(each.error for each in self.outbox.backlogs.values()):
             await self._sessions.commit(self._queue.skip_pauses, self.outbox.subscriptions.targets)
         self.wake(*self.outbox.names)
-        for name, dispatcher in self.dispatchers.items() if self._sessions.is_in_test else ():
-            for claim in (await self._sessions.commit(self._queue.claim, name, WINDOW_MAX, WINDOW_MAX))[0]:
-                await self._messenger._wait_until_idle()
-                await dispatcher.attempt(claim)
+        if self._sessions.is_in_test:
+            for name, dispatcher in self.dispatchers.items():
+                for claim in (await self._sessions.commit(self._queue.claim, name, WINDOW_MAX, WINDOW_MAX))[0]:
+                    await self._messenger._wait_until_idle()
+                    await dispatcher.attempt(claim)
 
     async def advance(self, seconds: float) -> None:
         """Shorten the delays of all stored events, for tests."""
@@ -155,7 +160,8 @@ class DurableEvents(Lifecycle):
 
     async def revive(self, name: str) -> bool:
         """Let a target try what other versions of the code have refused. Return whether there is any."""
-        dispatcher, backlog = self.dispatchers[name], self.outbox.backlogs.get(name)
+        dispatcher = self.dispatchers[name]
+        backlog = self.outbox.backlogs.get(name)
         if backlog is None or not (backlog.dead or backlog.error) or self._sessions.is_in_test:
             return False
         if found := await self._sessions.read(dispatcher.target.find_revivable, self._queue):
@@ -164,7 +170,8 @@ class DurableEvents(Lifecycle):
         return bool(found)
 
     async def _subscribe(self) -> None:
-        subscriptions, properties = self.outbox.subscriptions, self._properties
+        subscriptions = self.outbox.subscriptions
+        properties = self._properties
         try:
             await self._sessions.run(subscriptions.record)
         except Exception as error:
@@ -184,7 +191,8 @@ class DurableEvents(Lifecycle):
         await self._sessions.run(partial(self.outbox.subscriptions.withdraw, used=used))
 
     def _bind_listeners(self) -> list[Target]:
-        durable, subscriptions = self._properties.durable, self.outbox.subscriptions
+        durable = self._properties.durable
+        subscriptions = self.outbox.subscriptions
         by_target: dict[str, list[Listener]] = {}
         for each in bind_listeners(subscriptions.active, self._context):
             if durable.deliver is None or each.options.durable in durable.deliver:
@@ -282,9 +290,11 @@ class DurableEvents(Lifecycle):
         self._warned = set(problems)
 
     def _describe_unserved_targets(self) -> Iterator[tuple[object, str]]:
-        outbox, subscriptions = self.outbox, self.outbox.subscriptions
+        outbox = self.outbox
+        subscriptions = self.outbox.subscriptions
         for target in sorted(outbox.list_unserved() - self.dispatchers.keys()):
-            name, count = subscriptions.find_name(target), outbox.backlogs[target].total
+            name = subscriptions.find_name(target)
+            count = outbox.backlogs[target].total
             if target in subscriptions.expired:
                 advice = f"Its subscription has expired, so no more are stored. Start it, or: af messages retire {name}"
             elif find_users(subscriptions, outbox.running, target):
@@ -297,9 +307,11 @@ class DurableEvents(Lifecycle):
             yield (target, advice, bool(count)), text
 
     def _describe_blocking_types(self) -> Iterator[tuple[object, str]]:
-        outbox, subscriptions = self.outbox, self.outbox.subscriptions
+        outbox = self.outbox
+        subscriptions = self.outbox.subscriptions
         for target, types in outbox.find_blocking_types().items():
-            name, users = subscriptions.find_name(target), find_users(subscriptions, outbox.running, target)
+            name = subscriptions.find_name(target)
+            users = find_users(subscriptions, outbox.running, target)
             for subject in types:
                 advice = (
                     f"The code on {users[subject]} has one, so deploy the same version everywhere"

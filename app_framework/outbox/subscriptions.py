@@ -81,12 +81,14 @@ class Subscriptions:
     """
 
     def __init__(self, application: str, active: Sequence[Declaration], expected: Sequence[Declaration]) -> None:
-        self.active, self.expected = active, expected
+        self.active = active
+        self.expected = expected
         self.by_subject: dict[str, dict[str, Subscription]] = {}
         self.expired: set[str] = set()
         self.known_at_s = self._read_s = -math.inf
         self.is_first = False
-        self._application, self.clock = application, DatabaseClock()
+        self._application = application
+        self.clock = DatabaseClock()
         marks = [each.options for each in (*expected, *active)]
         self._former_names = {each.durable: each.formerly for each in marks if each.formerly}
         self._rows: Sequence[sa.Row[Any]] = ()
@@ -169,7 +171,8 @@ class Subscriptions:
         rows = connection.execute(_READ, {"own": self._application}).all()
         if began_s < self._read_s:  # a later reading has overtaken this one
             return
-        now_s, targets = self._expiry_clock.now_s(), {row.name: row.target for row in rows}
+        now_s = self._expiry_clock.now_s()
+        targets = {row.name: row.target for row in rows}
         found: dict[str, dict[str, Subscription]] = {}
         for row in rows:
             if row.until is None or row.until > now_s:
@@ -177,12 +180,16 @@ class Subscriptions:
         ended = {(row.type, row.target) for row in rows if row.target not in found.get(row.type, ())}
         for listeners in (self.expected, self.active):
             for each in listeners:
-                name, kind = str(each.options.durable), each.kind
+                name = str(each.options.durable)
+                kind = each.kind
                 former = self._former_names.get(name, name)
                 target = targets[name] = targets.pop(name, None) or targets.get(former, former)
                 if listeners is self.active or (kind.subject, target) not in ended:
                     found.setdefault(kind.subject, {})[target] = Subscription(kind.key, kind.json_key, kind)
-        self._rows, self._targets, self.by_subject, self._read_s = rows, targets, found, began_s
+        self._rows = rows
+        self._targets = targets
+        self.by_subject = found
+        self._read_s = began_s
         self.expired = {row.target for row in rows if row.until != RETIRED} - set(self.targets)
 
     def check(self, connection: sa.Connection) -> None:
@@ -203,11 +210,14 @@ class Subscriptions:
         """
         self.check(connection)
         self.is_first = not self._rows
-        now_s, stored = self.clock.now_s(), {(row.name, row.type): row for row in self._rows}
+        now_s = self.clock.now_s()
+        stored = {(row.name, row.type): row for row in self._rows}
         newest_s = max((row.since for row in self._rows), default=0.0)
         connection.rollback()  # SQLite lets a writer wait only if it has not read
         for each in sorted([*self.active, *self.expected], key=lambda each: (each.options.durable, each.kind.subject)):
-            name, kind, is_active = each.options.durable, each.kind, each in self.active
+            name = each.options.durable
+            kind = each.kind
+            is_active = each in self.active
             until = None if is_active else now_s + EXPECTED_S
             values = {"key": kind.key, "json_key": kind.json_key, "has_secrets": kind.has_secrets, "until": until}
             row = stored.get((name, kind.subject))
@@ -263,7 +273,8 @@ class Subscriptions:
     def _check_names(self) -> None:
         owners: dict[str, str] = {}
         for each in self.active:
-            name, former = str(each.options.durable), each.options.formerly
+            name = str(each.options.durable)
+            former = each.options.formerly
             target = self.find_target(name)
             if (other := owners.setdefault(target, name)) != name:
                 mistake = f"has durable={name!r}, but {name!r} and {other!r} are names of one renamed listener"

@@ -144,7 +144,8 @@ async def prepare_tables(database: SqlDatabase) -> dict[str, Any]:
 
     If the tables are current, this needs no lock and no right to change tables.
     """
-    current, schema = len(UPGRADES) + 1, await database.run(_find_schema)
+    current = len(UPGRADES) + 1
+    schema = await database.run(_find_schema)
     options = {SCHEMA_MAP: {None: schema} if schema else None}
     if await database.run(_read_version, **options) >= current:
         return options

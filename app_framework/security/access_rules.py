@@ -369,9 +369,11 @@ class AccessRules:
         if found := _CUBE.match(path):
             cube = found["cube"]
             if found["step"] in _NUMBERS:
-                method, path = "POST", f"/cubes/{cube}/query"
+                method = "POST"
+                path = f"/cubes/{cube}/query"
             elif found["studio"]:
-                method, path = "GET", f"/cubes/{cube}"
+                method = "GET"
+                path = f"/cubes/{cube}"
             yield from self._list_for_cube(rules, cube, method, path)
             return
         yield _find_first(rules, method, path)
@@ -389,7 +391,8 @@ class AccessRules:
     def _list_for_cube(
         self, rules: Sequence[AccessRule], cube: str, method: str, path: str
     ) -> Iterator[AccessRule | None]:
-        rule, parts = _find_first(rules, method, path), self._parts(cube)
+        rule = _find_first(rules, method, path)
+        parts = self._parts(cube)
         yield rule
         if rule is None or not rule.names(cube):
             for part in parts:

@@ -46,7 +46,8 @@ class Authorization:
             ForbiddenError: when the sender does not have the role, or a cube rule keeps the sender from the data.
             TooManyAttemptsError: when too many passwords are waiting to be checked.
         """
-        needs, endpoint = self.doors.needs(method, path), f"{method} {path}"
+        needs = self.doors.needs(method, path)
+        endpoint = f"{method} {path}"
         if authorization is None and known is None:
             if needs is ANYONE and not self.doors.missing_groups((), method, path):
                 self.doors.protected.check(None, method, path)
@@ -56,7 +57,8 @@ class Authorization:
             principal = known if authorization is None else await identify_sender(self._authenticator, authorization)
         except UnauthenticatedError as error:
             if needs is not ANYONE:
-                error.needs, error.door = needs.value, endpoint
+                error.needs = needs.value
+                error.door = endpoint
             raise
         assert principal is not None, "a request without credentials has returned or was refused"
         if needs is not ANYONE and not principal.may(needs):

@@ -33,7 +33,8 @@ class CubeSources:
 
     def read_version(self) -> object:
         """Return a key that stays the same as long as the sources of all cubes do."""
-        state, known = [read() for read in self._readers], self._known
+        state = [read() for read in self._readers]
+        known = self._known
         if state != known[0]:
             known = self._known = state, object()
         return known[1]

@@ -40,7 +40,8 @@ CHECK_S = 10.0
 """The time between two looks at the files of a company."""
 
 _CLOCKS_DIFFER = timedelta(days=1)
-_AUTHORITY_FROM, _AUTHORITY_TO = datetime(2020, 1, 1, tzinfo=UTC), datetime(2120, 1, 1, tzinfo=UTC)
+_AUTHORITY_FROM = datetime(2020, 1, 1, tzinfo=UTC)
+_AUTHORITY_TO = datetime(2120, 1, 1, tzinfo=UTC)
 _KEY = re.compile(rb"-----BEGIN ([A-Z ]*PRIVATE KEY)-----.+?-----END \1-----", re.DOTALL)
 
 
@@ -139,8 +140,10 @@ def check_company_files(files: TlsFiles, host: str) -> None:
     Raises:
         TlsFileError: if they would refuse it.
     """
-    server, client = files.server_context(), files.client_context()
-    to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
+    server = files.server_context()
+    client = files.client_context()
+    to_server = ssl.MemoryBIO()
+    to_client = ssl.MemoryBIO()
     sides = (
         client.wrap_bio(to_client, to_server, server_hostname=host),
         server.wrap_bio(to_server, to_client, server_side=True),
@@ -188,14 +191,16 @@ def _made(secret: ClusterSecret, hosts: Collection[str]) -> _Identity:
         return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, text)])
 
     authority = ed25519.Ed25519PrivateKey.from_private_bytes(secret.derive("tls/authority"))
-    issuer, signer = named("app-framework cluster"), authority.public_key()
+    issuer = named("app-framework cluster")
+    signer = authority.public_key()
     root = (
         x509.CertificateBuilder(issuer, issuer, signer, 1, _AUTHORITY_FROM, _AUTHORITY_TO)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(signer), critical=False)
         .sign(authority, None)
     )
-    key, now = ec.generate_private_key(ec.SECP256R1()), datetime.now(UTC)
+    key = ec.generate_private_key(ec.SECP256R1())
+    now = datetime.now(UTC)
     node = (
         x509.CertificateBuilder(issuer, named("node"), key.public_key(), x509.random_serial_number())
         .not_valid_before(now - _CLOCKS_DIFFER)

@@ -93,7 +93,8 @@ class PasswordHash:
         scheme, *fields = text.strip().split(":")
         if scheme != SCHEME or len(fields) != 5:
             raise InvalidHashError(f"it is not of the form {SCHEME}:N:r:p:SALT:HASH")
-        salt, digest = _decoded(fields[3], "salt"), _decoded(fields[4], "hash")
+        salt = _decoded(fields[3], "salt")
+        digest = _decoded(fields[4], "hash")
         if not 8 <= len(salt) <= 64 or not 16 <= len(digest) <= 64:
             raise InvalidHashError("the salt or the hash is too short or too long")
         return cls(_cost(fields[:3]), salt, digest)

@@ -114,19 +114,21 @@ class NodeRules(_SelectedRules):
             rule: the rule.
             others: the routes that have no declaration of their data.
         """
-        for method, template in (*self.protected.declarations.routes, *others) if rule._is_for_reading else ():
-            path = _fill_in(template, rule)
-            if method not in READS and rule.leads(method, path) and self._own_rule(method, path) is rule:
-                usual = self._built_in._first_rule(method, path)
-                if (usual is None or usual.needs not in _TO_READ) and self.needs(method, path) in _TO_READ:
-                    yield method, path
+        if rule._is_for_reading:
+            for method, template in (*self.protected.declarations.routes, *others):
+                path = _fill_in(template, rule)
+                if method not in READS and rule.leads(method, path) and self._own_rule(method, path) is rule:
+                    usual = self._built_in._first_rule(method, path)
+                    if (usual is None or usual.needs not in _TO_READ) and self.needs(method, path) in _TO_READ:
+                        yield method, path
 
     def _look_up(self, method: str, path: str) -> _Requirements:
         decide = self._decide_once if len(path) <= REMEMBERED_PATH_MAX else self._decide
         return decide(method, path.removesuffix("\n"), self._read_version())  # a router ignores the line break
 
     def _decide(self, method: str, path: str, version: object) -> _Requirements:
-        needs, restriction = self._all.needs(method, path), self._all.restriction(method, path)
+        needs = self._all.needs(method, path)
+        restriction = self._all.restriction(method, path)
         groups = self._all._list_groups(method, path)
         for step, closed in self._admin_rules.items():
             if closed.leads(method, path):
@@ -187,7 +189,8 @@ def _fill_in(template: str, rule: AccessRule) -> str:
     >>> _fill_in("/databases/{database}/docs/{id:path}", AccessRule("/databases/Shop/docs/news/**", ANYONE))
     '/databases/Shop/docs/news'
     """
-    steps, named = template.split("/"), rule.path.removesuffix("/**").split("/")
+    steps = template.split("/")
+    named = rule.path.removesuffix("/**").split("/")
     for place, name in enumerate(named[: len(steps)]):
         if steps[place].endswith(":path}"):
             steps[place] = "/".join(named[place:])

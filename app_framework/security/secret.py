@@ -61,7 +61,9 @@ class ClusterSecret:
         """
         if not purpose or not 0 < length <= DERIVED_BYTES_MAX:
             raise ValueError(f"a key needs a purpose and a length from 1 to {DERIVED_BYTES_MAX}")
-        block, derived, counter = b"", b"", 1
+        block = b""
+        derived = b""
+        counter = 1
         while len(derived) < length:
             block = hmac.digest(self._prk, block + purpose.encode() + bytes([counter]), "sha256")
             derived += block

@@ -101,7 +101,8 @@ class TlsFiles:
     def _load_certificate(self, context: ssl.SSLContext) -> None:
         assert self.certificate is not None
         check_validity(self.certificate)
-        key, password = self.private_key or self.certificate, self.key_password or ""
+        key = self.private_key or self.certificate
+        password = self.key_password or ""
         if self.private_key is not None:
             _read("certificate-private-key", key)
         try:
@@ -137,7 +138,8 @@ class RenewedCertificate:
         """Use the newest certificate for a new connection."""
         state = self._files.state()
         if state != self._state or time.monotonic() >= self._retry_at_s:
-            self._state, self._retry_at_s = state, math.inf
+            self._state = state
+            self._retry_at_s = math.inf
             try:
                 self._newest = self._files.server_context()
                 _logger.info("uses the new certificate in %s", self._files.certificate)

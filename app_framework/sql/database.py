@@ -320,7 +320,8 @@ class _Pool(QueuePool):
     __module__ = QueuePool.__module__  # the name of its logger, which is as quiet as SQLAlchemy's others
 
     def connect(self) -> PoolProxiedConnection:
-        is_async, guard = isinstance(self, AsyncAdaptedQueuePool), GUARD.get()
+        is_async = isinstance(self, AsyncAdaptedQueuePool)
+        guard = GUARD.get()
         if guard is not None:
             guard.admit(is_async=is_async)
         is_full = not is_async and self.checkedout() >= self.size()

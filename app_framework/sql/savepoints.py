@@ -246,7 +246,10 @@ def _after_end(session: FollowedSession, transaction: SessionTransaction) -> Non
             session.writes = ended.writes_before
     elif transaction.parent is None:
         session.is_rolled_back |= not session._is_committed
-        session._is_committed, session.writes = False, 0
-        session._is_committing, session._last_rows, session._rows_before = False, [], []
+        session._is_committed = False
+        session.writes = 0
+        session._is_committing = False
+        session._last_rows = []
+        session._rows_before = []
         if session in session._users:
             session._users.remove(session)

@@ -116,7 +116,8 @@ class SharedSession:
         return f"<the {self._kind.__name__} of the current transaction>"
 
     def _describe(self, name: str) -> Any:
-        running, has_loop = current_transaction(), asyncio._get_running_loop() is not None
+        running = current_transaction()
+        has_loop = asyncio._get_running_loop() is not None
         # A unit ends on the event loop, where it can close both kinds of session.
         if running is not None and (has_loop or self._kind is Session or running.whole.checkpoints.is_unit):
             return getattr(running.session(self, self._opened), name)
@@ -160,7 +161,10 @@ class _BegunBlock:
     """The result of `session.begin()`: a block, followed by `commit()`."""
 
     def __init__(self, session: SharedSession) -> None:
-        self.session, self.commit, self.rollback, self.close = session, session.commit, session.rollback, session.close
+        self.session = session
+        self.commit = session.commit
+        self.rollback = session.rollback
+        self.close = session.close
         self._block = transaction()
 
     @property

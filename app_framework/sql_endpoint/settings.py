@@ -134,7 +134,8 @@ class ConnectionSettings(Mapping[str, str]):
 
     def reset(self) -> None:
         """Return to the settings at the beginning of the connection."""
-        self._values, self._after = self._initial, None
+        self._values = self._initial
+        self._after = None
 
     def snapshot(self) -> dict[str, str]:
         """Return the present values, for `restore`."""
@@ -142,7 +143,8 @@ class ConnectionSettings(Mapping[str, str]):
 
     def restore(self, values: dict[str, str]) -> None:
         """Return to earlier values, at the end of a failed transaction."""
-        self._values, self._after = values, None
+        self._values = values
+        self._after = None
 
     def end_transaction(self) -> None:
         """Forget the values that hold only for the transaction."""
@@ -263,7 +265,9 @@ def _time_zone(name: str, value: str) -> str:
     elif found := re.fullmatch(r"(?:GMT|UTC)([+-])0?(\d{1,2})(?::?00)?", value, re.IGNORECASE):
         value = _etc(found[1], found[2])
     elif found := re.fullmatch(r"(?:GMT|UTC|<[^>]+>)?([+-])(\d{1,2}:\d\d)", value, re.IGNORECASE):
-        sign, size = found[1], found[2].zfill(5)  # as in POSIX, the offset counts westward
+        # as in POSIX, the offset counts westward
+        sign = found[1]
+        size = found[2].zfill(5)
         if is_offset(east := f"{'-' if sign == '+' else '+'}{size}"):
             return f"<{east}>{sign}{size}"  # as PostgreSQL shows it
     try:

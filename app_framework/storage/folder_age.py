@@ -64,7 +64,8 @@ class FolderAge:
         former: object = None
         began_s = asyncio.get_running_loop().time()
         while True:
-            present, pause_s = state(), GROWS_EVERY_S
+            present = state()
+            pause_s = GROWS_EVERY_S
             if not self.compared.is_set() or present != former:
                 try:
                     if await self._grow():

@@ -72,7 +72,8 @@ class Soundness:
 
     async def watch(self) -> None:
         """Notice that the open file was deleted or emptied, and scrub it if that is due. Call it regularly."""
-        now_s, ended = asyncio.get_running_loop().time(), threading.Event()
+        now_s = asyncio.get_running_loop().time()
+        ended = threading.Event()
         if self._scrubbed_s is None and not self._is_large:
             self._scrubbed_s = now_s
         with suppress(

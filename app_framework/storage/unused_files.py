@@ -81,8 +81,9 @@ class UnusedFiles:
     async def discard_pending(self, id_: str) -> None:
         """Delete the files of a failed creation, unless it has had a record, so that clients may have written to it."""
         for (_, each), paths in (await asyncio.to_thread(self._list_items)).items():
-            for path in paths if each == id_ and id_ in self.pending else ():
-                await asyncio.to_thread(delete_data, path, Evidence("empty", id_))
+            if each == id_ and id_ in self.pending:
+                for path in paths:
+                    await asyncio.to_thread(delete_data, path, Evidence("empty", id_))
         self.pending.discard(id_)
 
     def check_soon(self) -> None:
@@ -129,7 +130,8 @@ class UnusedFiles:
         files = [file for file in has_rows if has_rows[file]]
         entry, deletion = await self._store().read([f"{self._prefix}.{name}", deletion_key(id_)])
         record = json.loads(entry.value) if entry is not None else {}
-        has_record, is_live = record.get("id") == id_, bool(record) and not record.get("is_deleted")
+        has_record = record.get("id") == id_
+        is_live = bool(record) and not record.get("is_deleted")
         if (has_record and is_live) or not self._is_unused(id_):
             self._deleted.discard(id_)
             return  # this node is about to open it

@@ -66,7 +66,8 @@ def _read_traits(dates: DateLevels, *, keeps_keys: bool) -> FieldTraits:
     ways: dict[str, list[DayLevels]] = defaultdict(list)
     members: dict[str, list[Level]] = defaultdict(list)
     for level in model.levels:
-        own, found = traits[level.full_name], None if level.measured else dates.find(level.full_name)
+        own = traits[level.full_name]
+        found = None if level.measured else dates.find(level.full_name)
         key = level.date or (found.levels[0].date or found.levels[0].full_name if found else "")
         own |= {"measured": True} if level.measured else {}
         own |= {"joined": True} if keeps_keys and level.joins and not level.measured else {}
@@ -134,13 +135,14 @@ def _number_names(level: str, part: str) -> str:
 def _find_sources(model: CubeModel) -> dict[str, dict[str, object]]:
     """Return for each measure the keys from which the page tells whether it adds up, and whether it has ranges."""
     found: dict[str, dict[str, object]] = {}
-    for measure in model.definition.measures if model.definition else ():
-        if measure.kind in KEEP_SUMS:
-            found[measure.name] = {"like": measure.argument}
-        elif measure.kind == "per" and measure.options.get("aggregate") == "sum":
-            found[measure.name] = {"additive": True}
-        if has_row_values(model.measures.get(measure.name)):
-            found[measure.name] = {"has_rows": True}
+    if model.definition:
+        for measure in model.definition.measures:
+            if measure.kind in KEEP_SUMS:
+                found[measure.name] = {"like": measure.argument}
+            elif measure.kind == "per" and measure.options.get("aggregate") == "sum":
+                found[measure.name] = {"additive": True}
+            if has_row_values(model.measures.get(measure.name)):
+                found[measure.name] = {"has_rows": True}
     return found
 
 

@@ -49,7 +49,8 @@ def _describe_columns(model: CubeModel) -> Iterator[dict[str, object]]:
     for column, fields in readers.items():
         per = _find_row_levels(model, column[0], levels)
         aggregations = _find_aggregations(model, fields, per)
-        path, plain = (*column[0], column[1]), [name for name, each in fields.items() if each.is_plain]
+        path = (*column[0], column[1])
+        plain = [name for name, each in fields.items() if each.is_plain]
         parts = [
             name
             for name, each in fields.items()
@@ -89,7 +90,8 @@ def _find_aggregations(model: CubeModel, names: Container[str], per: Sequence[st
     written = {each.name: each for each in (model.definition.measures if model.definition else ())}
 
     def read_kind(name: str) -> str:
-        each, is_aggregate = written.get(name), isinstance(model.measures.get(name), AggregateMeasure)
+        each = written.get(name)
+        is_aggregate = isinstance(model.measures.get(name), AggregateMeasure)
         return each.kind if each and is_aggregate and is_column_name(each.argument) and not each.options else ""
 
     kinds = {}

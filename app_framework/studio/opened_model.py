@@ -60,12 +60,14 @@ class OpenedModel:
 
     def __init__(self, inferred: InferredApplication) -> None:
         self.application = inferred
-        self._model, self._built = _Model(inferred), _Built(inferred.cube, list_fields(inferred.cube), {})
+        self._model = _Model(inferred)
+        self._built = _Built(inferred.cube, list_fields(inferred.cube), {})
         self._changing = asyncio.Lock()
 
     def describe(self) -> dict[str, object]:
         """Return everything that *Edit model* shows. A field has its path, and its names in queries."""
-        application, definition = self.application, self.application.cube.definition
+        application = self.application
+        definition = self.application.cube.definition
         names: dict[FieldPath, list[str]] = {
             ("dimensions", dimension.name): [level.name for each in dimension.hierarchies for level in each.levels]
             for dimension in definition.dimensions
@@ -94,7 +96,8 @@ class OpenedModel:
 
     def describe_own(self) -> dict[str, dict[str, object]]:
         """Return the user's fields: the name of each in queries, and its definition if a page can edit that."""
-        own, names = self._model.own, self._built.own
+        own = self._model.own
+        names = self._built.own
         return {name: {"field": names[name], "body": describe_field(each)} for name, each in own.items()}
 
     async def correct(self, corrections: Corrections, manager: Manager) -> None:
@@ -201,7 +204,8 @@ async def _correct_structure(model: _Model, corrections: Corrections, running: C
     """Return a model with another main table or other joins, which the database has from now on."""
     if corrections.main_table is None and not corrections.join and not corrections.unjoin:
         return model
-    before, main_table = model.inferred, corrections.main_table or model.main_table
+    before = model.inferred
+    main_table = corrections.main_table or model.main_table
     references = change_references(before.references, corrections.join, corrections.unjoin)
     await declare_references(running.database, references)
     inferred = await restructure(running.database, before, references, main_table)

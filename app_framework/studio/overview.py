@@ -20,7 +20,8 @@ if TYPE_CHECKING:
 Fields = Mapping[str, Any]
 """The fields of a cube, as `describe_fields` returns them."""
 
-MEASURES_SHOWN, LEVELS_SHOWN = 4, 6
+MEASURES_SHOWN = 4
+LEVELS_SHOWN = 6
 MEASURES_TRIED = 40
 RELATIVE_KINDS = ("parent_share", "rank", "share")
 """The measures whose grand total says nothing."""

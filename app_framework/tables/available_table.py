@@ -140,7 +140,8 @@ class AvailableTables(ForwardingEngine):
             database = self._databases[database_of(record.name)]
         except (UnknownDatabaseError, DatabaseUnavailableError):
             return "refused", None
-        operations, now_ms = request.operations, self.nodes.clock.now_ms()
+        operations = request.operations
+        now_ms = self.nodes.clock.now_ms()
         if len(operations) == 1 and operations[0]["do"] == "get":
             with suppress(_OpenConflictError, LookupError):
                 return "ok", read_result(_Rows(database.file, (), is_writing=False).get(operations[0]["key"]), now_ms)
@@ -185,10 +186,12 @@ class AvailableTables(ForwardingEngine):
         members = {member.node for member in database.record.members}
         if members & self.nodes.silent():
             raise UnstableTableError(record.name)
-        removed, after = 0, LAST_REQUEST
+        removed = 0
+        after = LAST_REQUEST
         while keys := await asyncio.to_thread(_keys_after, database.file, after):
             await database.write([_change(key, None) for key in keys])
-            removed, after = removed + len(keys), keys[-1]
+            removed = removed + len(keys)
+            after = keys[-1]
         if not await self._is_copied(record, database, database.file.end):
             raise UnfinishedPurgeError(record.name)
         return removed
@@ -207,7 +210,8 @@ class AvailableTables(ForwardingEngine):
         self, record: TableRecord, what: str, arguments: Mapping[str, Any], *, timeout_s: float = TIMEOUT_S
     ) -> Any:
         """Let a node with a copy of the table answer."""
-        copies, messenger = self.order_of(record, 0), self.nodes.messenger
+        copies = self.order_of(record, 0)
+        messenger = self.nodes.messenger
         if self.nodes.name in copies or messenger is None:
             return await self._answer_here(record, what, arguments)
         request = json.dumps({"table": record.name, "what": what, "arguments": arguments}).encode()
@@ -285,7 +289,8 @@ class AvailableTables(ForwardingEngine):
     ) -> EndCheck:
         """Return the check for all changes that the copies have now."""
         name = database_of(record.name)
-        id_, known = self._databases.record(name).id, await self._databases._read_known(name, needs_all=needs_all)
+        id_ = self._databases.record(name).id
+        known = await self._databases._read_known(name, needs_all=needs_all)
         return lambda now: all(map(_cursors_of(now.get(0, FeedPosition()).mark, id_)[1].covers, known))
 
     async def follow(self, record: TableRecord, positions: Mapping[int, FeedPosition]) -> AsyncGenerator[Changes, None]:
@@ -306,7 +311,8 @@ class AvailableTables(ForwardingEngine):
                 try:
                     async with self._databases.changes(name, cursors, seen) as page:
                         is_new = cursors.get(page.log) != page.end or not seen.covers(page.seen)
-                        items, is_whole = iter(page.items), not is_new
+                        items = iter(page.items)
+                        is_whole = not is_new
                         while not is_whole:
                             number = next(numbers)
                             rows, is_whole = await asyncio.to_thread(self._changed_rows, name, items, number)
@@ -315,7 +321,8 @@ class AvailableTables(ForwardingEngine):
                             position = FeedPosition(0, number, mark=json.dumps([id_, cursors, str(seen)]))
                             yield {0: PartitionChanges(False, position, is_whole, rows)}
                 except OutdatedReplicaError:  # this feed was away for long
-                    cursors, seen = {}, EMPTY
+                    cursors = {}
+                    seen = EMPTY
                     yield {0: PartitionChanges(True, FeedPosition(), False, ())}
                     continue
                 if not is_new:
@@ -324,7 +331,8 @@ class AvailableTables(ForwardingEngine):
     def _changed_rows(self, name: str, items: Iterator[Item], number: int) -> tuple[list[Row], bool]:
         """Return the next changed entries, and whether these were the last ones."""
         strategies = self._databases.settings(name).strategy
-        rows, size = list[Row](), 0
+        rows = list[Row]()
+        size = 0
         for count, item in enumerate(items, 1):
             if isinstance(item, ChangedDocument) and not item.key.startswith(REQUEST_MARK):
                 version = resolve(item.versions, strategies).version if item.versions else None

@@ -89,7 +89,8 @@ class TableChanges:
         reached = {
             number: positions.get(number, FeedPosition()) for number in range(len(self._record(table).partitions))
         }
-        left, loop = set(reached), asyncio.get_running_loop()
+        left = set(reached)
+        loop = asyncio.get_running_loop()
         progress_s = loop.time()
         while left:
             owners = self._by_owner(table, reached)
@@ -118,8 +119,10 @@ class TableChanges:
             positions: the position by partition. The caller takes over the new ones before it continues.
         """
         open_: dict[str, tuple[Mapping[int, FeedPosition], asyncio.Task[Changes | None]]] = {}
-        record, loop = self._record(table), asyncio.get_running_loop()
-        table_id, silent = record.id, set[str]()
+        record = self._record(table)
+        loop = asyncio.get_running_loop()
+        table_id = record.id
+        silent = set[str]()
         waited_s = dict.fromkeys(range(len(record.partitions)), 0.0)  # by partition, because its owner may change
         try:
             while self._record(table).id == table_id:
@@ -127,7 +130,8 @@ class TableChanges:
                 for node, after in owners.items():
                     if node not in open_:
                         open_[node] = after, asyncio.create_task(self._changes_of(node, table, after))
-                tasks, began_s = [task for _, task in open_.values()], loop.time()
+                tasks = [task for _, task in open_.values()]
+                began_s = loop.time()
                 await asyncio.wait(tasks, timeout=WAIT_S, return_when=asyncio.FIRST_COMPLETED)
                 passed_s = loop.time() - began_s
                 waited_s = {number: each + passed_s for number, each in waited_s.items()}

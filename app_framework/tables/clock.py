@@ -34,7 +34,8 @@ class TableClock:
 
     def __init__(self, clock: Clock, path: Path) -> None:
         cluster = clock if isinstance(clock, ClusterClock) else ClusterClock(clock)
-        self._clock, self._compare = cluster.machine, cluster.compare
+        self._clock = cluster.machine
+        self._compare = cluster.compare
         self._path = path
         self._ahead_ms = self._stored_ms = 0
         self._samples: deque[int] = deque(maxlen=SAMPLES)
@@ -109,7 +110,8 @@ class TableClock:
         if not self.is_settled:
             self._others_ms[node] = difference_ms
         if told["settled"] and (not self.is_settled or self._is_provisional or (told["leads"] and not leads)):
-            self._follows, self._is_provisional = not leads, False
+            self._follows = not leads
+            self._is_provisional = False
             self._samples.append(self._ahead_ms + difference_ms)
             self._follow(max(self._samples))
         elif self._is_provisional and difference_ms < -TOLERANCE_S * 1000:

@@ -55,7 +55,8 @@ def _check_of(name: str, kind: str) -> Check:
         limit = 2 ** (_INTEGERS[kind] - 1)
         return lambda value: isinstance(value, int) and not isinstance(value, bool) and -limit <= value < limit
     if found := _DECIMAL.match(kind):
-        digits, scale = int(found[1]), int(found[2])
+        digits = int(found[1])
+        scale = int(found[2])
         if 0 <= scale <= digits <= 38:
             return lambda value: _fits(value, digits, scale)
     if kind not in _CHECKS:

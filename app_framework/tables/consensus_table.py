@@ -107,7 +107,8 @@ class ConsensusTables(TableEngine):
             UnclearOutcomeError: there was no answer in time. The change may have been made.
             NoQuorumError: this node does not reach a majority of the cluster.
         """
-        key, store = _key(record, request.number), self._store()
+        key = _key(record, request.number)
+        store = self._store()
         work = work_of(request.operations, self.nodes.clock.now_ms(), request.id)
         op_id = secrets.token_hex(8)
         is_sent = False
@@ -122,7 +123,8 @@ class ConsensusTables(TableEngine):
                     changed = value.changed(rows)
                     if len(changed) > VALUE_BYTES_MAX:
                         raise TableFullError(record.name, VALUE_BYTES_MAX)
-                    is_first, is_sent = not is_sent, True
+                    is_first = not is_sent
+                    is_sent = True
                     try:
                         await write_record(store, key, changed, entry.revision if entry else 0, op_id=op_id)
                         return result

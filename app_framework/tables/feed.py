@@ -91,7 +91,8 @@ class KeyedTableFeed(FieldTableFeed):
         await super()._run()
 
     def _handle(self, error: Exception) -> None:
-        self._read, self._pending = dict(self._committed), {}
+        self._read = dict(self._committed)
+        self._pending = {}
         super()._handle(error)
 
     async def _pause(self) -> None:
@@ -140,7 +141,8 @@ class KeyedTableFeed(FieldTableFeed):
             if not is_first:
                 return  # these changes belong to the former positions
         rows: list[Row] = []
-        committed, copying = dict(self._committed), set(self._copying)
+        committed = dict(self._committed)
+        copying = set(self._copying)
         for number, each in changes.items():
             self._read[number] = each.position
             if each.is_whole or number in copying:
@@ -162,14 +164,16 @@ class KeyedTableFeed(FieldTableFeed):
             }
             await self._commit_rows(new, None if self._is_empty else [*latest], conflicts, self.source.where, position)
             self._is_empty = False
-        self._committed, self._copying = committed, copying
+        self._committed = committed
+        self._copying = copying
         self.state.taken += len(rows)
         if not copying:
             self._complete()
 
     def _begin_again(self, table_id: str, partitions: int) -> None:
         """Copy everything again. The table keeps its rows until the new ones begin to replace them."""
-        self._table_id, self._is_empty = table_id, True
+        self._table_id = table_id
+        self._is_empty = True
         self._read.clear()
         self._committed.clear()
         self._pending.clear()

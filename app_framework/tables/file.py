@@ -336,7 +336,8 @@ class PartitionRows:
 
     def put(self, rows: Iterable[Row]) -> None:
         """Write rows with their numbers."""
-        number, run = self._number, self._connection.execute
+        number = self._number
+        run = self._connection.execute
         for key, sequence, value in rows:
             run(_PUT, (number, key, sequence, value))
             self._log.add(number, sequence, key)

@@ -48,8 +48,11 @@ class ForwardingEngine(TableEngine):
 
     async def run(self, record: TableRecord, request: TableRequest, timeout_s: float | None = None) -> Any:
         """Run operations on the first node that accepts them, and look for another one until the time is over."""
-        loop, table, number = asyncio.get_running_loop(), record.name, request.number
-        began_s, node = loop.time(), self.nodes.name
+        loop = asyncio.get_running_loop()
+        table = record.name
+        number = request.number
+        began_s = loop.time()
+        node = self.nodes.name
         end_s = began_s + (TIMEOUT_S if timeout_s is None else max(timeout_s, RETRY_S))
         kinds = {each["do"] for each in request.operations}
         # With an id, the owner knows whether it has done the request.
@@ -61,7 +64,8 @@ class ForwardingEngine(TableEngine):
             newest = self.registry.record(table)
             if newest is not record and newest.settings != record.settings:
                 break  # it was deleted, and created again with other partitions
-            order, links = self.order_of(newest, number), self.nodes.links()
+            order = self.order_of(newest, number)
+            links = self.nodes.links()
             has_faults = links.broken or links.majority
             if has_faults and timeout_s is None and (refusal := self.refusal(newest, number)) is not None:
                 if not links.majority or began_s >= refuses_s:
@@ -82,7 +86,8 @@ class ForwardingEngine(TableEngine):
                 is_unclear = is_unclear or (outcome == "unknown" and not kinds.issubset(READS))
                 if is_unclear and not can_repeat:
                     raise UnclearOutcomeError(table, number)
-            is_repeated, took_long = can_repeat, loop.time() > began_s + SILENCE_S
+            is_repeated = can_repeat
+            took_long = loop.time() > began_s + SILENCE_S
             if took_long and not can_repeat and self.order_of(self.registry.record(table), number) == order:
                 break  # the owner cannot reach the other copies, so another attempt would end late or unclear
             self.registry.refresh(table)
@@ -93,7 +98,8 @@ class ForwardingEngine(TableEngine):
 
     def refusal(self, record: TableRecord, number: int) -> PartitionUnavailableError | None:
         """Return the error for a partition whose nodes run, but are all behind broken links."""
-        links, me = self.nodes.links(), self.nodes.name
+        links = self.nodes.links()
+        me = self.nodes.name
         order = self.order_of(record, number) if links.broken else ()
         if not order or not links.unreachable_from(me).issuperset(order):
             return None

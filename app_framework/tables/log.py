@@ -179,4 +179,5 @@ class ChangeLog:
             "AND sequence<(SELECT max(sequence) FROM log l WHERE l.partition=log.partition)",
             (*began, *(last or (2**62, 0))),
         )
-        self._cleaned, self._replaced = last, 0
+        self._cleaned = last
+        self._replaced = 0

@@ -250,7 +250,8 @@ def work_of(operations: Sequence[Mapping[str, Any]], now_ms: int, request_id: st
         changed: dict[str, Row] = {}
         results: list[dict[str, Any]] = []
         expired: list[str] = []
-        depends_on, began = 0, end
+        depends_on = 0
+        began = end
         done = EntryRow.of(rows.get(REQUEST_MARK + request_id)) if request_id else None
         if done and (done.expires_ms or 0) > now_ms:
             return [], _remembered(done, operations, request_id), end

@@ -93,7 +93,8 @@ class OwnedTables(ForwardingEngine):
 
     def describe_loss(self, name: str) -> str:
         """Return that a lost file of this node had the only copy of partitions, with the cure; empty if it had not."""
-        replicas, record = self._replicas.get(name), self.registry.records.get(name)
+        replicas = self._replicas.get(name)
+        record = self.registry.records.get(name)
         if replicas is None or record is None:
             return ""
         owners = (each.owner for each in record.partitions if len(each.active) == 1)
@@ -117,7 +118,8 @@ class OwnedTables(ForwardingEngine):
 
     async def leave(self) -> None:
         """Let other nodes take over the partitions of this one, and wait until they have, or `LEAVE_S`."""
-        loop, self._is_leaving = asyncio.get_running_loop(), True
+        loop = asyncio.get_running_loop()
+        self._is_leaving = True
         end_s = loop.time() + LEAVE_S
         for replicas in self._replicas.values():
             replicas.leave()
@@ -200,7 +202,8 @@ class OwnedTables(ForwardingEngine):
             self._replicas[record.name] = self._open_replicas(record, file)
             if loss := self.describe_loss(record.name):
                 _logger.error("%s", loss)
-        replicas, partitions = self._replicas[record.name], self.registry.records[record.name].partitions
+        replicas = self._replicas[record.name]
+        partitions = self.registry.records[record.name].partitions
         replicas.receive_records(partitions)
         # A consensus store with an earlier state may name a former file of this node, which nobody has any more.
         owners = (each.owner for each, here in zip(partitions, replicas.partitions, strict=True) if here.state.is_whole)
@@ -210,7 +213,8 @@ class OwnedTables(ForwardingEngine):
 
     def _open_file(self, record: TableRecord) -> TableFile:
         """Open the file of a table. A new one with another id replaces a damaged one, and copies from other nodes."""
-        path, is_durable = self._path(record), record.settings.storage == "disk"
+        path = self._path(record)
+        is_durable = record.settings.storage == "disk"
         if path not in self._damage:
             try:
                 return TableFile(path, is_durable=is_durable)
@@ -246,7 +250,8 @@ class OwnedTables(ForwardingEngine):
     async def rename(self, record: TableRecord, name: str) -> None:
         """Close the table, and rename its file."""
         await self.close(record)
-        former, new = self._path(record), self._path(replace(record, name=name))
+        former = self._path(record)
+        new = self._path(replace(record, name=name))
         for path in await asyncio.to_thread(lambda: list(self._folder.glob(f"{former.stem}.*"))):
             await asyncio.to_thread(path.rename, new.with_name(path.name.replace(former.stem, new.stem, 1)))
 
@@ -273,7 +278,9 @@ class OwnedTables(ForwardingEngine):
 
         The node copies its partitions from the other nodes. It goes on with those that no other node has.
         """
-        id_, states, node = secrets.token_hex(8), file.states(), self.nodes.name
+        id_ = secrets.token_hex(8)
+        states = file.states()
+        node = self.nodes.name
 
         def edit(table: TableRecord) -> TableRecord:
             for number, partition in enumerate(table.partitions if table.id == record.id else ()):
@@ -333,7 +340,9 @@ class OwnedTables(ForwardingEngine):
             await self.registry.change(record.name, self._placed)
 
     def _placed(self, table: TableRecord) -> TableRecord:
-        possible, excluded, handed_over = self.nodes.possible(), self.nodes.excluded(), 0
+        possible = self.nodes.possible()
+        excluded = self.nodes.excluded()
+        handed_over = 0
         if not excluded or any(node not in possible for each in table.partitions for node in each.nodes):
             table = table.placed(possible)  # this also removes the copies that `_moved_off` has added
         # After a restart, this disk and the consensus store may be earlier ones that have used the next epochs.
@@ -352,7 +361,8 @@ class OwnedTables(ForwardingEngine):
 
     def _moved_off(self, partition: PartitionRecord, excluded: Collection[str]) -> PartitionRecord | None:
         """Return the record that fails over from a node with a broken link, or adds a copy to fail over to."""
-        nodes, owner = self.nodes, partition.owner[0]
+        nodes = self.nodes
+        owner = partition.owner[0]
         better = next_record(
             partition, lambda each: each[0] not in excluded and nodes.may_be_alive(each), nodes.was_heard
         )
@@ -384,7 +394,8 @@ class OwnedTables(ForwardingEngine):
         """Run operations on the replica of this node, which refuses them if it is not the owner."""
         if (replicas := self._replicas.get(record.name)) is None:
             return "refused", None
-        operations, now_ms = request.operations, self.nodes.clock.now_ms()
+        operations = request.operations
+        now_ms = self.nodes.clock.now_ms()
         if len(operations) == 1 and operations[0]["do"] == "get":
             with suppress(LookupError):
                 return "ok", read_result(replicas.read(request.number, operations[0]["key"]), now_ms)
@@ -392,7 +403,8 @@ class OwnedTables(ForwardingEngine):
 
     def refusal(self, record: TableRecord, number: int) -> PartitionUnavailableError | None:
         """Return the error for a partition whose owner, or its other copies, the network keeps from this node."""
-        links, me = self.nodes.links(), self.nodes.name
+        links = self.nodes.links()
+        me = self.nodes.name
         if not links.broken and not links.majority:
             return None
         (owner,), active = self.order_of(record, number), dict(record.partitions[number].active)
@@ -429,7 +441,8 @@ class OwnedTables(ForwardingEngine):
         try:
             return await super().read_copy(record, key)
         except PartitionUnavailableError:
-            number, replicas = record.partition_of(key), self._replicas.get(record.name)
+            number = record.partition_of(key)
+            replicas = self._replicas.get(record.name)
             if replicas is None or not replicas.partitions[number].state.is_whole:
                 raise
             return result_of(replicas.file.read(number, key), self.nodes.clock.now_ms())

@@ -196,7 +196,8 @@ class PartitionState:
 
         No number is given out twice, and feeds begin again, because they may know changes that are lost.
         """
-        end, epochs = self.end + LOST_NUMBERS, [*self.epochs, (record.epoch, self.end)]
+        end = self.end + LOST_NUMBERS
+        epochs = [*self.epochs, (record.epoch, self.end)]
         restarts = (*self.restarts, Restart(self.end, is_older=True, id=secrets.randbits(40)))
         return PartitionState(record, record.epoch, end, epochs, None, is_whole=True, forgotten=end, restarts=restarts)
 
@@ -474,15 +475,19 @@ class PartitionReplica:
 
     def receive_record(self, record: PartitionRecord, now_s: float) -> list[Effect]:
         """Take over a new record of the consensus store."""
-        state, effects = self.state, list[Effect]()
+        state = self.state
+        effects = list[Effect]()
         if state.record is not None and record.order <= state.record.order:
             return effects
-        was_owner, former = self.is_owner, state.record.owner if state.record is not None else None
+        was_owner = self.is_owner
+        former = state.record.owner if state.record is not None else None
         others = self._others
         is_heard = now_s - self._received_s <= LEASE_S or (now_s < self.rests_until_s and self.rests(now_s))
         self.used_s, self.rests_until_s = now_s, -math.inf
         is_confirmed = record.epoch == state.epoch and now_s - self._received_s < SILENCE_S
-        state.record, state.admitted, state.acknowledged = record, (), self._acknowledged
+        state.record = record
+        state.admitted = ()
+        state.acknowledged = self._acknowledged
         self._follow_record()
         # A replica that is not active any more may have removed its rows. If it has them, its next pull tells so.
         self._stored = {other: end for other, end in self._stored.items() if other in self._others}
@@ -490,7 +495,11 @@ class PartitionReplica:
             if record.epoch == 1:
                 self.serves_after_s = now_s  # nobody has owned this partition before
             state.epoch = record.epoch
-            self._stored, self._confirmed_s, self._sent_s, self._needs_traces, self._parked = {}, {}, {}, {}, {}
+            self._stored = {}
+            self._confirmed_s = {}
+            self._sent_s = {}
+            self._needs_traces = {}
+            self._parked = {}
             self._resting.clear()
             self._committed_then.clear()
             self._tidied = 0
@@ -512,8 +521,10 @@ class PartitionReplica:
     def _begin_epoch(self) -> list[Effect]:
         """Continue the log as its owner. The other replicas follow it from now on."""
         state = self.state
-        self._repair, self._back_to = (), None
-        self._diverged, self._merged = {}, {}
+        self._repair = ()
+        self._back_to = None
+        self._diverged = {}
+        self._merged = {}
         if state.epoch in self._proposed_epochs:  # otherwise, a lost state of this disk may have used the epoch
             self.met.add(self.me)
         used = [each for each in state.epochs if each[1] < state.end]  # the others have no changes
@@ -556,10 +567,15 @@ class PartitionReplica:
             self._back_to, self._repair = after, tuple(row.key for row in self.rows.after(after, -1))
             return
         self.rows.clear()
-        state.end, state.epochs, state.is_whole, state.copying = 0, [], False, ""
-        state.restarts, state.is_older = (), False
+        state.end = 0
+        state.epochs = []
+        state.is_whole = False
+        state.copying = ""
+        state.restarts = ()
+        state.is_older = False
         state.forgotten = state.acknowledged = self._acknowledged = 0
-        self._repair, self._back_to = (), None
+        self._repair = ()
+        self._back_to = None
         self._repeats = 0
         self._request += 1  # the answer to an earlier request would continue rows that are gone
 
@@ -665,7 +681,8 @@ class PartitionReplica:
 
     def _committed_before(self, now_s: float) -> int:
         """Return the number up to which every active replica had everything when the oldest kept traces were made."""
-        then, kept_s = self._committed_then, TRACES_KEPT_S
+        then = self._committed_then
+        kept_s = TRACES_KEPT_S
         if not then or now_s - then[-1][0] >= kept_s / 8:
             then.append((now_s, self.committed()))
         while len(then) > 1 and now_s - then[1][0] >= kept_s:
@@ -775,7 +792,8 @@ class PartitionReplica:
     def _receive_rest(self, rest: Rest, now_s: float) -> list[Effect]:
         """Stop pulling."""
         if self._is_awaited(rest):
-            self.rests_until_s, self._answered_within_s = _end_of_rest(now_s, REST_S), PULL_AGAIN_S
+            self.rests_until_s = _end_of_rest(now_s, REST_S)
+            self._answered_within_s = PULL_AGAIN_S
         return []
 
     def _receive_wake(self, wake: Wake, now_s: float) -> list[Effect]:
@@ -794,7 +812,8 @@ class PartitionReplica:
 
     def _receive_merge(self, merge: Merge, now_s: float) -> list[Effect]:
         """Offer the next rows to the owner. At the end, give up the changes that it has taken over."""
-        state, same = self.state, merge.same
+        state = self.state
+        same = merge.same
         if not self._is_awaited(merge) or state.record is None:
             return []
         self.rows.keep(row for key in merge.lost if (row := self.rows.get(key)) is not None)
@@ -823,7 +842,8 @@ class PartitionReplica:
         oldest = self._request - (self._repeats if page.rows else 0)
         if not oldest <= page.request <= self._request or page.epoch != state.epoch or self.is_owner:
             return []
-        self._received_s, self._answered_within_s = now_s, PULL_AGAIN_S
+        self._received_s = now_s
+        self._answered_within_s = PULL_AGAIN_S
         if state.record is not None:
             self.met.add(state.record.owner)
         if page.has_own_epoch:
@@ -853,11 +873,15 @@ class PartitionReplica:
             state.end = page.end
         else:
             state.end = state.copied_at[1] if page.copying is None else 0
-        state.copying, state.is_whole, self._echo_s = page.copying, page.is_whole, page.sent_s
-        self.is_ahead, self.is_current = False, True
+        state.copying = page.copying
+        state.is_whole = page.is_whole
+        self._echo_s = page.sent_s
+        self.is_ahead = False
+        self.is_current = True
         self._acknowledged = max(self._acknowledged, min(page.acknowledged, state.end))
         state.restarts = tuple(page.restarts)
-        self._repair, self._back_to = (), None
+        self._repair = ()
+        self._back_to = None
         state.epochs = [(number, start) for number, start in page.epochs]
         state.forgotten = max(state.forgotten, page.forgotten)
         if page.is_whole:
@@ -875,7 +899,8 @@ class PartitionReplica:
 
     def _receive_pull(self, pull: Pull, now_s: float) -> list[Effect]:
         """Note what a follower has, and let it wait for the next changes."""
-        state, other = self.state, pull.follower
+        state = self.state
+        other = pull.follower
         if pull.epoch > state.epoch:
             return [FetchRecord()]
         if not self.is_owner or pull.epoch != state.epoch:
@@ -889,7 +914,8 @@ class PartitionReplica:
         began = next((start for epoch, start in pull.epochs if epoch == pull.epoch), None)
         if began is not None and (pull.top > state.end or began != dict(state.epochs).get(pull.epoch, began)):
             return [ReplaceFile()]
-        same, save_after = _common_end(pull.epochs, pull.top, state.epochs, state.end), None
+        same = _common_end(pull.epochs, pull.top, state.epochs, state.end)
+        save_after = None
         if same < pull.top:
             self.rests_until_s = -math.inf
             fate = self._decide_fate(pull, same)
@@ -960,7 +986,9 @@ class PartitionReplica:
 
     def _receive_offer(self, offer: Offer, now_s: float) -> list[Effect]:
         """Take over what a follower has changed after `same`, except for keys that were also changed here."""
-        state, other, same = self.state, offer.follower, offer.same
+        state = self.state
+        other = offer.follower
+        same = offer.same
         if not self.is_owner or offer.epoch != state.epoch or other not in self._diverged:
             return []
         self._heard_s[other] = now_s
@@ -970,9 +998,11 @@ class PartitionReplica:
         ours = {row.key: row for row in page if end is None or row.key <= end}
         theirs = {row.key: row for row in (Row(*each) for each in offer.rows) if end is None or row.key <= end}
         state.end = max(state.end, offer.top)  # clients may know these numbers
-        taken, lost = list[Row](), list[str]()
+        taken = list[Row]()
+        lost = list[str]()
         for key in sorted({*ours, *theirs}):
-            our, their = ours.get(key), theirs.get(key)
+            our = ours.get(key)
+            their = theirs.get(key)
             value = their.value if their is not None else None  # a removal that the follower has forgotten
             differs = value != (our.value if our is not None else None)
             if their.sequence <= same if their is not None else not differs:
@@ -991,7 +1021,8 @@ class PartitionReplica:
 
     def _settle(self, now_s: float) -> list[Effect]:
         """Answer what every active replica has, and send changes to the followers that wait for them."""
-        done, fresh = self.committed(), self.lease_until_s() >= now_s
+        done = self.committed()
+        fresh = self.lease_until_s() >= now_s
         self._acknowledged = max(self._acknowledged, done)
         effects: list[Effect] = []
         waiting = []
@@ -1026,16 +1057,22 @@ class PartitionReplica:
         return is_complete and follower in self._may_rest and self._is_announced(follower, now_s)
 
     def _answer(self, follower: ReplicaId, now_s: float) -> Send:
-        state, pull = self.state, self._parked.pop(follower)
-        end, copying = pull.end, pull.copying
+        state = self.state
+        pull = self._parked.pop(follower)
+        end = pull.end
+        copying = pull.copying
         if follower in self._resting:
             self._heard_s[follower] = self._heard(follower)
             self._resting.discard(follower)
         if copying is not None:  # a first copy goes by key, which is quicker to write
             rows, is_last = _take_page(self.rows.page(copying, PAGE_ROWS + 1))
-            copying, last, is_whole = None if is_last else rows[-1].key, 0, False
+            copying = None if is_last else rows[-1].key
+            last = 0
+            is_whole = False
         elif follower in self._others:  # it gets everything in one page, so that it never has half a transaction
-            rows, last, is_whole = [*self.rows.after(end, -1)], state.end, True
+            rows = [*self.rows.after(end, -1)]
+            last = state.end
+            is_whole = True
         else:
             rows, is_whole = _take_page(self.rows.after(end, PAGE_ROWS + 1))
             last = state.end if is_whole else rows[-1].sequence
@@ -1075,7 +1112,8 @@ def next_record(
         alive: returns whether a node answers and has this file.
         met: returns whether it has answered since the leader started.
     """
-    owner, active = record.owner, record.active
+    owner = record.owner
+    active = record.active
     if not alive(owner):
         heirs = [each for each in active[1:] if alive(each)]
         if heirs:
@@ -1108,7 +1146,8 @@ def without_older_copy(record: PartitionRecord, node: str, file: str) -> Partiti
 
 def _take_page(rows: Iterable[Row]) -> tuple[list[Row], bool]:
     """Return the rows of one page, and whether these are all. A page has at least one row, however large."""
-    page, size = list[Row](), 0
+    page = list[Row]()
+    size = 0
     for row in rows:
         if len(page) >= PAGE_ROWS or size >= PAGE_BYTES_MAX:
             return page, False
@@ -1134,9 +1173,12 @@ def _common_end(
     first: Iterable[Sequence[int]], first_end: int, second: Iterable[Sequence[int]], second_end: int
 ) -> int:
     """Return the last number up to which two logs are the same."""
-    first, second, at = list(first), list(second), min(first_end, second_end)
+    first = list(first)
+    second = list(second)
+    at = min(first_end, second_end)
     while at > 0:
-        one, other = _epoch_at(first, at), _epoch_at(second, at)
+        one = _epoch_at(first, at)
+        other = _epoch_at(second, at)
         if one[0] == other[0]:
             return at
         at = min(at - 1, max(one, other)[1])

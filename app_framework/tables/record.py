@@ -200,7 +200,8 @@ class TableRecord:
                 f"table {document.get('name')!r} was changed by a newer version of app-framework; update this node"
             )
         partitions = tuple(PartitionRecord.from_json(each) for each in document["partitions"])
-        settings, is_deleted = TableSettings(**document["settings"]), document.get("is_deleted", False)
+        settings = TableSettings(**document["settings"])
+        is_deleted = document.get("is_deleted", False)
         unaware = tuple(document.get("unaware", ()))
         return cls(document["name"], document["id"], settings, partitions, revision, is_deleted, unaware)
 
@@ -208,10 +209,8 @@ class TableRecord:
 def _even_out(kept: list[list[str]], load: Counter[str]) -> None:
     """Move single copies from the fullest nodes to the emptiest ones until they differ by one at most."""
     for _ in range(len(kept) * len(load)):
-        fullest, emptiest = (
-            max(load, key=lambda node: (load[node], node)),
-            min(load, key=lambda node: (load[node], node)),
-        )
+        fullest = max(load, key=lambda node: (load[node], node))
+        emptiest = min(load, key=lambda node: (load[node], node))
         if load[fullest] - load[emptiest] <= 1:
             return
         movable = [each for each in kept if fullest in each and emptiest not in each]

@@ -135,7 +135,8 @@ class TableRegistry:
         former = TableRecord.from_bytes(entry.value, entry.revision) if entry else None
         if former is not None and not former.is_deleted:
             raise DatabaseExistsError(name)
-        id_, engine = secrets.token_hex(8), self._engine_of(settings)
+        id_ = secrets.token_hex(8)
+        engine = self._engine_of(settings)
         self.unused.pending.add(id_)
         try:
             founder = self._nodes.name, await engine.create(name, id_, settings)
@@ -183,8 +184,9 @@ class TableRegistry:
         proposals = self._proposals.pop(proposed.id, {})
 
         def edit(table: TableRecord) -> TableRecord:
-            for number, record in proposals.items() if table.id == proposed.id else ():
-                table = table.change(number, record)
+            if table.id == proposed.id:
+                for number, record in proposals.items():
+                    table = table.change(number, record)
             return table
 
         await self.change(proposed.name, edit)
@@ -282,7 +284,8 @@ class TableRegistry:
             return
         if record.revision <= self._deletions.get(record.name, 0):
             return
-        known, engine = self.records.get(record.name), self._engine_of(record.settings)
+        known = self.records.get(record.name)
+        engine = self._engine_of(record.settings)
         if known is not None and known.id != record.id:  # created again; or not brought into this cluster
             if not self._is_brought or known.revision > record.revision:
                 return
@@ -351,10 +354,12 @@ class TableRegistry:
         store has forgotten, because it is an earlier copy itself, gets its record again.
         """
         entries = [TableRecord.from_bytes(entry.value, entry.revision) for entry in await self.store.entries(PREFIX)]
-        present, ids = {record.name: record for record in entries}, {record.id for record in entries}
+        present = {record.name: record for record in entries}
+        ids = {record.id for record in entries}
         is_back = bool(self._known_cluster) and self._known_cluster == self._cluster()
         for former in [record for record in self._stored_records() if record.id not in ids]:
-            other, engine = present.get(former.name), self._engine_of(former.settings)
+            other = present.get(former.name)
+            engine = self._engine_of(former.settings)
             if await self._remove_if_deleted(former):
                 continue
             if is_back and former.revision and (other is not None or not engine.is_open(former)):
@@ -380,7 +385,8 @@ class TableRegistry:
                     self.records[former.name] = replace(former, revision=0)
                 if record is not None:
                     await self._open(record)
-        self._known_cluster, self._is_brought = self._cluster(), True
+        self._known_cluster = self._cluster()
+        self._is_brought = True
         self._save()
         self.unused.check_soon()
         for record in entries:

@@ -88,7 +88,9 @@ class StoredPartitions:
 
     def _replicas(self, partitions: int, now_s: float, **options: Any) -> list[PartitionReplica]:
         """Return replicas with the state that the file has."""
-        file, stored, window = self.file, self.file.states(), CopyWindow()
+        file = self.file
+        stored = self.file.states()
+        window = CopyWindow()
         return [
             PartitionReplica(
                 self.id,
@@ -167,7 +169,9 @@ class StoredPartitions:
         self._serving = {number: each for number, each in self._serving.items() if each.until_s == math.inf}
         self.partitions = self._replicas(len(former), now_s, **self._lasting_options)
         for replica, before in zip(self.partitions, former, strict=True):
-            replica.met, replica.is_ahead, replica.is_current = before.met, before.is_ahead, before.is_current
+            replica.met = before.met
+            replica.is_ahead = before.is_ahead
+            replica.is_current = before.is_current
         for number, serving in self._serving.items():
             self.partitions[number].serves_after_s = serving.from_s
 
@@ -393,7 +397,8 @@ class TableReplicas(StoredPartitions):
     def _begin(self) -> None:
         if self._running is not None or not self._events or self.file.soundness.damage:
             return
-        events, self._events = self._events[:EVENTS_MAX], self._events[EVENTS_MAX:]
+        events = self._events[:EVENTS_MAX]
+        self._events = self._events[EVENTS_MAX:]
         if self.only_confirm(events):  # the way to a thread and back would take longer than the work
             try:
                 effects = self.handle(events, self._loop.time())
@@ -441,7 +446,8 @@ class TableReplicas(StoredPartitions):
             self._serving.clear()
             return
         self.recover(self._loop.time())
-        failed, queued = _requests_in(events), _requests_in(self._events)
+        failed = _requests_in(events)
+        queued = _requests_in(self._events)
         for request in self._waiting.keys() - queued:
             waiter = self._waiting.pop(request)
             if waiter.done():

@@ -37,7 +37,8 @@ async def send(tables: KeyedTables, table: str, stream: str, given: object, requ
         raise InvalidTupleError(stream, f"there is no stream {stream!r}; there are {', '.join(STREAMS)}")
     if not isinstance(given, Mapping) or given.keys() != fields:
         raise InvalidTupleError(stream, f"a tuple for {stream} has the fields {', '.join(sorted(fields))}")
-    name, do = given["name"], STREAMS[stream]
+    name = given["name"]
+    do = STREAMS[stream]
     if mistake := mistake_in_key(name):
         raise InvalidTupleError(stream, f"name: {mistake}")
     operation = {"do": do, "key": name, **({"value": given["value"]} if do == "put" else {})}

@@ -397,7 +397,8 @@ class DistributionTestHelper(NetworkFaults):
         """
         from app_framework.testing.clusters.chaos import Chaos
 
-        cluster, seconds = self._simulated_cluster("chaos"), _seconds_of(for_)
+        cluster = self._simulated_cluster("chaos")
+        seconds = _seconds_of(for_)
         clients = [every] if callable(every) else list(every)
         Chaos(cluster, self, faults, self._chosen_faults).run(seconds, clients)
         self.settle()
@@ -516,7 +517,8 @@ class DistributionTestHelper(NetworkFaults):
         Raises:
             TimeoutError: if this does not happen in time.
         """
-        began_s, seconds = self.now, _seconds_of(timeout)
+        began_s = self.now
+        seconds = _seconds_of(timeout)
         while not (found := condition()):
             if self.now >= began_s + seconds:
                 raise TimeoutError(f"the condition did not hold within {seconds:g} s")
@@ -535,7 +537,8 @@ class DistributionTestHelper(NetworkFaults):
 
         The offset replaces an earlier one, so 0 corrects the clock. It survives restarts. Timeouts do not notice it.
         """
-        cluster, seconds = self._simulated_cluster("shift_clock"), _signed_seconds_of(offset)
+        cluster = self._simulated_cluster("shift_clock")
+        seconds = _signed_seconds_of(offset)
         (name,) = self._cluster_nodes("shift_clock", [node])
         cluster.shift_clock(name, seconds)
 
@@ -558,10 +561,12 @@ class DistributionTestHelper(NetworkFaults):
             UnsettledError: if this does not happen in time.
         """
         self.run_ready()
-        until_s, is_extended = self.now + timeout_s, False
+        until_s = self.now + timeout_s
+        is_extended = False
         while waiting := self._unsettled():
             if self.now >= until_s and not is_extended and self._cluster and self._cluster.distrusts_links():
-                until_s, is_extended = until_s + DISTRUST_S[1], True
+                until_s = until_s + DISTRUST_S[1]
+                is_extended = True
             if self.now >= until_s:
                 raise UnsettledError(waiting, self.report())
             self.advance(SETTLE_STEP_S)
@@ -673,7 +678,8 @@ class DistributionTestHelper(NetworkFaults):
             raise AttributeError(". ".join(filter(None, [f"the test helper has no member {name!r}", *hints])))
 
     def __repr__(self) -> str:
-        data, queries = len(self._cubes.data), len(self._cubes.queries)
+        data = len(self._cubes.data)
+        queries = len(self._cubes.queries)
         return f"<DistributionTestHelper seed {self.seed}, {data} data nodes, {queries} query nodes>"
 
 

@@ -44,7 +44,8 @@ class _TestRun:
 
     def fails_like(self, other: _TestRun) -> bool:
         """Return whether both runs have failed in the same line."""
-        ours, theirs = self.crash, other.crash
+        ours = self.crash
+        theirs = other.crash
         return ours is not None and theirs is not None and (ours.path, ours.lineno) == (theirs.path, theirs.lineno)
 
 
@@ -89,7 +90,8 @@ def run_and_shrink(
         command += f" --distribution-seed={first.helper.seed}"
         is_chosen = item.config.getoption("--distribution-faults") is not None
         runs_max = 0 if is_chosen else item.config.getoption("--distribution-shrink")
-        shrunk, function = item.config.stash.setdefault(_SHRUNK, set()), item.nodeid.partition("[")[0]
+        shrunk = item.config.stash.setdefault(_SHRUNK, set())
+        function = item.nodeid.partition("[")[0]
         if first.cluster.struck and runs_max > 0 and function not in shrunk:
             shrunk.add(function)
             first.failure.sections.append(("fewest faults", _search(first, run_again, runs_max, command)))

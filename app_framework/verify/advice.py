@@ -104,20 +104,23 @@ def _summed_snapshot(
     raw: RawRows, measure: MeasureDefinition, daily: Sequence[tuple[NaiveLevel, tuple[NaiveLevel, ...]]]
 ) -> Iterator[str]:
     """Yield a sum over days of a value that each item has once a day, and that changes little: a stock or a balance."""
-    for day, group in daily if measure.kind == "sum" else ():
-        value = raw.model.expression(measure.argument)
-        before = f"lag({value}) OVER (PARTITION BY {', '.join(each.column for each in group)} ORDER BY {day.column})"
-        ((change,),) = raw.run(
-            f"SELECT avg(abs(value - before)) / nullif(avg(abs(value)), 0)\n"
-            f"FROM (SELECT {value} AS value, {before} AS before FROM {ROWS})"
-        )
-        if isinstance(change, float) and 0 < change < CHANGE_MAX:
-            names = " and ".join(level.name for level in group)
-            yield (
-                f"{measure.name} adds up {measure.argument} over days, although each {names} has one similar value a"
-                f" day. If it is a stock or a balance, use {{closing: {measure.name}, level: {day.name}}}."
+    if measure.kind == "sum":
+        for day, group in daily:
+            value = raw.model.expression(measure.argument)
+            before = (
+                f"lag({value}) OVER (PARTITION BY {', '.join(each.column for each in group)} ORDER BY {day.column})"
             )
-            return
+            ((change,),) = raw.run(
+                f"SELECT avg(abs(value - before)) / nullif(avg(abs(value)), 0)\n"
+                f"FROM (SELECT {value} AS value, {before} AS before FROM {ROWS})"
+            )
+            if isinstance(change, float) and 0 < change < CHANGE_MAX:
+                names = " and ".join(level.name for level in group)
+                yield (
+                    f"{measure.name} adds up {measure.argument} over days, although each {names} has one similar value"
+                    f" a day. If it is a stock or a balance, use {{closing: {measure.name}, level: {day.name}}}."
+                )
+                return
 
 
 def _number(raw: RawRows, measure: str, cell: dict[NaiveLevel, object]) -> object:

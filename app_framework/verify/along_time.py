@@ -29,14 +29,16 @@ if TYPE_CHECKING:
 
 def shift(statement: NaiveStatement, measure: MeasureDefinition, cell: Cell) -> str:
     """Write the value of the previous member."""
-    of, offset = measure.argument, cast("int", measure.options.get("offset", 1))
+    of = measure.argument
+    offset = cast("int", measure.options.get("offset", 1))
     level = _find_shifted_level(statement, measure, cell)
     if level is None or level not in cell.members:
         return "SELECT NULL"
     way = _find_way(statement, measure, cell, level, past=offset > 0, future=offset < 0)
     if measure.options.get("strict"):  # every member of the level in the cube counts, also without a value
         table, other = statement.cells(Cell({each: cell.members[each] for each in way.kept}), way.walked, [])
-        there, valued = way.around.at(other.members), ""
+        there = way.around.at(other.members)
+        valued = ""
     else:
         table, there = statement.cells(way.around, way.walked, [of])
         valued = f" WHERE {statement.has_value(of, there)}"
@@ -48,7 +50,8 @@ def shift(statement: NaiveStatement, measure: MeasureDefinition, cell: Cell) -> 
 
 def cumulative(statement: NaiveStatement, measure: MeasureDefinition, cell: Cell) -> str:
     """Write a measure over all rows in a window; with `aggregate`, the values of the members in it, aggregated."""
-    level, window = _find_level(statement, measure), Window.read(measure.options.get("window", [None, 0]))
+    level = _find_level(statement, measure)
+    window = Window.read(measure.options.get("window", [None, 0]))
     timeline = _find_timeline(statement, measure, cell, level)
     if timeline is not None and not window.counts_members:
         sql = timeline.write_cumulative(window)
@@ -72,7 +75,8 @@ def cumulative(statement: NaiveStatement, measure: MeasureDefinition, cell: Cell
 
 def closing(statement: NaiveStatement, measure: MeasureDefinition, cell: Cell) -> str:
     """Write a measure on the last day with a value in the cube: up to the end of the cell, or before its beginning."""
-    of, level = measure.argument, _find_level(statement, measure)
+    of = measure.argument
+    level = _find_level(statement, measure)
     if (timeline := _find_timeline(statement, measure, cell, level)) is not None:
         return statement.only_where_shown(of, cell, timeline.write_balance(is_opening=measure.kind == "opening"))
     if "per" in measure.options:
@@ -86,7 +90,8 @@ def closing(statement: NaiveStatement, measure: MeasureDefinition, cell: Cell) -
 
 def date_shift(statement: NaiveStatement, measure: MeasureDefinition, cell: Cell) -> str:
     """Write a measure one period earlier, or at the same place in an earlier member."""
-    level, by = _find_level(statement, measure), measure.options["by"]
+    level = _find_level(statement, measure)
+    by = measure.options["by"]
     timeline = _find_timeline(statement, measure, cell, level)
     if timeline is None:
         raise NotVerifiedError(f"{level.name} has no place in time")
@@ -181,10 +186,12 @@ def _find_way(
 
 def _write_window(statement: NaiveStatement, measure: MeasureDefinition, cell: Cell, window: Window) -> str:
     """Write a measure over the members around a cell that shows its level."""
-    of, level = measure.argument, _find_level(statement, measure)
+    of = measure.argument
+    level = _find_level(statement, measure)
     way = _find_way(statement, measure, cell, level, past=True, future=window.looks_ahead)
     here = way.place_of(cell)
-    timeline, counted = _find_timeline(statement, measure, cell, level), ""
+    timeline = _find_timeline(statement, measure, cell, level)
+    counted = ""
 
     def list_members() -> tuple[str, Cell]:
         if timeline is None:
@@ -231,7 +238,9 @@ def _on_last_member(
         raise NotVerifiedError("the last member of many cells at once")
     if statement.calendars.is_dated(level):
         raise NotVerifiedError(f"the members of {level.name} come back, so none is the last one")
-    of, path, slicing = measure.argument, statement.model.path(level), {*statement.model.slicing}
+    of = measure.argument
+    path = statement.model.path(level)
+    slicing = {*statement.model.slicing}
     _check_order(path)
 
     def applies(each: NaiveCondition) -> bool:

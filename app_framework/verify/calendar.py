@@ -95,7 +95,8 @@ class NaiveCalendars:
 
     def __init__(self, raw: RawRows, periods: Mapping[str, PeriodTraits]) -> None:
         self._periods = periods
-        self._raw, self._model = raw, raw.model
+        self._raw = raw
+        self._model = raw.model
         self.fetch_days: Callable[[Collection[str]], None] = lambda _: None
         self.fetch_table: Callable[[str, str], None] | None = None
         self._joined: list[list[str]] = []
@@ -233,7 +234,8 @@ class NaiveCalendars:
             self._days[date.sql] = self._build_days(date)
         source, levels = self._days[date.sql]
         if periods is not None:
-            source, levels = self._build_times(date, source, periods), [*levels, *date.timed]
+            source = self._build_times(date, source, periods)
+            levels = [*levels, *date.timed]
         path = [each for each in self._model.path(level) if each in levels]
         if level not in levels or not self.is_stretch(source, path):
             return None
@@ -296,7 +298,8 @@ class NaiveCalendars:
 
     def _build_days(self, date: _Date) -> tuple[str, list[NaiveLevel]]:
         """Build the table with all days of a date, and return its name and its levels."""
-        raw, name = self._raw, f"{PREFIX}days {len(self._days) + 1}"
+        raw = self._raw
+        name = f"{PREFIX}days {len(self._days) + 1}"
         read = {column for level in (*date.computed, *date.listed, *date.above) for column in level.reads}
         self.fetch_days(read | {column for column in self._model.columns if is_mentioned(date.sql, column)})
         day = _day_of(date, is_timed=False)
@@ -330,7 +333,8 @@ class NaiveCalendars:
 
     def _read_listed(self, date: _Date, name: str) -> dict[NaiveLevel, str]:
         """Return the SQL for the members that a calendar table has on a day; nothing if the date is not unique."""
-        columns, known = self._raw.columns, self._model.columns
+        columns = self._raw.columns
+        known = self._model.columns
         found: dict[NaiveLevel, str] = {}
         if not isinstance(columns, NaiveColumns) or self.fetch_table is None:
             return found
@@ -338,7 +342,8 @@ class NaiveCalendars:
             path = twin.path
             levels = [level for level in date.listed if known[min(level.reads)].path[: len(path)] == path]
             read = [known[each] for each in sorted({each for level in levels for each in level.reads})]
-            table, day = f"{name} in {twin.name}", f"CAST({named(twin.name)} AS DATE)"
+            table = f"{name} in {twin.name}"
+            day = f"CAST({named(twin.name)} AS DATE)"
             if not levels:
                 continue
             key = columns.find_key(path)

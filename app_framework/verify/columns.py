@@ -134,13 +134,17 @@ class NaiveColumns:
         """Return a column of the table at the end of a path of references, for a row of the table after some steps."""
         table, reference = self._paths[path[: done + 1]]
         assert reference is not None, "only the base table has no reference"
-        alias, parent = named(".".join(path[: done + 1])), named(".".join(path[:done]) or self.base)
-        same, latest = [], ""
+        alias = named(".".join(path[: done + 1]))
+        parent = named(".".join(path[:done]) or self.base)
+        same = []
+        latest = ""
         for source, target in zip(reference.source_columns, reference.target_columns, strict=True):
-            here, there = f"{parent}.{named(source)}", f"{alias}.{named(target)}"
+            here = f"{parent}.{named(source)}"
+            there = f"{alias}.{named(target)}"
             if target == reference.latest:
                 latest = f" ORDER BY {there} DESC LIMIT 1"
-                own, kind = self._tables[reference.source][source].type, self._tables[table][target].type
+                own = self._tables[reference.source][source].type
+                kind = self._tables[table][target].type
                 if own.family == "date" != kind.family:  # a day contains all of its times
                     same.append(f"{local(there, kind)} < {here} + INTERVAL 1 DAY")
                 else:
@@ -149,7 +153,8 @@ class NaiveColumns:
                 same.append(f"{there} = {here}")
         source_table = named(table) if named(table) == alias else f"{named(table)} AS {alias}"
         if done + 1 < len(path):
-            behind, column = self._looked_up(path, column, done + 1), "#value"
+            behind = self._looked_up(path, column, done + 1)
+            column = "#value"
             source_table = f"(SELECT *, {behind} AS {named(column)} FROM {source_table}) AS {alias}"
         return f"(SELECT {alias}.{named(column)} FROM {source_table} WHERE {' AND '.join(same)}{latest})"
 

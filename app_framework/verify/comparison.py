@@ -90,7 +90,8 @@ def compare_arranged(question: Question, answer: CellSet, arranged: CellSet) -> 
         answer: the answer without them, which is right.
         arranged: the answer with them.
     """
-    names, levels = [column.name for column in answer.columns], names_in(question, "levels")
+    names = [column.name for column in answer.columns]
+    levels = names_in(question, "levels")
     rows = [(bits, *row) for row, bits in zip(answer.rows, answer.grouping, strict=True)]
     having = cast("Mapping[str, object]", question.get("having") or {})
     passing = [row for row in rows if all(_passes(row[1 + names.index(by)], having[by]) for by in having)]
@@ -142,12 +143,14 @@ def _other_cells(
 ) -> Difference | None:
     """Return the difference if an answer has other members than the rows."""
     sql = NaiveStatement(raw, question).members(levels)
-    expected, found = {*raw.run(sql)}, [row[: len(levels)] for row in rows]
+    expected = {*raw.run(sql)}
+    found = [row[: len(levels)] for row in rows]
     if question.get("all-members"):
         return _missing_periods(raw, question, found, levels, expected)
     if {*found} == expected and len(found) == len(expected):
         return None
-    more, less = {*found} - expected, expected - {*found}
+    more = {*found} - expected
+    less = expected - {*found}
     return Difference(question, "", {}, _cells(len(found), more), _cells(len(expected), less), sql)
 
 

@@ -44,8 +44,12 @@ class Timeline:
     def __init__(
         self, statement: NaiveStatement, measure: MeasureDefinition, cell: Cell, calendar: NaiveCalendar
     ) -> None:
-        self._statement, self._measure, self._cell, self.calendar = statement, measure, cell, calendar
-        self._of, self._table = measure.argument, named(calendar.table)
+        self._statement = statement
+        self._measure = measure
+        self._cell = cell
+        self.calendar = calendar
+        self._of = measure.argument
+        self._table = named(calendar.table)
         self._left = calendar.decided - statement.model.slicing.keys()  # the levels that the measure looks past
         self._is_shown = calendar.level in cell.members
         self._is_constant = all(each.is_constant for each in cell.days.values()) and all(
@@ -60,7 +64,9 @@ class Timeline:
 
     def write_cumulative(self, window: Window) -> str:
         """Write a measure over all rows in a window; with `aggregate`, the values of its days, aggregated."""
-        statement, of, last = self._statement, self._of, self.find_last_day()
+        statement = self._statement
+        of = self._of
+        last = self.find_last_day()
         near = [window.is_near(START, last)]
         if partition := ", ".join(level.column for level in self._find_partition()):
             own = f"SELECT min(ROW({partition})) FROM {self._table} WHERE {START} = {last}"
@@ -68,7 +74,8 @@ class Timeline:
         days = f"SELECT {DAY} FROM {self._table}\nWHERE {' AND '.join(near)}"
         around = self.look_past(future=window.looks_ahead)
         inside = self._within(around, days, "the days of the window")
-        kind, aggregate = statement.measures[of].kind, self._measure.options.get("aggregate")
+        kind = statement.measures[of].kind
+        aggregate = self._measure.options.get("aggregate")
         if aggregate is None and statement.is_aggregation(of):
             value = statement.value(of, inside)
         else:
@@ -113,7 +120,8 @@ class Timeline:
 
     def write_shifted_by_members(self, level: NaiveLevel, count: int) -> str:
         """Write a measure over the days with the same place in an earlier member, such as the retail year before."""
-        model, calendar = self._statement.model, self.calendar
+        model = self._statement.model
+        calendar = self.calendar
         if level not in calendar.levels:
             raise NotVerifiedError(f"{level.name} is not a level of the calendar of {calendar.level.name}")
         if self._cell.levels & calendar.timed - calendar.within_days:
@@ -160,11 +168,14 @@ class Timeline:
 
     def _write_balances(self, until: Callable[[str], str]) -> str:
         """Write a measure over the rows of each account on its own last day."""
-        statement, of, calendar = self._statement, self._of, self.calendar
+        statement = self._statement
+        of = self._of
+        calendar = self.calendar
         accounts = [statement.model.level(name) for name in cast("Sequence[str]", self._measure.options["per"])]
         if any(level in calendar.levels for level in accounts):
             raise NotVerifiedError("its `per` has a level of time")
-        each, around = _columns(accounts), self.look_past(future=False)
+        each = _columns(accounts)
+        around = self.look_past(future=False)
         if not statement.is_aggregation(of):  # it has no rows of its own, so the values of the accounts are added up
             own = [around.members[level].of(level.column) for level in accounts if level in around.members]
             ends = (
@@ -207,7 +218,9 @@ class Timeline:
 
         A window also has those in which its measure, read within `around`, finds a value at another time.
         """
-        statement, of, calendar = self._statement, self._of, self.calendar
+        statement = self._statement
+        of = self._of
+        calendar = self.calendar
         with_rows, period = statement.cells(cell, levels, [of])
         is_window = self._measure.kind == "cumulative" and not statement.find_kept(self._measure)
         if not is_window or not statement.reads_calendar(of, calendar):
@@ -221,7 +234,8 @@ class Timeline:
         within += [f"{DAY} IN (FROM {days.table})" for date, days in cell.days.items() if date == calendar.date]
         within += [OCCURS] if calendar.timed & {*levels} else []
         every = f"SELECT DISTINCT {_columns(levels)} FROM {self._table} WHERE {' AND '.join(within)}"
-        each, both = statement.new_alias(), statement.new_alias()
+        each = statement.new_alias()
+        both = statement.new_alias()
         found = " OR ".join(statement.find_elsewhere(of, around.at(_members_in(each, levels))))
         table = f"(FROM {with_rows} UNION FROM ({every}) AS {each} WHERE {found}) AS {both}"
         return table, cell.at(_members_in(both, levels))
@@ -240,7 +254,8 @@ class Timeline:
         Days `to_move` end with the data, so that a month that has just begun is compared with as many days. A `filter`
         around the measure does not choose them; it applies to the rows that are read.
         """
-        cell, calendar = self._cell, self.calendar
+        cell = self._cell
+        calendar = self.calendar
         choosing = calendar.levels if to_move else calendar.levels - calendar.within_days
         conditions = [member.of(level.column) for level, member in cell.members.items() if level in choosing]
         filters = [each for each in (*cell.filters, *(() if to_move else cell.fixed)) if each.levels <= choosing]
@@ -275,10 +290,12 @@ class Timeline:
 
         With `whole`, it also has the rest of the first and the last member of the measure's level.
         """
-        statement, calendar = self._statement, self.calendar
+        statement = self._statement
+        calendar = self.calendar
         first, last = statement.find_ends(calendar, statement.with_slices(self._cell, [self._of]))
         if statement.has_all_members(calendar):
-            firsts, lasts = [first], [last]
+            firsts = [first]
+            lasts = [last]
             if calendar.listed & {*statement.used, *statement.model.path(calendar.level)}:
                 lasts.append(calendar.last_listed)
             for each in statement.filters:
@@ -287,7 +304,8 @@ class Timeline:
                     dated = f"FROM {self._table} WHERE isfinite({DAY})"
                     for end, found in (("min", firsts), ("max", lasts)):
                         found.append(f"(SELECT nullif({end}({DAY}) FILTER ({each.sql}), {end}({DAY})) {dated})")
-            first, last = f"least({', '.join(firsts)})", f"greatest({', '.join(lasts)})"
+            first = f"least({', '.join(firsts)})"
+            last = f"greatest({', '.join(lasts)})"
         elif selected := [each.sql for each in statement.filters if each.levels <= calendar.levels]:
             last = self._extend(last, " AND ".join(selected))
         if whole and not calendar.is_daily:
@@ -296,7 +314,8 @@ class Timeline:
 
     def _extend(self, last: str, passes: str) -> str:
         """Return the last day with rows, or the end of the period that filters select if all of it is later."""
-        statement, calendar = self._statement, self.calendar
+        statement = self._statement
+        calendar = self.calendar
         is_listed = calendar.listed & {*statement.used, *calendar.path}
         ends = (
             f"SELECT min({DAY}) AS first_day, max({DAY}) AS last_day,"
@@ -310,7 +329,9 @@ class Timeline:
 
     def _find_valued_days(self, accounts: Sequence[NaiveLevel] = ()) -> str:
         """Return the table of the days on which the inner measure has a value anywhere in the cube."""
-        statement, of, anywhere = self._statement, self._of, self._anywhere()
+        statement = self._statement
+        of = self._of
+        anywhere = self._anywhere()
         table, day = self.list_periods(anywhere, [*dict.fromkeys([*accounts, *self.calendar.path])], anywhere)
         columns = ", ".join([*(level.column for level in accounts), f"{self._start_of(day)} AS {START}"])
         sql = f"SELECT {columns}\nFROM {table}\nWHERE {statement.has_value(of, day)}"
@@ -321,14 +342,16 @@ class Timeline:
         """Return the whole cube, or the scenario of the cell, with only those outer filters that choose times."""
         kept = {*self.calendar.levels, *self._statement.model.slicing}
         fixed = tuple(each for each in self._cell.fixed if each.levels <= kept)
-        cell, anywhere = self._cell, self._statement.slice_of(self._cell)
+        cell = self._cell
+        anywhere = self._statement.slice_of(self._cell)
         own = self._statement.find_kept(self._measure) if self._measure.kind != "cumulative" else set()
         fixed += tuple(each for each in cell.filters if own and each.levels <= own)
         return replace(anywhere, fixed=fixed).at({level: one for level, one in cell.members.items() if level in own})
 
     def _find_partition(self) -> list[NaiveLevel]:
         """Return the levels whose members the window does not leave, unless a total rolls up only them."""
-        model, name = self._statement.model, self._measure.options.get("partition")
+        model = self._statement.model
+        name = self._measure.options.get("partition")
         levels = [each for each in model.path(model.level(str(name))) if each in self._left] if name else []
         rolled_up = self._statement.rolled_up if self.calendar.level in self._statement.shown else set()
         rolled_up = set() if self.calendar.level in rolled_up else rolled_up
@@ -355,7 +378,8 @@ class Timeline:
 
     def _write_over(self, days: str, comment: str) -> str:
         """Write the inner measure over other days, instead of all members and filters of time."""
-        statement, calendar = self._statement, self.calendar
+        statement = self._statement
+        calendar = self.calendar
         left = calendar.levels - statement.model.slicing.keys()
         if statement.compares_cells(self._of, left, self._cell):
             raise NotVerifiedError("an earlier period of a measure that compares cells along time")
@@ -363,13 +387,15 @@ class Timeline:
         return self._write_existing(self._within(cell.filtered(lambda each: not each.levels <= left), days, comment))
 
     def _within(self, cell: Cell, days: str, comment: str) -> Cell:
-        table, calendar = self._named(days, comment), self.calendar
+        table = self._named(days, comment)
+        calendar = self.calendar
         found = Days(f"{calendar.day} IN (FROM {table})", table, self._is_constant)
         return replace(cell, days={**cell.days, calendar.date: found}, is_moved=True)
 
     def _write_existing(self, cell: Cell) -> str:
         """Write the inner measure. Without rows it has no value, unless it reads other days itself."""
-        statement, of = self._statement, self._of
+        statement = self._statement
+        of = self._of
         exists = "" if statement.looks_along_time(of) else f"\nWHERE {statement.exists(cell, of)}"
         return f"SELECT {statement.value(of, cell)}{exists}"
 

@@ -75,7 +75,8 @@ def gather(
 
 def read_calendars_from(cube: Queryable, raw: RawRows, versions: Mapping[str, int], query: CubeQuery) -> None:
     """Let calendars read the days of the whole cube, in the version of an answer, when a statement needs them."""
-    model, zone = raw.model, query.time_zone or "UTC"
+    model = raw.model
+    zone = query.time_zone or "UTC"
     known = raw.columns if isinstance(raw.columns, NaiveColumns) else None
     local = cube if isinstance(cube, Cube) and cube.outside is None and known and cube.node in versions else None
 

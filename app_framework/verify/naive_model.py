@@ -73,7 +73,8 @@ class NaiveModel:
         is_part: bool = False,
     ) -> None:
         self._is_part = is_part
-        self.aliases, self.time_zone = dict(definition.aliases), definition.time_zone
+        self.aliases = dict(definition.aliases)
+        self.time_zone = definition.time_zone
         self.columns: dict[str, NaiveColumn] = {}
         self.computed: dict[str, str] = {}
         self.levels: dict[str, NaiveLevel] = {}
@@ -84,7 +85,8 @@ class NaiveModel:
         self.measures: dict[str, MeasureDefinition] = {measure.name: measure for measure in definition.measures}
         self._texts: dict[str, str] = {}  # the expression of each level over columns
         self._known = columns
-        self._parser, self._describe = parser, describe
+        self._parser = parser
+        self._describe = describe
         names = [level.name for level in definition.levels]
         self._own = {column.name for column in columns.own()}
         for dimension in definition.dimensions:
@@ -129,8 +131,10 @@ class NaiveModel:
             reads.update(level.reads)
             return Name(parts, expression=self._parser.read(self._texts[level.full_name], self._name))
 
-        sql, place = without_brackets(plainly(self._parser.read(text, resolve).sql)), f"{name}.{name}"
-        column, family = named(f"level {name}"), self.family_of(sql)
+        sql = without_brackets(plainly(self._parser.read(text, resolve).sql))
+        place = f"{name}.{name}"
+        column = named(f"level {name}")
+        family = self.family_of(sql)
         level = NaiveLevel(name, f"{place}.{name}", place, column, sql, frozenset(reads), family)
         self.computed[level.column] = sql
         self.levels[level.full_name], self.hierarchies[place] = level, (level,)

@@ -59,7 +59,8 @@ def without_brackets(sql: str) -> str:
     >>> without_brackets("((a + b))"), without_brackets("(a) + (b)")
     ('a + b', '(a) + (b)')
     """
-    depth, text = 0, False
+    depth = 0
+    text = False
     for position, character in enumerate(sql):
         text ^= character == "'"
         depth += 0 if text else (character == "(") - (character == ")")

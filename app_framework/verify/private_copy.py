@@ -61,7 +61,8 @@ class PrivateCopy:
     versions: Mapping[str, int] | None = None
 
     def __init__(self, cube: Cube, seed: int, rows_max: int = ROWS_MAX) -> None:
-        source, tables = cube.database, {join.table.name: join.table for join in cube.model.joins.joins.values()}
+        source = cube.database
+        tables = {join.table.name: join.table for join in cube.model.joins.joins.values()}
         self._base = cube.model.joins.base
         steps = (each.calculation for each in cube.model.measures.values() if isinstance(each, CalculatedMeasure))
         tables |= {step.table: source.tables[step.table] for step in steps if isinstance(step, Lookup)}

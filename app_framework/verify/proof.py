@@ -140,7 +140,10 @@ def _proved(
     value: object,
     answer: CellSet,
 ) -> Proof:
-    model, measure, question, versions = raw.model, query.measures[0], query.to_dict(), answer.versions
+    model = raw.model
+    measure = query.measures[0]
+    question = query.to_dict()
+    versions = answer.versions
     for level in model.undecided:  # the rows of the proof may not have the first member
         model.slicing[level] = next(iter(list_members(cube, level.full_name, versions, query)), None)
     raw.load_trees(cube, versions, query.branch)

@@ -33,7 +33,8 @@ def definition_of(cube: QueryCube) -> CubeDefinition:
     if len(cube.applications) != 1:
         raise NotVerifiedError("it has several applications")
     published = cube.published
-    definition, outline = cube.definition, published[0]
+    definition = cube.definition
+    outline = published[0]
 
     def dimension(each: DimensionDefinition) -> DimensionDefinition:
         return replace(

@@ -54,7 +54,8 @@ class QuestionGenerator:
 
     def question(self) -> dict[str, object]:
         """Return a question as the JSON document of a query."""
-        chance, topics = self._chance, self._topics
+        chance = self._chance
+        topics = self._topics
         levels = self.levels()
         totals = chance.choice(["none", "grand", "all"])
         sliced = [topics.hierarchies[name][0] for name in topics.slicing]
@@ -114,7 +115,8 @@ class QuestionGenerator:
             levels: the levels of the question.
             values: the values of each measure that the condition may compare.
         """
-        chance, found = self._chance, dict[str, object]()
+        chance = self._chance
+        found = dict[str, object]()
         if any(values.values()) and chance.random() < 0.5:
             name = chance.choice([name for name in values if values[name]])
             value = chance.choice(values[name])
@@ -143,7 +145,8 @@ class QuestionGenerator:
 
     def filter(self, level: str) -> object:
         """Return a filter that some members pass, which may be null."""
-        chance, members = self._chance, self._topics.members[level]
+        chance = self._chance
+        members = self._topics.members[level]
         some = chance.sample(members, min(len(members), chance.randint(1, 4)))
         known = [member for member in members if member is not None]
         kinds: list[Callable[[], object]] = [lambda: some[0], lambda: some, *[lambda: {"not": some}] * 2]
@@ -156,7 +159,8 @@ class QuestionGenerator:
 
     def calculation(self, levels: Sequence[str]) -> Mapping[str, object]:
         """Return a calculated measure, mostly along a level that the question shows."""
-        chance, topics = self._chance, self._topics
+        chance = self._chance
+        topics = self._topics
         of = chance.choice(topics.calculated)
         shown = [(name, level) for name, found in topics.free.items() for level in found if level in levels]
         every = [(name, level) for name, found in topics.free.items() for level in found]
@@ -187,10 +191,12 @@ class QuestionGenerator:
 
     def along_time(self, question: Mapping[str, object]) -> dict[str, object]:
         """Return a question with a measure along a calendar, which may be inside another measure or around one."""
-        chance, topics = self._chance, self._topics
+        chance = self._chance
+        topics = self._topics
         level = chance.choice([*topics.dates] * 3 + [*topics.periods])
         name, hierarchy = next((name, levels) for name, levels in topics.hierarchies.items() if level in levels)
-        levels, found = cast("list[str]", question["levels"]), dict(question)
+        levels = cast("list[str]", question["levels"])
+        found = dict(question)
         if name in topics.free and chance.random() < 0.6:
             path = topics.free[name][: chance.randint(1, len(topics.free[name]))]
             found["levels"] = levels = [*path, *[each for each in levels if each not in hierarchy][:1]]
@@ -214,7 +220,8 @@ class QuestionGenerator:
 
     def _moved(self, of: str, level: str, hierarchy: Sequence[str]) -> Mapping[str, object]:
         """Return a measure along a level of a calendar."""
-        chance, topics = self._chance, self._topics
+        chance = self._chance
+        topics = self._topics
         period = chance.choice(["P7D", "P1M", "P1Y"] if level in topics.dates else ["P3M", "P1Y"])
         makers: list[Mapping[str, object]] = [
             {"date_shift": of, "by": chance.choice([period, period, f"-{period}"])},

@@ -104,7 +104,8 @@ class Report:
 
 def _command(cube: str, question: Question) -> str:
     """Return the command that asks a question; the JSON of the question if no command can."""
-    words, in_json = ["af", "query", cube], json.dumps(question, default=str, ensure_ascii=False)
+    words = ["af", "query", cube]
+    in_json = json.dumps(question, default=str, ensure_ascii=False)
     if any(part for name, part in question.items() if name not in IN_COMMAND):
         return f"POST /cubes/{cube}/query {in_json}"
     if levels := names_in(question, "levels"):

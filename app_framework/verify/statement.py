@@ -366,7 +366,8 @@ class NaiveStatement:
 
     def _filters(self, question: Question) -> tuple[NaiveCondition, ...]:
         """Return the filters of the question, with the default members of slicing hierarchies that it does not name."""
-        where, listed = question.get("where") or {}, question.get("any") or []
+        where = question.get("where") or {}
+        listed = question.get("any") or []
         assert isinstance(where, Mapping)
         assert isinstance(listed, list)
         found = [*conditions_of(self.model, where), *alternatives_of(self.model, listed)]

@@ -87,7 +87,9 @@ class Verification:
     def __init__(
         self, subject: Subject, raw: RawRows, seed: int, seconds: float, questions_max: int | None, stopping: Event
     ) -> None:
-        self._subject, self._raw, self._stopping = subject, raw, stopping
+        self._subject = subject
+        self._raw = raw
+        self._stopping = stopping
         self._began = self._asking = time.monotonic()
         self._seconds = seconds
         self._questions_max = questions_max or math.inf
@@ -109,7 +111,8 @@ class Verification:
 
     def _ask_questions(self) -> None:
         self._load()
-        topics, seed = self._topics(), self._report.seed
+        topics = self._topics()
+        seed = self._report.seed
         self._generator = QuestionGenerator(topics, Random(seed))  # noqa: S311
         pairs = PairLaws(self._subject.cube, self._raw, topics, Random(seed), self._query)  # noqa: S311
         self._asking = time.monotonic()  # copying the rows takes no time from the questions

@@ -88,7 +88,8 @@ def at(statement: NaiveStatement, measure: MeasureDefinition, cell: Cell) -> str
 
 def total(statement: NaiveStatement, measure: MeasureDefinition, cell: Cell) -> str:
     """Write a measure with some hierarchies rolled up, or with the last level of them; or the share of this total."""
-    model, wanted = statement.model, measure.options.get("hierarchy")
+    model = statement.model
+    wanted = measure.options.get("hierarchy")
     names = [wanted] if isinstance(wanted, str) else cast("Sequence[str]", wanted or ())
     sliced = {first.hierarchy for first in model.slicing}
     hierarchies = {model.hierarchy(name) for name in names} or model.hierarchies.keys() - sliced
@@ -123,7 +124,8 @@ def siblings(statement: NaiveStatement, measure: MeasureDefinition, cell: Cell) 
     """Write a measure aggregated over a cell and its siblings."""
     if "window" in measure.options:
         raise NotVerifiedError("`siblings` with a window of time")
-    compared, aggregate = _siblings(statement, measure, cell), _aggregate(statement, measure)
+    compared = _siblings(statement, measure, cell)
+    aggregate = _aggregate(statement, measure)
     if not compared:  # the cell is alone, and is there even if it has no rows
         alone = "NULL" if measure.options.get("exclude_self") else statement.value(measure.argument, cell)
         return f"SELECT {aggregate} FROM (SELECT {alone} AS value)"

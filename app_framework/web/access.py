@@ -239,7 +239,8 @@ def access_of(connection: HTTPConnection) -> AccessCheck:
     context: RequestContext = connection.scope[REQUEST_CONTEXT]
     log: LogRead = context.reads.append
     if connection.scope["type"] == "websocket":  # which may stay open for days
-        who, source = context.principal, connection.client
+        who = context.principal
+        source = connection.client
         audit: Audit = connection.app.state.audit
         log = partial(audit.read, who.name if who else "", source.host if source else "", WEBSOCKET, _path(connection))
     return AccessCheck(connection.app.state.access_rules, context.principal, log)

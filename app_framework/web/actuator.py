@@ -65,7 +65,8 @@ def _add(router: APIRouter, registry: EndpointRegistry, endpoint: Endpoint, path
         name = f"{title}Of{endpoint.selectors.title()}"
         paths[f"{path}/{{{endpoint.selectors}:path}}"] = name, {"parameters": [_parameter(endpoint.selectors)]}
     for each, (name, more) in paths.items():
-        read, write = _reader(registry, endpoint.id), _writer(registry, endpoint.id)
+        read = _reader(registry, endpoint.id)
+        write = _writer(registry, endpoint.id)
         router.add_api_route(each, read, operation_id=f"read{name}", summary=f"Read {endpoint.id}", openapi_extra=more)
         if registry.can_write(endpoint.id):
             router.add_api_route(

@@ -116,7 +116,8 @@ def build_api(
     api.state.describe_node = partial(describe_node, context)
     api.state.audit = settings.audit
     api.state.access_rules = settings.access_rules
-    api.settings, api.owners = settings, owners
+    api.settings = settings
+    api.owners = owners
     node = APIRouter() if owners.is_shared else api.router
     pages = Later(partial(_docs_router, context, api), (*DOCS, *STUDIO_DOCS))
     _add_node_routes(node, [*routers, *([pages] if docs else [])], owners.asset_folders)
@@ -139,7 +140,8 @@ def _add_node_routes(node: APIRouter, routers: Iterable[Router | Later], assets:
 
 
 def _add_own_routes(api: FastAPI, owners: Owners, handlers: ExceptionHandlers) -> None:
-    sources, lifespan = owners.sources, api.router.lifespan_context
+    sources = owners.sources
+    lifespan = api.router.lifespan_context
     for router in sources.routers:
         # Only an included router keeps its front ends and limits. FastAPI includes none that has an empty path.
         if isinstance(router, APIRouter) and all(each.path != "" for each in iter_route_contexts(router.routes)):
@@ -147,7 +149,9 @@ def _add_own_routes(api: FastAPI, owners: Owners, handlers: ExceptionHandlers) -
         else:
             api.router.routes.extend(router.routes)
     # `RouterLifespans` runs those of the routers.
-    api.router.lifespan_context, api.router.on_startup, api.router.on_shutdown = lifespan, [], []
+    api.router.lifespan_context = lifespan
+    api.router.on_startup = []
+    api.router.on_shutdown = []
     api.router.routes.extend([*map(_SharedMount, sources.at_root[:-1]), *sources.at_root[-1:]])
     for mounted in (each.app for each in owners.tree if isinstance(each.app, Starlette)):
         if isinstance(mounted, FastAPI):

@@ -72,7 +72,9 @@ def _start_ms(command: Sequence[str]) -> float:
 
 def _wait_for_version(port: int, version: str) -> tuple[int, float]:
     """Return the number of failed requests, and the milliseconds of the slowest one."""
-    failed, slowest_s, body = 0, 0.0, b""
+    failed = 0
+    slowest_s = 0.0
+    body = b""
     until_s = time.monotonic() + START_TIMEOUT_S
     with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=START_TIMEOUT_S)) as client:
         while body != f'"{version}"'.encode():

@@ -38,7 +38,8 @@ class Worker:
     """Runs the same job for every queue, and measures the processor time of this process and the server."""
 
     def __init__(self, engine: AsyncEngine, messages: Messages) -> None:
-        self._engine, self._messages = engine, messages
+        self._engine = engine
+        self._messages = messages
         self._marks: list[float] = []
         self._count = 0
         self._done = asyncio.Event()
@@ -91,7 +92,8 @@ def compare_job_queues() -> Iterator[Sequence[Case]]:
     with postgres() as server, contextlib.ExitStack() as stack:
         context = _open(stack, server, Worker)
         address = str(context.environment.get("sql.url")).replace("+psycopg", "")
-        references, absent = {}, {}
+        references = {}
+        absent = {}
         for name, install in (("Procrastinate", _install_procrastinate), ("PgQueuer", _install_pgqueuer)):
             if importlib.util.find_spec(name.lower()):
                 references[name] = _time_jobs(context, context.call(install(address, context[Worker])))

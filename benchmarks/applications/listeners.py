@@ -74,7 +74,8 @@ class Counter(Countdown):
 @component
 class Shop(Countdown):
     def __init__(self, session: AsyncSession, messages: Messages) -> None:
-        self.session, self.messages = session, messages
+        self.session = session
+        self.messages = messages
         self.permits = asyncio.Semaphore(0)  # a backlog stays between the rounds
 
     async def place(self, order: OrderPlaced) -> None:
@@ -125,7 +126,8 @@ def compare_typed_messages() -> Iterator[Sequence[Case]]:
         settings = {"servers": list(login.servers), "user": login.user, "password": login.password}
         runner = ContextRunner([NatsAutoConfiguration, MessagingAutoConfiguration], [Counter])
         context = stack.enter_context(runner.properties({"messaging.type": "nats", "nats": settings}).run())
-        counter, references = context[Counter], dict[str, Side]()
+        counter = context[Counter]
+        references = dict[str, Side]()
         if importlib.util.find_spec("faststream"):
             from faststream.nats import NatsBroker
             from faststream.security import SASLPlaintext
@@ -146,7 +148,8 @@ def compare_durable_events() -> Iterator[Sequence[Case]]:
         cases = []
         for system in ("SQLite", "PostgreSQL"):
             context = _open_shop(stack, system, server)
-            shop, title = context[Shop], f"Durable event on {system}"
+            shop = context[Shop]
+            title = f"Durable event on {system}"
             references = {"the two transactions alone": _side(context, shop, shop.place_by_hand)}
             cases.append(
                 Case(f"durable-{system.lower()}", title, _side(context, shop, shop.place), references, Target(1.5))

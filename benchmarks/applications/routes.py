@@ -24,7 +24,8 @@ FRAMEWORKS = {"FastAPI with dishka": "dishka", "Litestar": "litestar", "FastAPI 
 def compare_with_frameworks(each: int = REQUESTS_EACH) -> Iterator[Sequence[Case]]:
     """Yield the comparison, with one server for each framework that is installed."""
     with contextlib.ExitStack() as stack:
-        references, absent = dict[str, Side](), dict[str, str]()
+        references = dict[str, Side]()
+        absent = dict[str, str]()
         for name, library in FRAMEWORKS.items():
             if find_spec(library) is None:
                 absent[name] = NOT_INSTALLED

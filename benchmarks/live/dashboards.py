@@ -59,7 +59,8 @@ def compare_dashboards(ground: Ground) -> Iterator[Sequence[Case]]:
     rows = choose_size(ground)
     with ExitStack() as stack:
         file = stack.enter_context(write_sales(rows))
-        ours, theirs = _NodeDashboard(stack, file, rows), _ReferenceDashboard(stack, file, rows)
+        ours = _NodeDashboard(stack, file, rows)
+        theirs = _ReferenceDashboard(stack, file, rows)
         tenth = _NodeDashboard(stack, stack.enter_context(write_sales(rows // 10)), rows // 10)
         title = f"Processor time: tick of a polled dashboard over {rows:,} rows"
         yield [

@@ -67,7 +67,8 @@ def generate_upserts(rows: int) -> Iterator[Sale]:
     """Yield the same sales on each call. Every second one replaces a loaded row, and the others are new."""
     chance = random.Random(1)
     for turn, number in enumerate(chance.sample(range(rows), min(rows, 100_000))):
-        shop, seed = chance.randrange(50), str(number if turn % 2 else rows + number)
+        shop = chance.randrange(50)
+        seed = str(number if turn % 2 else rows + number)
         yield {
             "id": str(uuid.UUID(hashlib.md5(seed.encode(), usedforsecurity=False).hexdigest())),
             "shop": f"shop {shop}",

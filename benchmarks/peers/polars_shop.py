@@ -37,13 +37,15 @@ class PolarsShop:
         """Return the rows of a query."""
         measures = [_FORMULAS.get(name, pl.col(name)).alias(name) for name in pivot.measures]
         parts = {name: _PARTS[name] for measure in measures for name in measure.meta.root_names()}
-        levels, rows = pivot.levels, self._select_rows(pivot)
+        levels = pivot.levels
+        rows = self._select_rows(pivot)
         if not levels:
             return rows.select(**parts).select(measures).collect().rows()
         cells = rows.group_by(_PERIODS.get(level, level) for level in levels).agg(**parts)
         cells = cells.cast({pl.Categorical: pl.String})
         if pivot.has_totals:  # Polars has no ROLLUP. Adding up the cells is faster than reading the rows again.
-            cells, sums = cells.collect().lazy(), pl.col(parts).sum()
+            cells = cells.collect().lazy()
+            sums = pl.col(parts).sum()
             totals = [cells.group_by(levels[:depth]).agg(sums) for depth in range(1, len(levels))]
             cells = pl.concat([cells, *totals, cells.select(sums)], how="diagonal_relaxed")
         if pivot.page is None:

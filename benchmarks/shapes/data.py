@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from zlib import crc32
 
-PAGE_VIEWS, GROUPS = "page_views", "groups"
+PAGE_VIEWS = "page_views"
+GROUPS = "groups"
 SEARCH_SHARE = 13
 """The percentage of page views that have a search phrase."""
 

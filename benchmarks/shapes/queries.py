@@ -92,7 +92,8 @@ class _Grouping:
     """Whether the original sorts by its levels."""
 
     def over(self, table: str) -> Shape:
-        measures, levels = self.measures.split(), self.levels.split()
+        measures = self.measures.split()
+        levels = self.levels.split()
         limit = self.limit or (10 if self.largest else None)
         query = CubeQuery(
             measures,
@@ -127,7 +128,8 @@ def define_cube(table: str, columns: Sequence[str]) -> CubeDefinition:
 
 def list_clickbench_shapes(rows: int, user_id: int, url_id: int) -> Mapping[str, Shape]:
     """Return the shapes by their numbers in ClickBench, given the ids of a rare user and of a frequent page."""
-    searched, usual = {"phrase": Not("")}, "n refreshes avg_width"
+    searched = {"phrase": Not("")}
+    usual = "n refreshes avg_width"
     site: Filters = {"site": 0, "seen_on": ("2024-07-01", "2024-07-31"), "is_refresh": 0}
     counted: Filters = {**site, "is_uncounted": 0}
     shapes: Sequence[_Grouping | Shape | None] = (

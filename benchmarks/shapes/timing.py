@@ -62,7 +62,8 @@ def compare_shapes(ground: Ground, trials: int, tell: Tell) -> Sequence[Figure]:
     rows = ground.rows // 3
     with open_sides(rows) as sides:
         [(user_id, url_id)] = sides.alone.execute(f"SELECT {scatter(str(rows // 300))}, {scatter('0')}").fetchall()
-        clickbench, h2oai = list_clickbench_shapes(rows, user_id, url_id), list_h2oai_shapes()
+        clickbench = list_clickbench_shapes(rows, user_id, url_id)
+        h2oai = list_h2oai_shapes()
         times: dict[str, list[tuple[float, float]]] = {}
         for name, shape in {**clickbench, **h2oai}.items():
             sides.check(name, shape)
@@ -95,7 +96,8 @@ def compare_shapes(ground: Ground, trials: int, tell: Tell) -> Sequence[Figure]:
 def open_sides(rows: int) -> Iterator[Sides]:
     """Generate the tables, and open them twice with one thread."""
     with TemporaryDirectory(prefix="benchmark-shapes-") as temporary:
-        folder, tables = Path(temporary), []
+        folder = Path(temporary)
+        tables = []
         for name, sql in define_tables(rows).items():
             with duckdb.connect() as connection:
                 connection.sql(sql).write_parquet(file := str(folder / f"{name}.parquet"))

@@ -115,7 +115,8 @@ def compare_pivots(ground: Ground) -> Iterator[Sequence[Case]]:
 
         def compare(name: str, query: Query, reference: str, limit: float | None) -> Case:
             warehouse.check(query)
-            ours, theirs = _time_block(warehouse.time_node_ms, query), _time_block(warehouse.time_sql_ms, query)
+            ours = _time_block(warehouse.time_node_ms, query)
+            theirs = _time_block(warehouse.time_sql_ms, query)
             return Case(f"pivots-{name}", query.name, ours, {reference: theirs}, Target(limit) if limit else None)
 
         yield [

@@ -84,7 +84,8 @@ def open_sql(shop: Shop) -> Iterator[SqlShop]:
 def split_filters(pivot: Pivot) -> tuple[tuple[date, date] | None, dict[str, object]]:
     """Return the filters on time as a range of days without its end, which lets engines skip rows, and the others."""
     members = dict(pivot.where)
-    year, month = members.pop("year", None), members.pop("month", None)
+    year = members.pop("year", None)
+    month = members.pop("month", None)
     if not isinstance(year, int):
         return None, members
     first, last = (month, month) if isinstance(month, int) else (1, 12)

@@ -54,9 +54,11 @@ class Node:
         """Send the queries of a step, one after the other."""
         requests = [post(f"/cubes/{cube}/query", pivot.write_document()) for pivot in step]
         with KeepAlive(self.port) as connection:
-            before_ms, started_s = self.read_processor_ms(), time.perf_counter()
+            before_ms = self.read_processor_ms()
+            started_s = time.perf_counter()
             bodies = [_exchange(connection, request) for request in requests]
-            waited_ms, processor_ms = (time.perf_counter() - started_s) * 1000, self.read_processor_ms() - before_ms
+            waited_ms = (time.perf_counter() - started_s) * 1000
+            processor_ms = self.read_processor_ms() - before_ms
         documents = zip(step, map(json.loads, bodies), strict=True)
         answers = [Answer(pivot, document["rows"], *document["versions"].values()) for pivot, document in documents]
         return Taken(answers, waited_ms, processor_ms)

@@ -24,9 +24,12 @@ from benchmarks.visits.queries import Step, generate_visits
 from benchmarks.visits.shop import LAYOUTS, Layout, Shop
 from benchmarks.wire import post_arrow
 
-USERS, USER_STEPS, USER_PAUSE_S = 20, 8, 1.0
+USERS = 20
+USER_STEPS = 8
+USER_PAUSE_S = 1.0
 CUBES = 50
-COMMIT_ROWS, COMMITS_MAX = 100, 600
+COMMIT_ROWS = 100
+COMMITS_MAX = 600
 MEMORY_LIMIT_MB = 1000
 PROCESS_LIMIT_MB = MEMORY_LIMIT_MB / 0.8 + 256
 """The size of the container in which `database.memory-limit` has this value by default."""
@@ -112,26 +115,31 @@ def measure_many_users(ground: Ground, trials: int, tell: Tell) -> Sequence[Figu
 
 def measure_many_cubes(ground: Ground, trials: int, tell: Tell) -> Sequence[Figure]:
     """Ask cubes over the same tables in turn, so that each has a reason to build aggregates and little use for them."""
-    cubes, steps = [f"{CUBE}{number}" for number in range(CUBES)], [*chain(*generate_visits(3, 2 * CUBES // 3))]
+    cubes = [f"{CUBE}{number}" for number in range(CUBES)]
+    steps = [*chain(*generate_visits(3, 2 * CUBES // 3))]
     scenario = Scenario(f"{CUBES} cubes", lambda node: Outcome(node.visit(steps, cubes)), 1.1, cubes, is_limited=True)
     return _compare(scenario, Shop.generate(ground, "star"), ground, trials, tell)
 
 
 def measure_many_rows(ground: Ground, trials: int, tell: Tell) -> Sequence[Figure]:
     """Let a user visit ten times the rows, which do not fit into the memory limit unless they are compressed."""
-    shop, (steps,) = Shop.generate(ground, "star", times=10), generate_visits(1)
+    shop = Shop.generate(ground, "star", times=10)
+    (steps,) = generate_visits(1)
     scenario = Scenario("Visit to ten times the rows", lambda node: Outcome(node.visit(steps)), 1.1, is_limited=True)
     return _compare(scenario, shop, ground, trials, tell)
 
 
 def _compare(scenario: Scenario, shop: Shop, ground: Ground, trials: int, tell: Tell) -> Sequence[Figure]:
     """Run a scenario on one side after the other, because the background work of a node would delay the other one."""
-    baseline, tried = ground.baseline, []
+    baseline = ground.baseline
+    tried = []
     sides = {"this checkout": ROOT, baseline.name: baseline.folder}
     settings = [f"--database.memory-limit={MEMORY_LIMIT_MB}MB"] if scenario.is_limited else []
     with open_sql(shop) as sql:
         for _ in range(trials):
-            waits_ms, peaks_mb, outcomes = {}, {}, {}
+            waits_ms = {}
+            peaks_mb = {}
+            outcomes = {}
             for side in random.sample([*sides], len(sides)):
                 with start_node(shop, *settings, checkout=sides[side], cubes=scenario.cubes) as node:
                     outcomes[side] = scenario.run(node)

@@ -94,7 +94,8 @@ def generate_visits(count: int, steps: int = STEPS) -> list[list[Step]]:
 
 def generate_unrelated(count: int) -> list[Step]:
     """Return different queries, each with up to three random hierarchies and two random filters."""
-    chance, found = random.Random(0), dict[Pivot, None]()
+    chance = random.Random(0)
+    found = dict[Pivot, None]()
     while len(found) < count:
         hierarchies = [levels[:2] for levels in chance.sample(HIERARCHIES, chance.randint(1, 3))]
         levels = tuple(level for each in hierarchies for level in each[: chance.randint(1, len(each))])
@@ -136,7 +137,9 @@ def _walk(chance: random.Random) -> Iterator[_Table]:
 
 def _change(table: _Table, action: str, chance: random.Random) -> _Table:
     """Return a table after an action, or the same one if the action does not apply."""
-    rows, columns, where = table.rows, table.columns, dict(table.where)
+    rows = table.rows
+    columns = table.columns
+    where = dict(table.where)
     unused = [levels[0] for levels in HIERARCHIES if {*levels}.isdisjoint([*rows, *columns])]
     finer = FINER.get(rows[-1])
     if action == "top" or (action == "drill" and finer == "product"):

@@ -18,7 +18,8 @@ from benchmarks.visits.shop import LAYOUTS, Layout, Shop
 
 VISITS = 5
 UNRELATED = 200
-OURS, POLARS = "the node", "Polars"
+OURS = "the node"
+POLARS = "Polars"
 NO_AGGREGATES = {"aggregates": "none"}
 
 Side = Callable[[Step], tuple[float, Sequence[Rows]]]
@@ -27,7 +28,8 @@ Side = Callable[[Step], tuple[float, Sequence[Rows]]]
 
 def measure_visits(layout: Layout, ground: Ground, trials: int, tell: Tell) -> Sequence[Figure]:
     """Let five users visit a fresh node, one after the other."""
-    shop, tried = Shop.generate(ground, layout), []
+    shop = Shop.generate(ground, layout)
+    tried = []
     with open_sql(shop) as sql:
         references = _open_references(sql)
         for _ in range(trials):
@@ -49,7 +51,8 @@ def _time_visits(layout: Layout, node: Node, references: Mapping[str, Side], tel
         steps = ", ".join(f"{side} {_average(times[-STEPS:], side):.0f} ms" for side in sides)
         tell(f"visit {number} of {VISITS}: a step takes {steps}; all work of the node so far {work_ms[-1]:.0f} ms")
     first = times[:STEPS]
-    first_work, all_work = work_ms[0] / _add_up(first, BY_HAND), work_ms[-1] / _add_up(times, BY_HAND)
+    first_work = work_ms[0] / _add_up(first, BY_HAND)
+    all_work = work_ms[-1] / _add_up(times, BY_HAND)
     title = f"Step of the first visit to {LAYOUTS[layout]}, against DuckDB"
     return [
         Figure(title, [_divide(first, BY_HAND)], "x", Bound(0.3, noisy=True), f"visit-{layout}", BY_HAND),
@@ -84,13 +87,15 @@ def measure_twelve(layout: Layout, ground: Ground, trials: int, tell: Tell) -> S
 
 def measure_unrelated(layout: Layout, ground: Ground, trials: int, tell: Tell) -> Sequence[Figure]:
     """Send queries from which there is little to learn, and add up all work of a node with and without aggregates."""
-    shop, ratios = Shop.generate(ground, layout), []
+    shop = Shop.generate(ground, layout)
+    ratios = []
     with open_sql(shop) as sql:
         for _ in range(trials):
             with start_node(shop) as node, start_node(shop, options=NO_AGGREGATES) as plain:
                 sides = {OURS: partial(_ask_node, node), "the node without aggregates": partial(_ask_node, plain)}
                 sides[BY_HAND] = partial(_ask_here, sql.answer)
-                before_ms, plain_before_ms = node.read_processor_ms(), plain.read_processor_ms()
+                before_ms = node.read_processor_ms()
+                plain_before_ms = plain.read_processor_ms()
                 for step in generate_unrelated(UNRELATED):
                     _time_step(step, sides, after_ours=node.pause)
                 wait_until_idle(node.pid)
@@ -111,7 +116,8 @@ def _time_step(
     step: Step, sides: Mapping[str, Side], after_ours: Callable[[], None] = lambda: None
 ) -> Mapping[str, float]:
     """Return the time of each side, after its answers have been compared with those of SQL."""
-    times, answers = {}, {}
+    times = {}
+    answers = {}
     for side in random.sample([*sides], len(sides)):
         times[side], answers[side] = sides[side](step)
         if side == OURS:

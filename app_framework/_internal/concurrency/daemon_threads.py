@@ -41,7 +41,8 @@ class DaemonTimer(DaemonThread):
     """A `DaemonThread` that works after a delay. The exit of the process cancels it if it still waits."""
 
     def __init__(self, seconds: float, work: Callable[[], object], name: str) -> None:
-        cancelled, due = threading.Event(), threading.Event()
+        cancelled = threading.Event()
+        due = threading.Event()
 
         def wait_and_work() -> None:
             if not cancelled.wait(seconds):

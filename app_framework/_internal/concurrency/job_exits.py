@@ -23,7 +23,8 @@ async def contain_exit(job: Coroutine[Any, Any, T]) -> T:
     Raises:
         JobExitError: when it tries to. Exit code 0 is a failure too, because it has rolled back open transactions.
     """
-    loop, was_in_job = asyncio.get_running_loop(), _IS_IN_JOB.get()
+    loop = asyncio.get_running_loop()
+    was_in_job = _IS_IN_JOB.get()
     if not isinstance(factory := loop.get_task_factory(), _TaskFactory):
         loop.set_task_factory(_TaskFactory(factory))
     _IS_IN_JOB.set(True)

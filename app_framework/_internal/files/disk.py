@@ -72,7 +72,8 @@ class DiskReserve:
         """Reserve the space again that a start has left. A node without a reserve gets it when there is plenty."""
         if not self._folder.is_dir() or [each.name for each in self._folder.iterdir()] == [TEMPORARY]:
             return
-        wanted, free = self._size(), shutil.disk_usage(self._folder).free
+        wanted = self._size()
+        free = shutil.disk_usage(self._folder).free
         size = min(wanted, self._present() + free)
         if size > self._present() and (self._file.exists() or free >= 2 * wanted):
             allocate(self._file, size)

@@ -61,7 +61,8 @@ class Inventory:
     def record(self, role: str, path: Path, id_: str = "", *, is_derived: bool = False) -> str:
         """List a file that exists, and return its id; empty if the data folder cannot be written now."""
         with _changing:
-            known, files = self.find(role, path), self._read()
+            known = self.find(role, path)
+            files = self._read()
             id_ = id_ or (known.id if known else create_file_id())
             entry = StoredFile(id_, str(path.absolute()), self._relate(path), is_derived)
             if known is None and role in files and not files[role].is_derived:
@@ -99,7 +100,8 @@ class Inventory:
         Raises:
             LostFileError: neither is the case. Nothing was changed.
         """
-        known, remains = self.find(role, path), remains or path
+        known = self.find(role, path)
+        remains = remains or path
         id_, is_derived = (known.id, known.is_derived) if known else (role, False)
         if not (is_derived or is_disposable or id_ in self._given_up):
             always = f"\nIf it is on a scratch disk, and may always be lost, set {section}.disposable: true."
@@ -124,7 +126,8 @@ class Inventory:
         """
         if is_in_cluster:
             return open_store
-        role, has_folder = self._relate(path), path.parent.absolute() != self._folder
+        role = self._relate(path)
+        has_folder = path.parent.absolute() != self._folder
         # Earlier releases wrote no inventory, but the files beside an emptied store tell that it was used.
         was_used = has_folder and path.exists() and any(path.parent.glob("*.json"))
         damage = ""

@@ -104,7 +104,8 @@ def file_system(folder: Path, root: Path = _ROOT) -> str:
         folder: the folder. It does not have to exist yet.
         root: the folder with `proc` and `sys`.
     """
-    path, found = folder.absolute().resolve(), {Path(place[4]): kind[0] for place, kind in _mounts(root)}
+    path = folder.absolute().resolve()
+    found = {Path(place[4]): kind[0] for place, kind in _mounts(root)}
     return next((found[each] for each in (path, *path.parents) if each in found), "")
 
 
@@ -132,9 +133,11 @@ def _settings(root: Path, controller: str, name: str, former_name: str) -> Itera
     paths = {each: path for _, controllers, path in groups for each in controllers.split(",")}
     for (_, _, _, shown, mounted, *_), (system, _, options) in _mounts(root):
         if system == "cgroup2" and "" in paths:
-            path, wanted = paths[""], name
+            path = paths[""]
+            wanted = name
         elif system == "cgroup" and controller in options.split(",") and controller in paths:
-            path, wanted = paths[controller], former_name
+            path = paths[controller]
+            wanted = former_name
         else:
             continue
         # A container may see the path of its group on the machine, but only the folder of this group.

@@ -12,7 +12,9 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, suppress
 
 _TOKEN = "AF_PARENT_TOKEN"  # noqa: S105 the name of a variable
-_CONNECT_MAX_S, _TOKEN_MAX_S, _POLL_S = 120.0, 5.0, 0.1
+_CONNECT_MAX_S = 120.0
+_TOKEN_MAX_S = 5.0
+_POLL_S = 0.1
 
 
 def is_port_free(host: str, port: int) -> bool:

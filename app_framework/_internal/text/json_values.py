@@ -15,7 +15,8 @@ def exact_number(text: str) -> float | Decimal:
     >>> exact_number("0.5"), exact_number("12345678901234567.89")
     (0.5, Decimal('12345678901234567.89'))
     """
-    number, exact = float(text), Decimal(text)
+    number = float(text)
+    exact = Decimal(text)
     return number if math.isfinite(number) and Decimal(repr(number)) == exact else exact
 
 

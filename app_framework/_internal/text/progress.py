@@ -65,7 +65,8 @@ def progress(text: str) -> Iterator[ProgressBar]:
     if not is_shown():
         yield task
         return
-    done, begin = threading.Event(), time.monotonic()
+    done = threading.Event()
+    begin = time.monotonic()
     text = "".join(each if each.isprintable() else "?" for each in text)
 
     def show() -> None:

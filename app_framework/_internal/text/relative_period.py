@@ -76,7 +76,8 @@ class RelativePeriod:
         whole = _WHOLE.fullmatch(words)
         assert whole is not None, "every text matches, at least as a period"
         if (fixed := _FIXED.fullmatch(whole["period"])) and not whole["back"]:
-            first, last = date.fromisoformat(fixed["first"]), date.fromisoformat(fixed["last"])
+            first = date.fromisoformat(fixed["first"])
+            last = date.fromisoformat(fixed["last"])
             if not 0 <= _count_years((last - first).days, "day") <= FIXED_YEARS_MAX:
                 raise ValueError(f"a period names its first day first, and has at most {FIXED_YEARS_MAX} years.")
             return cls(fixed[0], "day", 0, 0, as_of=_read_day(whole["day"] or "today"), found=(first, last))
@@ -145,7 +146,8 @@ def _read_unit(words: str) -> tuple[str, bool]:
 
 def _read_units(period: re.Match[str]) -> tuple[int, int, Literal["", "before", "after", "rolling"]] | None:
     """Return the first unit, the last one and the cut; None if the words do not go together."""
-    way, count = period["way"], int(period["count"] or 1)
+    way = period["way"]
+    count = int(period["count"] or 1)
     if way is None:
         return 0, 0, "after"
     if way == "this":

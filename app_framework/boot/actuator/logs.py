@@ -25,7 +25,9 @@ class LogsEndpoint(Endpoint):
         for unknown in request.query.keys() - _DEFAULTS.keys():
             raise InvalidBodyError(f"{unknown!r} is not a filter. Use {', '.join(_DEFAULTS)}")
         given = _DEFAULTS | {name: values[-1] for name, values in request.query.items()}
-        lowest, limit, search = _read_level(given["level"]), _read_limit(given["limit"]), given["search"].casefold()
+        lowest = _read_level(given["level"])
+        limit = _read_limit(given["limit"])
+        search = given["search"].casefold()
         lines = [
             line
             for line in self._logging.buffer.list_lines()

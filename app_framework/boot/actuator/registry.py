@@ -131,7 +131,8 @@ class EndpointRegistry:
         Raises:
             EndpointError: when it is not exposed, or the selected name does not exist.
         """
-        endpoint, request = self._exposed(id), request or EndpointRequest()
+        endpoint = self._exposed(id)
+        request = request or EndpointRequest()
         if request.selector and endpoint.selectors is None:
             raise UnknownNameError("endpoint", f"{id}/{request.selector}", self.endpoints)
         answer = endpoint.read(request)

@@ -94,7 +94,9 @@ def _as_manager(made: Any) -> contextlib.AbstractContextManager[Any]:
 
 def _layers(function: Callable[..., Any]) -> list[Callable[..., Any]]:
     """Return a function and all that it wraps."""
-    innermost, layers = inspect.unwrap(function), [function]  # `unwrap` refuses a circle
+    # `unwrap` refuses a circle
+    innermost = inspect.unwrap(function)
+    layers = [function]
     while layers[-1] is not innermost and hasattr(layers[-1], "__wrapped__"):
         layers.append(layers[-1].__wrapped__)
     return layers

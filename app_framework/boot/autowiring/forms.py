@@ -29,9 +29,11 @@ def unwrap(hint: Any) -> tuple[Any, tuple[object, ...]]:
     for _ in range(DEPTH_MAX):
         if isinstance(hint, type):
             break
-        origin, arguments = get_origin(hint), get_args(hint)
+        origin = get_origin(hint)
+        arguments = get_args(hint)
         if origin is Annotated or origin is Final:
-            hint, labels = arguments[0], (*labels, *arguments[1:])
+            hint = arguments[0]
+            labels = (*labels, *arguments[1:])
         elif is_alias(hint):
             hint, labels = _alias_value(origin or hint, arguments), (*labels, hint)
         elif isinstance(hint, dataclasses.InitVar):

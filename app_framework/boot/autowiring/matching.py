@@ -87,7 +87,8 @@ def _compare_generic(base: Any, wanted: Any, origin: type, depth: int) -> Fit:
     cls = get_origin(base) or base
     if cls is not origin and not (is_collection(base) and is_collection(wanted) and issubclass(cls, origin)):
         return Fit.NONE
-    given, needed = get_args(base), get_args(wanted)
+    given = get_args(base)
+    needed = get_args(wanted)
     if not given:
         given = getattr(cls, "__parameters__", ()) or (Any,) * len(needed)
     if cls is tuple and (origin is not tuple or needed[-1:] == (...,)):

@@ -60,7 +60,8 @@ def _place(definition: Definition) -> list[str]:
 
 def _qualified(definition: Definition, other: Definition, taken: Container[str]) -> Definition:
     """Return a definition with the innermost part of its place that the other one lacks in front of its name."""
-    place, others = _place(definition), _place(other)
+    place = _place(definition)
+    others = _place(other)
     prefix = next((part for part in reversed(place) if part not in others and part.isidentifier()), place[-1])
     name = f"{snake_case(prefix).strip('_')}_{definition.name}"
     return replace(definition, name=_free_name(definition, taken) if name in taken else name, alias=definition.name)

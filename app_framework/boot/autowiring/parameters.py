@@ -113,7 +113,8 @@ def read_parameter(name: str, hint: Any, has_default: bool = False) -> Parameter
     if hint is None or isinstance(hint, type):
         return Parameter(name, hint, has_default=has_default)
     core, labels, is_optional = unwrap_optional(hint)
-    is_lazy, has_lazy_value = get_origin(core) is Lazy, False
+    is_lazy = get_origin(core) is Lazy
+    has_lazy_value = False
     if is_lazy:
         core, inner, has_lazy_value = unwrap_optional(get_args(core)[0])
         labels = (*labels, *inner)
@@ -135,7 +136,8 @@ def read_parameter(name: str, hint: Any, has_default: bool = False) -> Parameter
 
 def _read_collection(whole: Parameter) -> Parameter | None:
     """Return the request for the items of a collection, or None if the type is not a collection of components."""
-    origin, arguments = get_origin(whole.type), get_args(whole.type)
+    origin = get_origin(whole.type)
+    arguments = get_args(whole.type)
     collection = _COLLECTIONS.get(origin) or _RARE_COLLECTIONS.get(origin)
     if collection is None or not arguments:
         return None

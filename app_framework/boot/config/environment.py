@@ -286,7 +286,8 @@ class Environment:
         Models also accept ``off``, ``no`` and ``0``, which `get` returns as written.
         """
         path = self._path(key)
-        shape, found = self._shape.at(path), self._resolved.find(path)
+        shape = self._shape.at(path)
+        found = self._resolved.find(path)
         if shape is None or found is None or set(shape.scalars) != {bool}:
             return None
         try:
@@ -352,10 +353,11 @@ class Environment:
             winner = next(((source, value) for source, value in values if path and value is not None), None)
             if winner:
                 found[dotted(path)] = self._setting(path, *winner, winner=True)
-        for model in self.models if defaults else ():
-            for path, default in self._declared(model):
-                if not self._is_covered(path):
-                    found[dotted(path)] = self._as_default(model, path, default, winner=True)
+        if defaults:
+            for model in self.models:
+                for path, default in self._declared(model):
+                    if not self._is_covered(path):
+                        found[dotted(path)] = self._as_default(model, path, default, winner=True)
         return dict(sorted(found.items()))
 
     def near_keys(self, key: str) -> tuple[str, ...]:

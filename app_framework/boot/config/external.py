@@ -222,14 +222,16 @@ def _set_twice(path: KeyPath, values: list[ConfigValue]) -> ConfigProblem:
 
 def _unknown_property(key: str, root: Shape, origin: Origin) -> ConfigProblem:
     """Return the problem for a dotted key, naming its first unknown part."""
-    shape, parts = root, segments(key)
+    shape = root
+    parts = segments(key)
     path: KeyPath = ()
     for part in parts:
         name = shape.field_named(part) or (part if shape.values else None)
         inner = shape.child(name) if name else None
         if name is None or inner is None:
             return unknown_key(part, shape, path, origin, root, [".".join(parts[len(path) + 1 :])])
-        shape, path = inner, (*path, name)
+        shape = inner
+        path = (*path, name)
     return unknown_key(parts[-1], shape, path[:-1], origin, root)
 
 
@@ -429,9 +431,12 @@ class EnvFile:
     def add(self, text: str, path: Path, environ: Mapping[str, str]) -> None:
         """Add the variables of a text. The last of several lines for a variable counts."""
         text = text.replace("\r\n", "\n").replace("\r", "\n")
-        at, number, counted = 0, 1, 0
+        at = 0
+        number = 1
+        counted = 0
         while at < len(text):
-            number, counted = number + text.count("\n", counted, at), at
+            number = number + text.count("\n", counted, at)
+            counted = at
             origin = Origin(self.name, number, path=path)
             line = _LINE.match(text, at)
             if line is None:
@@ -484,7 +489,8 @@ def _read(found: EnvFile, path: Path, named_at: Origin, environ: Mapping[str, st
         message = "the file is not UTF-8 text"
         found.problems.append(ConfigProblem("bad-file", message, origin, action="Save the file as UTF-8."))
     except OSError as error:
-        message, action = f"the file cannot be read: {error.strerror}", "Specify a file that the process can read."
+        message = f"the file cannot be read: {error.strerror}"
+        action = "Specify a file that the process can read."
         found.problems.append(ConfigProblem("bad-file", message, origin, action=action))
 
 
@@ -517,12 +523,11 @@ def _unreadable(line: str, origin: Origin) -> ConfigProblem:
     _, equals, value = line.partition("=")
     if equals and value.strip()[:1] in ("'", '"'):
         quote = value.strip()[0]
-        message, action = (
-            f"nothing but a comment may follow the closing {quote}",
-            "Close the quote, or escape quotes in it.",
-        )
+        message = f"nothing but a comment may follow the closing {quote}"
+        action = "Close the quote, or escape quotes in it."
         if value.count(quote) == 1:
             message = f"the quote opened with {quote} is not closed"
     else:
-        message, action = "the line is not a variable", "Write it as NAME=value, or begin it with # as a comment."
+        message = "the line is not a variable"
+        action = "Write it as NAME=value, or begin it with # as a comment."
     return ConfigProblem("bad-variable", message, origin, action=action)

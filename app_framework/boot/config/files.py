@@ -105,7 +105,8 @@ class _Expression:
 
     def _chain(self) -> bool:
         """Read terms joined by one operator. Mixing operators requires parentheses."""
-        value, operator = self._term(), ""
+        value = self._term()
+        operator = ""
         while self._tokens and self._tokens[0] in "&|":
             found = self._tokens.pop(0)
             if operator and found != operator:
@@ -129,7 +130,8 @@ class _Expression:
         return word in self._accepted
 
     def _split(self, text: str) -> list[str]:
-        tokens, at = [], 0
+        tokens = []
+        at = 0
         text = text.rstrip()
         while at < len(text):
             found = _TOKEN.match(text, at)
@@ -357,7 +359,10 @@ def _bad_name(name: str, origin: Origin) -> ConfigProblem:
 
 _NAME = "application"
 _SUFFIXES = (".yml", ".yaml")
-_OPTIONAL, _FILE, _TREE, _VARIABLE = "optional:", "file:", "configtree:", "env:"
+_OPTIONAL = "optional:"
+_FILE = "file:"
+_TREE = "configtree:"
+_VARIABLE = "env:"
 _SCHEME = re.compile(r"(?P<name>[A-Za-z][A-Za-z0-9+.-]+):")  # a single letter is a Windows drive
 _DOCUMENTS_MAX = 1000
 _ACTIVATION = ("app", "config", "activate", "on-profile")
@@ -438,10 +443,11 @@ class ConfigFiles:
         stems = [path / f"{_NAME}{suffix}" for suffix in _SUFFIXES] if path.is_dir() else [path]
         found = [self._file(stem, specific=False) for stem in stems]
         self.stems += stems
-        for profile in self._profiles.accepted if self._profiles else ():
-            for stem in stems:
-                variant = stem.with_name(f"{stem.stem}-{profile}{stem.suffix}")
-                found.append(self._file(variant, specific=True))
+        if self._profiles:
+            for profile in self._profiles.accepted:
+                for stem in stems:
+                    variant = stem.with_name(f"{stem.stem}-{profile}{stem.suffix}")
+                    found.append(self._file(variant, specific=True))
         return any(found) if path.is_dir() else found[0]
 
     def _file(self, path: Path, specific: bool) -> bool:
@@ -462,9 +468,11 @@ class ConfigFiles:
         try:
             text = path.read_text(encoding="utf-8-sig")
         except UnicodeDecodeError:
-            reason, action = "the file is not UTF-8 text", "Save the file as UTF-8."
+            reason = "the file is not UTF-8 text"
+            action = "Save the file as UTF-8."
         except OSError as error:
-            reason, action = f"the file cannot be read: {error.strerror}", "Give the process permission to read it."
+            reason = f"the file cannot be read: {error.strerror}"
+            action = "Give the process permission to read it."
         else:
             return _read_yaml(text, name, path.absolute())
         from app_framework.boot.config.yaml_source import YamlText
@@ -563,8 +571,9 @@ class ConfigFiles:
                 self._missing(target, path, origin)
         elif self._file(path, specific):
             self.stems.append(path)
-            for profile in self._profiles.accepted if self._profiles else ():
-                self._file(path.with_name(f"{path.stem}-{profile}{path.suffix}"), specific=True)
+            if self._profiles:
+                for profile in self._profiles.accepted:
+                    self._file(path.with_name(f"{path.stem}-{profile}{path.suffix}"), specific=True)
         elif not optional:
             self._missing(target, path, origin)
 
@@ -632,11 +641,12 @@ def _entries(folder: Path) -> list[Path]:
 def locations(value: ConfigValue | None, directory: Path) -> list[Location]:
     """Return the locations that ``app.config.location`` names."""
     found = []
-    for entry in _listed(value) if value else ():
-        text = str(entry.value).strip()
-        target = text.removeprefix(_OPTIONAL)
-        if target:
-            found.append(Location(directory / target, entry.origin, text.startswith(_OPTIONAL)))
+    if value:
+        for entry in _listed(value):
+            text = str(entry.value).strip()
+            target = text.removeprefix(_OPTIONAL)
+            if target:
+                found.append(Location(directory / target, entry.origin, text.startswith(_OPTIONAL)))
     return found
 
 
@@ -678,7 +688,8 @@ def read_config_tree(folder: Path, shown: str) -> tuple[ConfigValue, tuple[Confi
 
 def _files(folder: Path, origin: Origin, problems: list[ConfigProblem]) -> Iterator[Path]:
     """Yield the files below a folder in the order of their names. Problems are added to `problems`."""
-    waiting, count = [folder], 0
+    waiting = [folder]
+    count = 0
     while waiting:
         try:
             entries = sorted(waiting.pop(0).iterdir())

@@ -14,7 +14,9 @@ from app_framework.boot.config.shape import ANYTHING, Shape
 from app_framework.boot.config.text_values import text_value
 from app_framework.errors import near_matches
 
-_OPEN, _CLOSE, _ESCAPED = "${", "}", "\\${"
+_OPEN = "${"
+_CLOSE = "}"
+_ESCAPED = "\\${"
 _SPECIAL = re.compile(r"[\\$:}]")
 """The characters at which a part may begin or end."""
 

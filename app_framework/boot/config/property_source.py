@@ -186,14 +186,16 @@ def segments(key: str) -> tuple[str, ...]:
     parts = key.split(".")
     if "[" not in key and "" not in parts:
         return tuple(parts)
-    parts, rest = [], key
+    parts = []
+    rest = key
     while rest:
         if rest.startswith("[") and "]" in rest:
             part, _, rest = rest[1:].partition("]")
             rest = rest.removeprefix(".")
         else:
             end = min((at for at in (rest.find("."), rest.find("[")) if at > 0), default=len(rest))
-            part, rest = rest[:end], rest[end:].removeprefix(".")
+            part = rest[:end]
+            rest = rest[end:].removeprefix(".")
         parts.append(part)
     return tuple(parts)
 

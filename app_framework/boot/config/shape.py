@@ -206,7 +206,8 @@ def joined(one: Shape, other: Shape) -> Shape:
 
 
 def _shape(annotation: object) -> Shape:
-    origin, arguments = get_origin(annotation), get_args(annotation)
+    origin = get_origin(annotation)
+    arguments = get_args(annotation)
     if origin is Annotated:
         return shape_of(arguments[0], *arguments[1:])
     if origin in (Union, types.UnionType):

@@ -83,7 +83,8 @@ def find_unprefixed_variables(
         sources: the sources with their placeholders.
         texts: further texts with placeholders.
     """
-    environ, prefix = gathered.environ, gathered.prefix
+    environ = gathered.environ
+    prefix = gathered.prefix
     names = (name for name in environ if "_" in name and name.isupper() and not name.startswith(prefix))
     paths = {name: path for name in names if prefix + name not in environ and (path := _find_key(name, shape, values))}
     paths |= {name: key for name in environ if name.startswith("SPRING_") and (key := _find_our_key(name))}

@@ -142,7 +142,8 @@ class _Reader:
             if isinstance(event, yaml.StreamEndEvent):
                 return
             if isinstance(event, yaml.DocumentStartEvent):
-                self._anchors, self._keys = {}, []
+                self._anchors = {}
+                self._keys = []
                 yield self._value(self._next(), None)
 
     def _next(self) -> yaml.Event:

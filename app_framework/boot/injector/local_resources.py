@@ -69,7 +69,8 @@ class LocalResources:
 
 def list_local_providers(provider: Any) -> list[Any]:
     """Return the context-local resources that a call may open, and the providers between, each after its needs."""
-    seen, found = set(), dict[Any, None]()
+    seen = set()
+    found = dict[Any, None]()
 
     def visit(each: Any) -> bool:
         if each not in seen and not isinstance(each, providers.Delegate):  # its receiver makes the call

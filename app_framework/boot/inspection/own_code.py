@@ -31,7 +31,8 @@ class Home:
     @classmethod
     def of(cls, variables: Mapping[str, Any]) -> Home:
         """Return the module with these global variables."""
-        name, file = variables.get("__name__", ""), variables.get("__file__")
+        name = variables.get("__name__", "")
+        file = variables.get("__file__")
         path = Path(file).resolve() if file and not name.startswith("app_framework.") else None
         return cls(name, variables.get("__package__") or "", path)
 

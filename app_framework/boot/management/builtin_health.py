@@ -29,7 +29,8 @@ class LivenessStateHealth(HealthIndicator):
 
     async def health(self) -> Health:
         """Return UP while it is CORRECT, else DOWN with the reasons."""
-        state, reasons = self._liveness.state, dict(self._liveness.reasons)
+        state = self._liveness.state
+        reasons = dict(self._liveness.reasons)
         return Health.up() if state is LivenessState.CORRECT else Health.down(_joined(reasons))
 
 
@@ -41,7 +42,8 @@ class ReadinessStateHealth(HealthIndicator):
 
     async def health(self) -> Health:
         """Return UP while traffic is accepted, else OUT_OF_SERVICE with the reasons."""
-        state, reasons = self._readiness.state, dict(self._readiness.reasons)
+        state = self._readiness.state
+        reasons = dict(self._readiness.reasons)
         if state is ReadinessState.ACCEPTING_TRAFFIC:
             return Health.up()
         return Health.out_of_service(_joined(reasons))

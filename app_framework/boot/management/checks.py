@@ -32,7 +32,8 @@ def exposure_of(environment: Environment, settings: ManagementProperties, ids: I
     Raises:
         ConfigurationError: when an id does not exist.
     """
-    web, known = settings.endpoints.web.exposure, sorted(ids)
+    web = settings.endpoints.web.exposure
+    known = sorted(ids)
     problems = [
         problem
         for kind, names in (("include", web.include), ("exclude", web.exclude))

@@ -222,7 +222,8 @@ class HealthProbe:
 
     @as_application  # all who ask meanwhile share the result, and probes have no login
     async def _run(self) -> Health:
-        started_s, limit = time.monotonic(), asyncio.timeout(self._timeout_s)
+        started_s = time.monotonic()
+        limit = asyncio.timeout(self._timeout_s)
         try:
             async with limit:
                 health = await self._call()

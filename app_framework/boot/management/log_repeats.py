@@ -69,7 +69,8 @@ class RepeatFilter(logging.Filter):
     def flush(self) -> None:
         """Write all counts that have not been written yet."""
         with self._lock:
-            messages, self._messages = list(self._messages.values()), OrderedDict()
+            messages = list(self._messages.values())
+            self._messages = OrderedDict()
         self._count(messages)
 
     def _over(self, now_s: float) -> list[_Message]:

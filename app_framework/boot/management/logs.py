@@ -399,7 +399,8 @@ def current_logging_system() -> LoggingSystem | None:
 def _read_server_levels(environment: Environment) -> dict[str, int]:
     """Return the levels with which an external uvicorn keeps its own messages, and its access log instead of ours."""
     configured = environment.bind(LoggingProperties).levels()
-    server, access = logging.getLogger("uvicorn.error"), logging.getLogger("uvicorn.access")
+    server = logging.getLogger("uvicorn.error")
+    access = logging.getLogger("uvicorn.access")
     is_external = environment.get("server.enabled") is False and server.level
     if not is_external or not (server.handlers or logging.getLogger("uvicorn").handlers) or "web" in configured:
         return {}

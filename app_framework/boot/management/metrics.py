@@ -232,7 +232,8 @@ def _family(meter: Meter, tags: Mapping[str, str], *, is_counter: bool) -> Metri
     from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
 
     tags = {name: value for name, value in tags.items() if name not in meter.label_names}
-    name, labels = prometheus_name(meter.name, meter.unit), [*meter.label_names, *tags]
+    name = prometheus_name(meter.name, meter.unit)
+    labels = [*meter.label_names, *tags]
     if isinstance(meter, Histogram):
         histogram = HistogramMetricFamily(name, meter.description, labels=labels)
         for values, counts, total in meter.distributions():

@@ -110,7 +110,8 @@ def known_secrets(environment: Environment) -> frozenset[str]:
         for path, leaf in source.root.leaves():  # by path, which is faster than by dotted name
             if not path or not environment.is_secret(path):
                 continue
-            written, used = leaf.plain(), environment.get(path)
+            written = leaf.plain()
+            used = environment.get(path)
             found.update(str(value) for value in (written, used) if _is_telling(value))
             if isinstance(written, str) and isinstance(used, str) and "${" in written:
                 found.update(_fillings(written, used))

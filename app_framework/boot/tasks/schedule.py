@@ -101,14 +101,16 @@ class CalendarTimes(DueTimes):
     def __init__(self, schedule: Schedule, clock: Clock) -> None:
         self._schedule = schedule
         self._clock = clock
-        self._seen, self._seen_s = clock.now(), clock.monotonic_s()
+        self._seen = clock.now()
+        self._seen_s = clock.monotonic_s()
         self._latest = self._seen
         self._done: datetime | None = None
         self.due = schedule.after(self._seen)
 
     @override
     def left_s(self) -> float:
-        now, now_s = self._clock.now(), self._clock.monotonic_s()
+        now = self._clock.now()
+        now_s = self._clock.monotonic_s()
         since = now - timedelta(seconds=now_s - self._seen_s)  # the last look, on the clock as it is now
         if now < self._seen:
             due = self._schedule.after(since)
@@ -131,15 +133,18 @@ class IntervalTimes(DueTimes):
     def __init__(self, every: timedelta, initial_delay: timedelta, clock: Clock) -> None:
         self._every = every
         self._clock = clock
-        self._seen, self._seen_s = clock.now(), clock.monotonic_s()
+        self._seen = clock.now()
+        self._seen_s = clock.monotonic_s()
         self.due = self._seen + initial_delay
 
     @override
     def left_s(self) -> float:
-        now, now_s = self._clock.now(), self._clock.monotonic_s()
+        now = self._clock.now()
+        now_s = self._clock.monotonic_s()
         if now < self._seen:
             self.due -= self._seen - now + timedelta(seconds=now_s - self._seen_s)
-        self._seen, self._seen_s = now, now_s
+        self._seen = now
+        self._seen_s = now_s
         return (self.due - now).total_seconds()
 
     @override

@@ -93,7 +93,8 @@ def _run(**given: Any) -> None:
 
 
 command = CommandGroup("backup", help=HELP)
-command.params, command.callback = _create.params, _run
+command.params = _create.params
+command.callback = _run
 
 
 @command.command("list")
@@ -138,8 +139,10 @@ def check_backups(connection: Connection, address: str | None, at: str | None, i
 
     The restore goes to a temporary folder. For the default ADDRESS, see `af backup list --help`.
     """
-    repository, until = open_repository(address, "ADDRESS", connection), time_of(at)
-    views, failed = _split_by_installation(repository, installation, until), 0
+    repository = open_repository(address, "ADDRESS", connection)
+    until = time_of(at)
+    views = _split_by_installation(repository, installation, until)
+    failed = 0
     if not views:
         raise CommandError(f"There is no backup at {repository.storage.address}.", "Check the address.")
     for owner, view in views.items():

@@ -17,7 +17,8 @@ def command(selection: Selection, output: str) -> None:
     Conditions are evaluated as in `af run`, but no components are created.
     """
     context = selection.prepared()
-    conditions, redactor = context.conditions, context.redactor()
+    conditions = context.conditions
+    redactor = context.redactor()
     if output == "json":
         click.echo(as_json(redactor.mask_value(conditions.to_json())))
     else:

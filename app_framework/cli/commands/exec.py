@@ -29,7 +29,8 @@ class _Exec(click.Command):
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         options = (each for each in self.params if isinstance(each, click.Option) and not each.is_flag)
         with_value = {name for each in options for name in each.opts}
-        at, has_target = 0, False
+        at = 0
+        has_target = False
         while at < len(args) and (args[at].startswith("-") or (":" in args[at] and not has_target)):
             has_target |= not args[at].startswith("-")
             at += 2 if args[at] in with_value else 1

@@ -101,7 +101,8 @@ def discard(connection: Connection, chosen: str, subject: str | None, base_path:
     delayed events are deleted, too. While a listener has events of retired types, only these are deleted.
     """
     done = _call(connection, base_path, app, body={"discard": chosen} | ({} if subject is None else {"type": subject}))
-    count, types = done["discarded"], ", ".join(done.get("types", ()))
+    count = done["discarded"]
+    types = ", ".join(done.get("types", ()))
     click.echo(f"Discarded {count:,} event{'' if count == 1 else 's'}{f' of {types}' if types else ''}.")
 
 
@@ -119,7 +120,8 @@ def retire(connection: Connection, name: str, subject: str | None, base_path: st
     their keys. They are delivered if the listener takes their type again.
     """
     done = _call(connection, base_path, app, body={"retire": name} | ({} if subject is None else {"type": subject}))
-    types, kept = ", ".join(done["types"]), ", ".join(done.get("kept", ()))
+    types = ", ".join(done["types"])
+    kept = ", ".join(done.get("kept", ()))
     click.echo(f"Retired {name}{f' for {types}' if types else ''}.{f' It still takes {kept}.' if kept else ''}")
     for each, count in done.get("left", {}).items():
         events = f"{count:,} event{' is' if count == 1 else 's are'}"
@@ -160,7 +162,8 @@ def _call_without_node(selection: Selection, letter: str, after: int, body: obje
 
     try:
         with selection.application().open() as opened:
-            endpoint, request = opened[MessagesEndpoint], EndpointRequest(letter, {"after": [str(after)]}, body)
+            endpoint = opened[MessagesEndpoint]
+            request = EndpointRequest(letter, {"after": [str(after)]}, body)
             answer = opened.run(endpoint.read if body is None else endpoint.write, request)
     except EndpointError as error:
         raise CommandError(f"{error}.", f"List them: af messages --app {selection.target}") from None

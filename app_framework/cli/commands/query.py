@@ -35,7 +35,8 @@ MEDIA_TYPES = {
 FILES = {"arrow": "An Arrow stream", "xlsx": "A workbook"}
 """Forms of an answer that people cannot read."""
 
-PROOF, PROOF_FILES = Path("proof"), ("number.sql", "rows.parquet")
+PROOF = Path("proof")
+PROOF_FILES = ("number.sql", "rows.parquet")
 CALENDAR_FILE = re.compile(r"calendar\d*\.parquet")
 """The folder of a proof, and its files."""
 

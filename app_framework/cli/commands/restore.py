@@ -66,7 +66,8 @@ def command(
             )
         _restore_kept_file(connection, Path(address), new_name)
         return
-    repository, until = open_repository(address, "ADDRESS", connection), time_of(at)
+    repository = open_repository(address, "ADDRESS", connection)
+    until = time_of(at)
     if node is not None or into is not None:
         if node is None or into is None:
             raise CommandError("The DuckDB file of a node needs both options.", "Write --node NAME --into FILE.")
@@ -142,7 +143,8 @@ def _restore(
             f"There is no backup of a database or table {wanted!r}.",
             hint or f"List the backups: af backup list {repository.storage.address}",
         )
-    existing, failed = [], []
+    existing = []
+    failed = []
     with cluster_call(), connection.client() as client:
         for kind, name in chosen:
             try:
@@ -176,7 +178,8 @@ def _restore(
                 say(f"The SQLite database {'/'.join(item)} is restored with '{describe_restore(file)}'.")
         for gap in find_gaps(repository, until):
             say(f"The restore is incomplete: {gap}.")
-    descriptions, actions = [], []
+    descriptions = []
+    actions = []
     if existing:
         name = existing[0].partition("/")[2]
         descriptions.append(f"Not restored, because they exist and have content: {', '.join(existing)}.")

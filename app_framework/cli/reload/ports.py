@@ -44,7 +44,9 @@ class OpenPorts:
             else:
                 fits = port.number == number and (port.section == section or not port.is_lent)
             if fits and port.address == address:
-                port.configured, port.section, port.is_lent = number, section, True
+                port.configured = number
+                port.section = section
+                port.is_lent = True
                 return port.listener
             if fits and not port.is_lent:  # its address may overlap with the new one
                 self._close([port])
@@ -87,7 +89,8 @@ class _ErrorServer(ThreadingHTTPServer):
     def __init__(self, listener: socket.socket, text: str) -> None:
         super().__init__(listener.getsockname(), _ErrorPage, bind_and_activate=False)
         self.socket.close()
-        self.socket, self.text = listener, text
+        self.socket = listener
+        self.text = text
 
 
 class _ErrorPage(BaseHTTPRequestHandler):

@@ -211,7 +211,9 @@ class Reloader:
             self._stopped = [self._application]  # Python takes a while to end
         self._failure = ""
         self._ports.take_back()
-        self._application, self._successor, self._is_reading = successor, None, False
+        self._application = successor
+        self._successor = None
+        self._is_reading = False
         successor.send(do="start")
 
     def _end(self, code: int) -> int:

@@ -29,7 +29,8 @@ class SourceFiles:
     def use(self, others: Iterable[str], ignored: Iterable[str]) -> None:
         """Watch other files, too, and ignore some folders. Both replace those of earlier calls."""
         self._others, self._ignored = frozenset(others), frozenset(ignored)
-        before, now = self._seen, dict(self._stamps())
+        before = self._seen
+        now = dict(self._stamps())
         # Changes since the last look are still reported. Only the difference in what is watched is not a change.
         self._seen = {path: before.get(path, stamp) for path, stamp in now.items()}
 

@@ -23,7 +23,9 @@ if TYPE_CHECKING:
 Lines = Iterator[str]
 
 _CONDITION = re.compile(r"(?P<name>[^=!<>]+)(?P<sign>!=|>=|<=|=)(?P<value>.*)", re.DOTALL)
-_LISTS, _NUMBERS, _TEXTS = ("order", "fields"), ("limit", "offset"), ("search", "cursor")
+_LISTS = ("order", "fields")
+_NUMBERS = ("limit", "offset")
+_TEXTS = ("search", "cursor")
 
 
 class Documents:
@@ -110,7 +112,9 @@ def query_of(given: Sequence[str]) -> dict[str, Any]:
                 raise CommandError(f"{word!r} is not a condition.", 'Write FIELD=VALUE, or "FIELD>=VALUE" in quotes.')
             query["collection"] = word
             continue
-        name, sign, value = found["name"], found["sign"], found["value"]
+        name = found["name"]
+        sign = found["sign"]
+        value = found["value"]
         if sign == "=" and name in _LISTS:
             query[name] = value.split(",")
         elif sign == "=" and name in _NUMBERS:

@@ -84,7 +84,8 @@ class AnswerStream:
         from websockets.asyncio.client import connect
         from websockets.exceptions import InvalidStatus, WebSocketException
 
-        url, authorization = attempt.url + self._path, self._client.authorization
+        url = attempt.url + self._path
+        authorization = self._client.authorization
         try:
             return await connect(
                 url.replace("http", "ws", 1),

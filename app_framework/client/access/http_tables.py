@@ -72,7 +72,8 @@ class HttpTableAccess(TableAccess):
     @over_http
     def execute(self, table: str, body: bytes, request_id: str, key: str, /) -> list[dict[str, Any]]:
         """Run the operations in a JSON body. The owner of `key`, if one is given, is asked first."""
-        path, headers = f"{_path_of(table)}/operations", {"Idempotency-Key": request_id}
+        path = f"{_path_of(table)}/operations"
+        headers = {"Idempotency-Key": request_id}
         first = key and self._find_owners(table).choose(key)
         return list(self._client.post_json(path, body, replaces=True, headers=headers, first=first))
 
@@ -119,7 +120,8 @@ class _Owners:
 
     def choose(self, key: str) -> str:
         """Return the URL of the node that should get a request for a key; empty for any node, which forwards it."""
-        age_s, owner = time.monotonic() - self._owners_read_s, self._known_owner(key)
+        age_s = time.monotonic() - self._owners_read_s
+        owner = self._known_owner(key)
         if age_s > OWNERS_AGE_S or (age_s > MOVED_AGE_S and self._client.avoids(owner)):
             self._read_owners()
             owner = self._known_owner(key)

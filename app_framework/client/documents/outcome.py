@@ -29,10 +29,13 @@ def error_of(place: str, problem: Mapping[str, Any], status: int = 0) -> UserErr
         problem: the body of the answer.
         status: its HTTP status.
     """
-    code, document, replicas = problem.get("code"), problem.get("document") or {}, problem.get("replicas")
+    code = problem.get("code")
+    document = problem.get("document") or {}
+    replicas = problem.get("replicas")
     if code == DocumentConflictError.code and "versions" in problem:
         versions = [ConflictingVersion.of(each) for each in problem["versions"] if not each.get("ancestor")]
-        reason, vector = str(problem.get("reason") or ""), str(problem.get("changeVector") or "")
+        reason = str(problem.get("reason") or "")
+        vector = str(problem.get("changeVector") or "")
         return DocumentConflictError(str(problem["id"]), versions, reason, vector)
     if code == ConcurrencyError.code and "id" in document:
         return ConcurrencyError(document["id"], document.get("expected", ""), document.get("found", ""))

@@ -32,7 +32,9 @@ T = TypeVar("T")
 
 WAIT_S = 10.0
 """The time that one request waits for documents."""
-CONCURRENCY, EXISTS, UNKNOWN = "CONCURRENCY", "ALREADY_EXISTS", "NOT_FOUND"
+CONCURRENCY = "CONCURRENCY"
+EXISTS = "ALREADY_EXISTS"
+UNKNOWN = "NOT_FOUND"
 
 
 class Subscription(Generic[T]):
@@ -82,7 +84,8 @@ class Subscription(Generic[T]):
         return self._batches()
 
     async def _batches(self) -> AsyncGenerator[list[T], None]:
-        access, loop = self._access(), asyncio.get_running_loop()
+        access = self._access()
+        loop = asyncio.get_running_loop()
         acknowledge, waits_since_s = "", loop.time()
 
         async def answers() -> AsyncGenerator[Mapping[str, Any], None]:
@@ -102,7 +105,8 @@ class Subscription(Generic[T]):
                     _logger.warning("%s; its documents are delivered again", error)
                     acknowledge = ""
                     continue
-                self._is_begun, acknowledge = True, ""
+                self._is_begun = True
+                acknowledge = ""
                 yield answer
                 if not answer["documents"] and left_s == 0:
                     return

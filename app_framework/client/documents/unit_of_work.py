@@ -21,7 +21,10 @@ from app_framework.client.documents.models import (
 )
 
 T = TypeVar("T")
-ID, COLLECTION, VECTOR, LAST_MODIFIED = "@id", "@collection", "@change-vector", "@last-modified"
+ID = "@id"
+COLLECTION = "@collection"
+VECTOR = "@change-vector"
+LAST_MODIFIED = "@last-modified"
 
 
 @dataclass(eq=False, slots=True)
@@ -217,7 +220,9 @@ class UnitOfWork:
                 continue
             tracked.metadata |= {ID: tracked.id, VECTOR: vector}
             tracked.stored, tracked.before = change.fields, change.now
-            tracked.metadata_before, tracked.vector, tracked.expected = dict(tracked.metadata), vector, None
+            tracked.metadata_before = dict(tracked.metadata)
+            tracked.vector = vector
+            tracked.expected = None
 
         self._patches = [patch for patch in self._patches if not any(change.write is patch for change in changes)]
 

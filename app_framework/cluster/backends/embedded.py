@@ -184,7 +184,8 @@ class EmbeddedBackend(ClusterBackend):
 
         They have no vote any more, so their restart takes none from a majority that still works.
         """
-        servers, now_s = self._running(), asyncio.get_running_loop().time()
+        servers = self._running()
+        now_s = asyncio.get_running_loop().time()
         for slot, name in tuple(servers.names.items()):
             if name not in names or name in self._damages:
                 continue
@@ -222,7 +223,8 @@ class EmbeddedBackend(ClusterBackend):
 
     def _explain(self, name: str) -> str:
         """Return why the cluster cannot count on a server; empty if it can."""
-        store, option = self._directory / name / "store", f"--data-dir {self._directory.parents[1]}"
+        store = self._directory / name / "store"
+        option = f"--data-dir {self._directory.parents[1]}"
         last_resort = f"If the others are gone for good, stop the node and run 'af cluster recover {option}'"
         if name in self._damages:
             return (

@@ -195,10 +195,11 @@ class ServerSet:
     def sweep(self) -> None:
         """Delete the folders of all servers that do not run. Call it when the cluster decides without them."""
         keep = {server.settings.name for server in self._servers.values()}
-        for folder in self._directory.glob("*") if self._directory.is_dir() else ():
-            if folder.name not in keep and not (folder / "store.damaged").exists():  # set aside by 0.3 to 0.5
-                with contextlib.suppress(OSError):  # the next sweep tries it again
-                    delete_data(folder, Evidence("copied", folder.name))
+        if self._directory.is_dir():
+            for folder in self._directory.glob("*"):
+                if folder.name not in keep and not (folder / "store.damaged").exists():  # set aside by 0.3 to 0.5
+                    with contextlib.suppress(OSError):  # the next sweep tries it again
+                        delete_data(folder, Evidence("copied", folder.name))
 
     def _watching(self, slot: str, server: NatsServer) -> asyncio.Task[None]:
         """Start a task that watches a server. It does not belong to the context of the present request."""

@@ -46,7 +46,8 @@ async def read_voter_files(folder: Path, binary: Path) -> VoterFiles:
     Raises:
         FrameworkError, OSError: the files could not be read, for example because the disk is full.
     """
-    blocks, changes = [*_blocks_folder(folder, folder.name).glob("*.blk")], {}
+    blocks = [*_blocks_folder(folder, folder.name).glob("*.blk")]
+    changes = {}
     # Without their index, the server verifies the checksum of every message.
     async with (
         _serve_copy(folder, binary, blocks) as (api, last),

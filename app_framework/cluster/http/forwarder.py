@@ -218,9 +218,11 @@ class DatabaseForwarder:
         """Return the address for a node's URL, and its client. One with certificates is new when their files change."""
         import httpx
 
-        is_secure, tls = url.startswith("https:"), self.tls
+        is_secure = url.startswith("https:")
+        tls = self.tls
         if not is_secure and self.certificate is not None:
-            is_secure, (url, tls) = True, self.certificate.client_of(url)
+            is_secure = True
+            (url, tls) = self.certificate.client_of(url)
         key = (tls.section, tls.state()) if is_secure else None
         if key not in self._clients:
             self._clients[key] = httpx.AsyncClient(

@@ -39,7 +39,9 @@ def cluster_page_router(context: ApplicationContext, find: Callable[[], ClusterS
     async def show_cluster(request: Request, form: Format = "html") -> Response:
         """Return the page, or its content as JSON."""
         service = find()
-        view, decisions, lost = service.view(), service.decisions(), list_lost_copies(service)
+        view = service.view()
+        decisions = service.decisions()
+        lost = list_lost_copies(service)
         if form == "json":
             entries = [decision.as_json() for decision in decisions]
             return json_page({**describe_node(context), **describe_cluster(view, service), "decisions": entries})

@@ -76,7 +76,8 @@ def list_warnings(service: ClusterService) -> list[str]:
 
 def describe_cluster(view: ClusterView, service: ClusterService) -> dict[str, object]:
     """Return a view as endpoints show it, with its summary and how far this node is behind the leader."""
-    summary, warnings = verdict(view, list_lost_copies(service)).as_json(), list_warnings(service)
+    summary = verdict(view, list_lost_copies(service)).as_json()
+    warnings = list_warnings(service)
     described = {**view.as_json(), **summary, "lag": view.lag, "elections": view.elections}
     return {**described, "warnings": warnings} if warnings else described
 
@@ -101,7 +102,8 @@ def alone(node: str) -> ClusterView:
 def _obstacles(view: ClusterView) -> str:
     """Return the nodes that do not take part as sentences, each with a space after it; empty if all do."""
     running = {view.node_id, *(sender for sender, _ in view.broken_links)}
-    absent, others = "", [node.id for node in view.nodes if node.status != "ACTIVE" and node.id not in running]
+    absent = ""
+    others = [node.id for node in view.nodes if node.status != "ACTIVE" and node.id not in running]
     if others and (view.has_quorum or view.is_electing):
         absent = f"{_are(others, 'not active')}. "
     elif others and not view.quorum.is_lost:

@@ -78,7 +78,8 @@ class LeaderDuties:
     async def _once(self) -> None:
         session = self._session
         if self._finished_term != session.election.state.term:
-            self._seen, self._settled = None, False
+            self._seen = None
+            self._settled = False
             await session.log.finish()
             self._finished_term = session.election.state.term
         await self._supervise_members()
@@ -92,7 +93,8 @@ class LeaderDuties:
 
     async def _supervise_members(self) -> None:
         session = self._session
-        registry, rules = session.registry, session.rules.supervisor
+        registry = session.registry
+        rules = session.rules.supervisor
         if registry is None:
             return
         proposals = supervise(

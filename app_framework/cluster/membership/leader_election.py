@@ -113,12 +113,14 @@ class LeaderElection:
     async def _write_lease(self, change: Callable[[Registry], Registry], reason: str) -> None:
         """Take or renew the leadership by one compare-and-set."""
         sent_s = self.registry.clock.monotonic_s()
-        taking, seen = bool(reason), _lease_of(self.state)
+        taking = bool(reason)
+        seen = _lease_of(self.state)
         try:
             async with asyncio.timeout(self.registry.rules.leader.ttl_s / 3), self.registry.writing:
                 if taking:
                     await self.registry.read()
-                registry, revision = self.registry.newest, self.registry.revision
+                registry = self.registry.newest
+                revision = self.registry.revision
                 if registry is None or (taking and not self._may_take(registry, seen)):
                     self.dispatch(LeaseFailed(conflict=True))
                     return
@@ -156,7 +158,8 @@ class LeaderElection:
         """Give the leadership to the next voter. Without one, or without a majority, the lease just ends."""
         registry = self.registry.newest
         assert registry is not None, "a node that leads has a registry"
-        me, now_s = self.registry.me.identity.name, self.registry.clock.monotonic_s()
+        me = self.registry.me.identity.name
+        now_s = self.registry.clock.monotonic_s()
         heard = {each: now_s - self._heartbeats.heard_s[each] for each in self._heartbeats.last}
         others = [each.id for each in eligible(registry.members) if each.id != me and each.id in heard]
         alive = [each for each in others if heard[each] < self.registry.rules.leader.suspect_s]

@@ -143,9 +143,11 @@ async def _restore_entries(
                 age = max(int(each.value) for each in (entry, present.get(key, entry))) + 1
                 former[key] = Entry(key, str(age).encode(), entry.revision)
                 lost.add(key)
-    count, others = 0, list[Entry]()
+    count = 0
+    others = list[Entry]()
     for key in sorted(lost):
-        id_, mine = find_live_id(present.get(key)), former.get(key)
+        id_ = find_live_id(present.get(key))
+        mine = former.get(key)
         is_deleted = deletion_key(id_) in former or (mine is not None and _fields(mine.value).get("id") == id_)
         if id_ and id_ != find_live_id(mine) and is_deleted:  # clients may have written to it since it came back
             await revoke_deletion(store, id_)
@@ -155,7 +157,8 @@ async def _restore_entries(
                     each for each in present.values() if each.revision > since and id_ in each.key.split(".")[2:]
                 ]
     for key in sorted(lost | {key for key, entry in present.items() if entry.revision > since}):
-        there, mine = present.get(key), former.get(key)
+        there = present.get(key)
+        mine = former.get(key)
         is_new = _unit_of(key) in new
         # Nodes that have not stopped wait for later revisions, so what is new is written although it is the same.
         is_written = await _write(store, key, there, mine, is_new=is_new, until=known.revision if is_new else 0)
@@ -270,7 +273,8 @@ async def _write(
         try:
             await write_record(store, key, value if there else value or b"", there.revision if there else 0)
         except ConflictError:
-            there, is_new = await store.get(key), True
+            there = await store.get(key)
+            is_new = True
         else:
             return True
 
@@ -290,7 +294,8 @@ def _is_missed(lost: Entry, there: Entry | None) -> bool:
     """Return whether a lost decision says something that its entry does not say now."""
     if lost.key == KEY or lost.key.partition(".")[0] in PASSING:
         return False
-    fields, present = _fields(lost.value), _fields(there.value) if there is not None else {}
+    fields = _fields(lost.value)
+    present = _fields(there.value) if there is not None else {}
     if there is None or not (decided := [name for name in DECIDED_BY_PEOPLE if name in fields]):
         return there is None or lost.value != there.value
     return any(fields[name] != present.get(name) for name in decided)
@@ -312,7 +317,8 @@ def _merged(there: Entry, mine: Entry | None) -> bytes:
         return merged_registry(Registry.from_bytes(there.value), Registry.from_bytes(mine.value)).as_bytes()
     if there.key.startswith("folders."):
         return max(there.value, mine.value, key=int)
-    present, former = _fields(there.value), _fields(mine.value)
+    present = _fields(there.value)
+    former = _fields(mine.value)
     if PROGRESS in present and PROGRESS in former:
         # Lost changes have the same numbers as new ones, so the new progress would leave them out.
         return write({**present, PROGRESS: former[PROGRESS]}).encode()

@@ -89,7 +89,8 @@ class ClusterOperations:
 
     async def _admit(self, args: Mapping[str, Any]) -> Mapping[str, Any]:
         """Make the calling node a member, and return everything that it needs to enter."""
-        session, node = self._session, str(args["node"])
+        session = self._session
+        node = str(args["node"])
         registry = session.registry
         wanted = args.get("cluster")
         if wanted and registry is not None and wanted != registry.cluster_id:
@@ -134,7 +135,8 @@ class ClusterOperations:
         offer = {"cluster_id": me.identity.cluster_id, "cluster_uid": me.identity.cluster_uid, "leader": me.url}
         invitation = signed(offer, self._secret, "invite")
         # The time is shorter than that of the caller, which may be connected through another node.
-        timeout_s, began_s = session.rules.command_timeout_s, session.clock.monotonic_s()
+        timeout_s = session.rules.command_timeout_s
+        began_s = session.clock.monotonic_s()
         await self._check_majority(0.3 * timeout_s)
         try:
             answer = await self._peers.call(url, "invite", invitation, timeout_s=0.5 * timeout_s)

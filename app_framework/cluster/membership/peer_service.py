@@ -45,7 +45,8 @@ class PeerService:
 
     async def _answer_join(self, body: Mapping[str, Any]) -> Mapping[str, Any]:
         """Answer a node that requests to become a member. The leader admits it."""
-        node, nonce = _text(body, "node"), _text(body, "nonce")
+        node = _text(body, "node")
+        nonce = _text(body, "nonce")
         check_signature(body, self._secret, "join", node)
         if bool(body.get("encrypted")) != self._agent.is_encrypted:
             raise EncryptionDiffersError(node, cluster_encrypts=self._agent.is_encrypted)
@@ -61,9 +62,11 @@ class PeerService:
 
     def _answer_greeting(self, body: Mapping[str, Any]) -> Mapping[str, Any]:
         """Answer a greeting with the identity of this node, its cluster, and the known URL of the caller."""
-        node, nonce = _text(body, "node"), _text(body, "nonce")
+        node = _text(body, "node")
+        nonce = _text(body, "nonce")
         check_signature(body, self._secret, "hello", node)
-        identity, session = self._agent.identity, self._agent.session
+        identity = self._agent.identity
+        session = self._agent.session
         caller = session.registry.member(node) if session is not None and session.registry is not None else None
         greeting = {
             "node": identity.name,
@@ -80,7 +83,8 @@ class PeerService:
 
     async def _answer_invitation(self, body: Mapping[str, Any]) -> Mapping[str, Any]:
         """Answer the invitation of a cluster, and join it."""
-        leader, nonce = _text(body, "leader"), _text(body, "nonce")
+        leader = _text(body, "leader")
+        nonce = _text(body, "nonce")
         identity = self._agent.identity
         check_signature(body, self._secret, "invite", identity.name, invited=True)
         answer = signed({"node": identity.name, "uid": identity.uid}, self._secret, f"invite/{nonce}")

@@ -112,7 +112,8 @@ class HttpPeers:
         """Send a call, and read the answer up to its largest size. Its content is None if no node sent it."""
         import httpx
 
-        target, tls = url.rstrip("/") + path, self._tls
+        target = url.rstrip("/") + path
+        tls = self._tls
         if self._certificate is not None and target.startswith("http:"):
             target, tls = self._certificate.client_of(target)
         # Loading the certificates takes 16 ms. Plain HTTP needs none, and redirects are not followed.
@@ -136,7 +137,8 @@ class HttpPeers:
     def _refusal_of_tls(self, url: str, error: Exception, node: str) -> Exception | None:
         """Return the error for a failed encryption, or None if a call failed for another reason."""
         files = self._tls if url.startswith("https:") or self._certificate is None else self._certificate.files
-        section, text = files.section, str(error)
+        section = files.section
+        text = str(error)
         if reason := describe_certificate_error(error).partition(": ")[2]:
             if "expired" in reason or "not yet valid" in reason:
                 advice = "Renew it, and check the clocks of both machines"
@@ -169,7 +171,8 @@ class PeerRefusedError(NodeRefusedError):
 
 def refusal(url: str, status: int, problem: Body) -> Exception:
     """Return the exception for a problem that another node sent."""
-    code, detail = str(problem.get("code", "")), str(problem.get("detail", "") or f"status {status}")
+    code = str(problem.get("code", ""))
+    detail = str(problem.get("detail", "") or f"status {status}")
     if code == "NOT_LEADER":
         leader = problem.get("leader")
         return NotLeaderError(str(leader) if leader else None)

@@ -238,9 +238,10 @@ class ClusterSession:
             self.me.remember(replace(self.me.identity, peers=peers))
         except OSError as error:  # not fatal: peers only help to find the cluster, and the next change stores them
             _logger.error("the members could not be remembered: %s", brief(error))
-        for gone in {each.id for each in before.members} - {each.id for each in registry.members} if before else ():
-            self.heartbeats.forget(gone)
-            self.releases.forget(gone)
+        if before:
+            for gone in {each.id for each in before.members} - {each.id for each in registry.members}:
+                self.heartbeats.forget(gone)
+                self.releases.forget(gone)
         for member in registry.members:  # one without a heartbeat is not silent yet
             self.heartbeats.heard_s.setdefault(member.id, self.clock.monotonic_s())
         self._snapshot_due.set()
@@ -297,7 +298,8 @@ class ClusterSession:
         self.registry_store.follower.follow(self.registry_store.store)
 
     async def _compare_with_voters(self, agreed: asyncio.Event) -> None:
-        identity, store = self.me.identity, self.backend.quorum_store(self.me.identity)
+        identity = self.me.identity
+        store = self.backend.quorum_store(self.me.identity)
         if not agreed.is_set():
             await repeat(partial(record_start, store, secrets.token_hex(8)))
         if replaced := find_snapshot(self.me.folder.replaced_path, identity.cluster_uid):

@@ -94,7 +94,8 @@ class ClusterStatus:
     @property
     def state(self) -> NodeState:
         """The state of this node. A voter without a leader is a candidate."""
-        election, now_s = self.election.state, self._store.clock.monotonic_s()
+        election = self.election.state
+        now_s = self._store.clock.monotonic_s()
         is_candidate = election.state == "FOLLOWER" and election.rank is not None and election.leader(now_s) is None
         return "CANDIDATE" if is_candidate else election.state
 
@@ -114,7 +115,8 @@ class ClusterStatus:
 
         The leader also records which members are INACTIVE. That takes a majority and some seconds, and this neither.
         """
-        registry, identity = self.registry, self._store.me.identity
+        registry = self.registry
+        identity = self._store.me.identity
         if registry is None:
             return UNKNOWN
         others = (each.id for each in registry.members if each.id != identity.name)
@@ -132,18 +134,22 @@ class ClusterStatus:
 
     def _vote_silently(self, nodes: frozenset[str]) -> bool:
         """Return whether the lease was renewed after these nodes fell silent. Then their servers run without them."""
-        rules, decided_s = self._store.rules, self.election.state.changed_s
+        rules = self._store.rules
+        decided_s = self.election.state.changed_s
         is_recent = self._store.clock.monotonic_s() - decided_s < 1.5 * rules.leader.renew_s
         return is_recent and decided_s > max(map(self._heartbeats.last_s, nodes)) + 1.5 * rules.pulse_s
 
     def leader_id(self, quorum: Quorum | None = None) -> str | None:
         """Return the leader, while heartbeats of it and of a majority arrive."""
-        leader_id, quorum = self.election.state.leader(self._store.clock.monotonic_s()), quorum or self.quorum()
+        leader_id = self.election.state.leader(self._store.clock.monotonic_s())
+        quorum = quorum or self.quorum()
         return leader_id if quorum.holds and leader_id not in quorum.silent and not self.divergence else None
 
     def view(self) -> ClusterView:
         """Return the present view of the cluster."""
-        election, registry, quorum = self.election.state, self.registry, self.quorum()
+        election = self.election.state
+        registry = self.registry
+        quorum = self.quorum()
         leader_id = self.leader_id(quorum)
         identity = self._store.me.identity
         member = registry.member(identity.name) if registry else None
@@ -153,7 +159,8 @@ class ClusterStatus:
         if leader_id is None and registry is not None and member is not None and member.uid == identity.uid:
             state = "CANDIDATE" if member in eligible(registry.members) else "FOLLOWER"
         tolerates = self.election.tolerates if election.leads else heartbeat.tolerates if heartbeat else 0
-        troubles, revision = self.troubles(), self._store.follower.revision
+        troubles = self.troubles()
+        revision = self._store.follower.revision
         if quorum.votes:
             working = replace(quorum, silent=quorum.silent | troubles.keys())
             tolerates = min(tolerates, working.tolerates)
@@ -192,7 +199,8 @@ class ClusterStatus:
 
     def compare_clocks(self) -> ClockComparison:
         """Return how the clocks of the members differ now. Any thread may call this."""
-        me, registry = self._store.me.identity.name, self.registry
+        me = self._store.me.identity.name
+        registry = self.registry
         others = [each.id for each in registry.members if each.id != me] if registry else []
         ahead_s = {node: self._heartbeats.clock_ahead_s(node) for node in others}
         return compare_clocks(me, ahead_s, [*filter(self._heartbeats.is_silent, others)])
@@ -212,11 +220,12 @@ class ClusterStatus:
     def troubles(self) -> Mapping[str, str]:
         """Return why members cannot store decisions, as they last reported it, by node."""
         found = {}
-        for member in self.registry.members if self.registry else ():
-            heartbeat = self._heartbeats.last.get(member.id)
-            is_here = member.id == self._store.me.identity.name
-            if trouble := self.storage_trouble if is_here else heartbeat.trouble if heartbeat else "":
-                found[member.id] = trouble
+        if self.registry:
+            for member in self.registry.members:
+                heartbeat = self._heartbeats.last.get(member.id)
+                is_here = member.id == self._store.me.identity.name
+                if trouble := self.storage_trouble if is_here else heartbeat.trouble if heartbeat else "":
+                    found[member.id] = trouble
         return found
 
     def _version_of(self, node: str) -> str | None:
@@ -252,7 +261,8 @@ class ClusterStatus:
         now_s = self._store.clock.monotonic_s()
         if now_s < self._clocks_watched_s + CLOCKS_LOGGED_S:
             return
-        clocks, before = self.compare_clocks(), self._differing
+        clocks = self.compare_clocks()
+        before = self._differing
         self._clocks_watched_s, self._differing = now_s, frozenset(clocks.differing)
         if before == self._differing != self._differing_logged:
             self._differing_logged = before
@@ -265,7 +275,8 @@ class ClusterStatus:
         if self.divergence:
             self.links = Links(majority=frozenset(urls) - {self._store.me.identity.name}, urls=urls, has_diverged=True)
             return
-        heard, before = self._heartbeats.heard(), self.links.broken
+        heard = self._heartbeats.heard()
+        before = self.links.broken
         reports = {node: self._heartbeats.last[node].hears for node in heard} | {self._store.me.identity.name: heard}
         broken, unreliable = self._link_watch.update(urls, reports, self._store.clock.monotonic_s())
         self._had_leader = self._had_leader or self.leader_id(quorum) is not None
@@ -301,7 +312,9 @@ def raft_status(view: ClusterView, registry: Registry | None) -> Mapping[str, An
 
 def _advice(view: ClusterView, registry: Registry) -> str:
     """Return what restores the majority, in sentences."""
-    me, quorum, urls = view.node_id, view.quorum, {node.id: f"{node.id} ({node.url})" for node in view.nodes}
+    me = view.node_id
+    quorum = view.quorum
+    urls = {node.id: f"{node.id} ({node.url})" for node in view.nodes}
     _, names_to_start = quorum.to_start()
     if diverged := {node for node, why in view.troubles.items() if why.startswith(DIVERGED)}:
         stopped = " and ".join(urls[node] for node in names_to_start if diverged.isdisjoint((node, me)))

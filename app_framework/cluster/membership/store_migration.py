@@ -47,7 +47,8 @@ class StoreMigration:
         Raises:
             NoQuorumError: the voters did not form a group. SQLite still has the decisions.
         """
-        session, backend = self._session, self._session.backend
+        session = self._session
+        backend = self._session.backend
         await backend.drop_servers(())
         servers = await self._decide_servers()
         self._reached("begin")
@@ -115,7 +116,8 @@ class StoreMigration:
 
     async def _copied(self, store: QuorumStore, rows: Mapping[str, bytes]) -> None:
         """Create every entry in the new store. The registry is last, so that it has the newest revision."""
-        gate, copied = asyncio.Semaphore(COPIES_IN_FLIGHT), 0
+        gate = asyncio.Semaphore(COPIES_IN_FLIGHT)
+        copied = 0
 
         async def copy(key: str) -> None:
             nonlocal copied

@@ -71,7 +71,8 @@ def _last_revision(path: Path) -> int:
 
 def _rebuild(folder: NodeFolder, known: Snapshot | None, damage: str) -> None:
     """Set the files of the store aside, and write a new one from a copy of the decisions, if the node needs any."""
-    path, draft = folder.store_path, folder.store_path.with_suffix(".rebuilt")
+    path = folder.store_path
+    draft = folder.store_path.with_suffix(".rebuilt")
     if known is not None:
         for stale in folder.path.glob(f"{draft.name}*"):
             stale.unlink()

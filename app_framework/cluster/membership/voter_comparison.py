@@ -80,7 +80,8 @@ async def has_forked(store: ConsensusStore, known: Snapshot | None) -> bool:
         return False
     mine = {entry.key: entry.revision for entry in known.entries}
     keys = [*dict.fromkeys([VOTER_STARTS, KEY, *heapq.nlargest(NEWEST_COMPARED, mine, key=mine.__getitem__)])]
-    seen, own_starts = {*mine, *known.deleted}, _starts(known.entry(VOTER_STARTS))
+    seen = {*mine, *known.deleted}
+    own_starts = _starts(known.entry(VOTER_STARTS))
 
     def differs(found: Sequence[Entry | None]) -> bool:
         starts = _starts(found[0])

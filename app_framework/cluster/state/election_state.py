@@ -282,7 +282,8 @@ def _tick(state: ElectionState, now_s: float) -> tuple[ElectionState, tuple[Effe
         if now_s >= state.valid_until_s:
             lost = replace(state, state="CANDIDATE", busy=False)
             return lost, (StopLeading(f"the lease could not be renewed for {rules.ttl_s - rules.margin_s:g} s"),)
-        tried_s, renewed_s = now_s - state.tried_s, now_s - state.changed_s
+        tried_s = now_s - state.tried_s
+        renewed_s = now_s - state.changed_s
         if not state.busy and tried_s >= (rules.retry_s if renewed_s >= rules.renew_s else rules.renew_s):
             return replace(state, busy=True, tried_s=now_s), (RenewLease(),)
         return state, ()

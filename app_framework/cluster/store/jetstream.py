@@ -141,7 +141,8 @@ class JetStreamConsensusStore(ConsensusStore):
     async def watch(self, prefix: str = "", *, after: int = 0) -> AsyncGenerator[Change, None]:
         # A regular full listing finds changes that the subscription missed.
         self._check_open()
-        follower, progress = self._follower(self._subjects(prefix), after), WatchProgress(after)
+        follower = self._follower(self._subjects(prefix), after)
+        progress = WatchProgress(after)
         self._followers.add(follower)
         loop = asyncio.get_running_loop()
         relist_at_s = loop.time() + self.relist_s
@@ -289,7 +290,8 @@ class JetStreamConsensusStore(ConsensusStore):
     async def _write(self, action: str, key: str, value: bytes | None, expected: int, op_id: str) -> int:
         # The attempt is repeated until its result is known.
         call = WriteCall(key, expected, operation_id(action, key, expected, op_id), last=expected)
-        subject, backoff = self._subject(key), self._backoff()
+        subject = self._subject(key)
+        backoff = self._backoff()
         if action != "create" and expected < 1:
             raise ConflictError(key, expected)
         headers = {} if value is not None else {DELETION: "1", TTL: f"{self.deletions_kept_s}s"}

@@ -196,7 +196,8 @@ def group_members(group: Mapping[str, Any], servers: Collection[str] = ()) -> Ma
     names = {peer_id(server): server for server in servers}
     members = {str(group["leader"]): True}
     for replica in group.get("replicas") or ():
-        known, name = str(replica.get("peer", "")), str(replica.get("name", ""))
+        known = str(replica.get("peer", ""))
+        name = str(replica.get("name", ""))
         if known and known in name:
             name = f"{NAMELESS}{known}"
         members[names.get(known, name)] = bool(replica.get("current")) and not replica.get("offline")
@@ -204,7 +205,8 @@ def group_members(group: Mapping[str, Any], servers: Collection[str] = ()) -> Ma
 
 
 def _refusal(failure: Mapping[str, Any]) -> FrameworkError:
-    number, description = int(failure.get("err_code", 0)), str(failure.get("description", "an error"))
+    number = int(failure.get("err_code", 0))
+    description = str(failure.get("description", "an error"))
     if number == STREAM_NOT_FOUND or failure.get("code") == UNAVAILABLE:
         return NotSentError(f"JetStream says {description!r}")
     return RefusedError(number, description)

@@ -142,7 +142,8 @@ class Lease:
 
         If the store is not available, the lease ends by itself.
         """
-        revision, nonce = self._revision, self._nonce
+        revision = self._revision
+        nonce = self._nonce
         if self.token is None:
             return
         self._lose()
@@ -185,11 +186,14 @@ class Lease:
         return False
 
     def _hold(self, token: int, revision: int, sent_s: float) -> None:
-        self.token, self._revision = token, revision
+        self.token = token
+        self._revision = revision
         self._valid_until_s = sent_s + self.ttl_s - self.margin_s
 
     def _lose(self) -> None:
-        self.token, self._nonce, self._valid_until_s = None, "", 0.0
+        self.token = None
+        self._nonce = ""
+        self._valid_until_s = 0.0
 
     def _document(self, token: int | None) -> bytes:
         """Return the content of the entry. Without a token in it, the revision of the entry is the token."""

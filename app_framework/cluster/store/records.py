@@ -78,7 +78,8 @@ async def change_record(
         value = edit(entry)
         if value == (entry.value if entry is not None else None):
             return entry
-        revision, op_id = entry.revision if entry else 0, secrets.token_hex(8)
+        revision = entry.revision if entry else 0
+        op_id = secrets.token_hex(8)
         try:
             try:
                 written = await write_record(store, key, value, revision, op_id=op_id)

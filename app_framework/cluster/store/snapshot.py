@@ -55,9 +55,12 @@ class Snapshot:
 
     def after(self, changes: Iterable[Change]) -> Snapshot:
         """Return the decisions with the later writes of a store that has the same history."""
-        entries, deleted, followed = {each.key: each for each in self.entries}, {**self.deleted}, self.followed
+        entries = {each.key: each for each in self.entries}
+        deleted = {**self.deleted}
+        followed = self.followed
         for change in changes:
-            key, followed = change.key, max(followed, change.revision)
+            key = change.key
+            followed = max(followed, change.revision)
             if change.revision > max(self.followed, entries[key].revision if key in entries else deleted.get(key, 0)):
                 if change.value is None:
                     entries.pop(key, None)
@@ -135,7 +138,9 @@ def _read(path: Path) -> Snapshot:
         raise ClusterDataError(str(path), f"it has more than {SNAPSHOT_BYTES_MAX:,} bytes", _ACTION)
     try:
         document = json.loads(text)
-        number, content, checksum = document["format"], document["content"], document["sha256"]
+        number = document["format"]
+        content = document["content"]
+        checksum = document["sha256"]
     except (ValueError, KeyError, TypeError):
         raise ClusterDataError(str(path), "it is damaged: this is not a whole snapshot", _ACTION) from None
     if number != FORMAT:

@@ -37,7 +37,8 @@ class StoreWatch:
 
     def close(self, error: Exception | None = None) -> None:
         """End the watch, with an error for the reader if there is one."""
-        self.is_closed, self._error = True, error
+        self.is_closed = True
+        self._error = error
         self._arrived.set()
 
     def __aiter__(self) -> StoreWatch:

@@ -18,7 +18,8 @@ _TIMES_MAX = 10
 GROUPING_SETS_MAX = 4_096
 """The most grouping sets of a query, as in PostgreSQL."""
 
-_OPENING, _CLOSING = frozenset("([{"), frozenset(")]}")
+_OPENING = frozenset("([{")
+_CLOSING = frozenset(")]}")
 
 
 class BoundExceededError(UserError):
@@ -52,7 +53,8 @@ def check_tokens(words: Sequence[str], least: int) -> None:
     Raises:
         BoundExceededError: they exceed a bound.
     """
-    parts, windows = [_Part("")], words.count("OVER")
+    parts = [_Part("")]
+    windows = words.count("OVER")
     for before, word in zip(("", *words), words, strict=False):
         part = parts[-1]
         keyword = "" if before in (".", "AS") else word  # there, a keyword is a name

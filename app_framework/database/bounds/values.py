@@ -187,7 +187,8 @@ class _Estimate:
         named = node["cte_map"]["map"]
         queries = dict(outer.queries) if named else {}
         for each in named:
-            before, query = self._parts, each["value"]
+            before = self._parts
+            query = each["value"]
             rows = _renamed(self._query(query["query_node"], _Scope(outer, queries)), query["aliases"])
             is_written_out = query.get("materialized") == "CTE_MATERIALIZE_NEVER"
             queries[each["key"].lower()] = replace(rows, parts=self._parts - before if is_written_out else 0)
@@ -246,7 +247,8 @@ class _Estimate:
 
     def _source(self, node: Node, scope: _Scope) -> None:
         self._count(1)
-        kind, name = node["type"], node.get("alias", "")
+        kind = node["type"]
+        name = node.get("alias", "")
         if kind == "JOIN":
             self._source(node["left"], scope)
             self._source(node["right"], scope)
@@ -266,7 +268,8 @@ class _Estimate:
             sizes = [self._value(each, scope) for each in _arguments(node["function"])]
             rows = _RowEstimate([("", result_size("unnest", [each])) for each in sizes] or rows.columns, are_many=True)
         elif kind == "BASE_TABLE" and len(path := node["qualified_name"]["path"]) == 1:
-            rows, name = scope.queries.get(path[0].lower(), rows), name or path[0]
+            rows = scope.queries.get(path[0].lower(), rows)
+            name = name or path[0]
             self._count(rows.parts)
         self._add_table(scope, name.lower(), _renamed(rows, node.get("column_name_alias")))
 
@@ -290,7 +293,8 @@ class _Estimate:
         return [size for each in part if isinstance(each, dict | list) for size in self._below(each, scope)]
 
     def _value(self, node: Node, scope: _Scope) -> ValueSize:
-        before, kind = self._parts, node["class"]
+        before = self._parts
+        kind = node["class"]
         if kind == "CONSTANT":
             self._count(1)
             text = node["literal"].get("text", "")

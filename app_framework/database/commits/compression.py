@@ -73,7 +73,9 @@ class Compression:
 
     def forget_rows(self) -> None:
         """Take note of a checkpoint."""
-        self._rows, self._widened, self._wanted_s = Counter(), 0, math.inf
+        self._rows = Counter()
+        self._widened = 0
+        self._wanted_s = math.inf
 
     @property
     def is_wanted(self) -> bool:

@@ -65,19 +65,21 @@ class HistoryCheck:
 
     def check_branches(self, branches: Collection[Branch]) -> Iterator[ModelProblem]:
         """Yield a problem for each rule that a branch violates."""
-        for branch in branches if self._rules else ():
-            overlay = Overlay(self._cursor, branch, self._tables)
-            for rule in self._rules:
-                if reason := self._explain_violation(rule, overlay):
-                    text = (
-                        f"{rule} does not hold in branch {branch.name!r}: {reason}. Start without it, and correct or"
-                        " delete the branch."
-                    )
-                    yield ModelProblem(rule.path, "NOT_UNIQUE", text)
+        if self._rules:
+            for branch in branches:
+                overlay = Overlay(self._cursor, branch, self._tables)
+                for rule in self._rules:
+                    if reason := self._explain_violation(rule, overlay):
+                        text = (
+                            f"{rule} does not hold in branch {branch.name!r}: {reason}. Start without it, and correct"
+                            " or delete the branch."
+                        )
+                        yield ModelProblem(rule.path, "NOT_UNIQUE", text)
 
     def find_last_violation(self, kept: Sequence[int]) -> tuple[int, str]:
         """Return the newest of some versions that violates a rule, and the reason; 0 if none does."""
-        found, version = [(0, "")], quote("#(version)")
+        found = [(0, "")]
+        version = quote("#(version)")
         for rule in self._rules:
             removed = removed_rows(rule.table)
             rows = f"{rule.write_suspects(present_rows(rule.table), [removed])} UNION ALL BY NAME FROM {removed}"
@@ -91,7 +93,8 @@ class HistoryCheck:
         return max(found)
 
     def _explain_violation(self, rule: _Rule, overlay: Overlay) -> str:
-        table, shown = rule.table, ", ".join(rule.columns)
+        table = rule.table
+        shown = ", ".join(rule.columns)
         if rule.reference and overlay.branch.follows and overlay.has_own_rows(table):
             return f"master could add a second row beside one of the branch, because ({shown}) is not the key"
         rows = rule.write_suspects(overlay.source(table), [removed_rows(table), *list_branch_rows(self._cursor, table)])

@@ -91,9 +91,11 @@ class ReferenceCheck:
         return not unknown
 
     def _compare_types(self, reference: Reference, path: tuple[str | int, ...]) -> None:
-        source, target = self._tables[reference.source], self._tables[reference.target]
+        source = self._tables[reference.source]
+        target = self._tables[reference.target]
         for a, b in zip(reference.source_columns, reference.target_columns, strict=True):
-            left, right = source.columns[a].type, target.columns[b].type
+            left = source.columns[a].type
+            right = target.columns[b].type
             latest = b == reference.latest
             if not (have_order(left, right) if latest else left.comparable_to(right)):
                 why = "nothing says which one is later" if latest else "they can never be equal"

@@ -283,7 +283,8 @@ class KeyIndex:
         """Use the new run if its build has ended."""
         if self.build is None or not self.build.future.done():
             return
-        built, self.build = self.build.future, None
+        built = self.build.future
+        self.build = None
         if error := built.exception():
             _logger.warning("cannot index the keys of table %r, so its commits are slower: %s", self.table.name, error)
             self._lookups_needed = LOOKUPS_AFTER_FAILURE

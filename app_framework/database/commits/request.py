@@ -63,7 +63,8 @@ def _check_rows(table: TableSchema, insert: Insert) -> CheckedRows | Insert:
     # Only the engine knows which of these values are equal.
     if {"float", "array", "other"} & {*families} or not has_rowids(table):
         return insert
-    reader, places = RowReader(table, texts=insert.texts), find_key_places(table)
+    reader = RowReader(table, texts=insert.texts)
+    places = find_key_places(table)
     rows: dict[object, tuple[Bound, ...]] = {}
     for row in insert.rows:
         values, problems = reader.read(0, reader.named(row))

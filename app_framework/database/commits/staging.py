@@ -110,7 +110,8 @@ class Staging:
         self._cursor.execute(f"CREATE TEMP TABLE {name} {content}")
 
     def _fill_rows(self, rows: Iterable[IncomingRow], *, texts: bool) -> int:
-        columns, count = self._table.columns, 0
+        columns = self._table.columns
+        count = 0
         if not self.direct:
             declared = ", ".join(f"{quote(name)} {column.type.sql}" for name, column in columns.items())
             self._make(BATCH, f"({ROW} BIGINT, {declared})")

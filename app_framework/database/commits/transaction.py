@@ -120,7 +120,8 @@ class Transaction:
         """Remove the rows that satisfy a condition. If it names a few keys, the index finds them."""
         if not isinstance(condition, KeyCondition) or len(condition.keys) > FEW_KEYS or not has_rowids(table):
             return self._delete(table, condition, None, target)
-        columns, keys = condition.columns, condition.keys
+        columns = condition.columns
+        keys = condition.keys
         if not keys:
             return self._delete(table, condition, [], target)
         if condition.is_exact and isinstance(target, Trunk):

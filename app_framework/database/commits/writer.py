@@ -211,7 +211,8 @@ class Writer:
                 self._indexes.await_memory(cursor)
             self._indexes.await_builds(cursor, [change.table for each in requests for change in each.changes])
         written: list[Path] = []
-        branch, receipt = requests[0].branch, requests[0].receipt
+        branch = requests[0].branch
+        receipt = requests[0].receipt
 
         def make(ledger: Ledger, tables_with_history: set[str]) -> tuple[list[Commit], TransactionResult]:
             transaction = Transaction(cursor, self._tables, self.references, self._indexes)
@@ -274,7 +275,8 @@ class Writer:
                 raise BranchConflictError(name, f"it cannot both follow master and stay at version {base}; choose one")
             if base is not None and base not in kept:
                 raise VersionGoneError(base, kept[-1])
-            start, changed = base or kept[-1], ledger.advance_branch() if follow else 0
+            start = base or kept[-1]
+            changed = ledger.advance_branch() if follow else 0
             branch = Branch(name, start, changed or start, changed)
             ledger.set_branch(branch)
             return branch, TransactionResult((CommitNews(name, branch.version, None),))
@@ -316,7 +318,8 @@ class Writer:
         """
 
         def forward(ledger: Ledger, _: set[str]) -> tuple[Branch, TransactionResult]:
-            branch, newest = ledger.branch(name), ledger.version()
+            branch = ledger.branch(name)
+            newest = ledger.version()
             if branch.follows:
                 raise BranchConflictError(name, "it follows master and cannot be applied; write its rows to master")
             if branch.base != newest:
@@ -391,7 +394,8 @@ class Writer:
         """Return the rows of master or a branch that a commit changes."""
         if branch == MASTER:
             return Trunk(cursor, version, tables_with_history)
-        known, changed = ledger.branch(branch), ledger.advance_branch()
+        known = ledger.branch(branch)
+        changed = ledger.advance_branch()
         ledger.set_branch(Branch(branch, known.base, changed, changed if known.follows else 0))
         return Overlay(cursor, known, self._tables, tables_with_history)
 
@@ -440,14 +444,16 @@ class Writer:
         try:
             cursor.execute("BEGIN TRANSACTION")
             state = known or self._read_state(cursor)
-            ledger, written_to = Ledger(cursor, self._clock, state.entries), set(state.tables_with_history)
+            ledger = Ledger(cursor, self._clock, state.entries)
+            written_to = set(state.tables_with_history)
             result, outcome = work(ledger, written_to)
             if not outcome.news:
                 cursor.rollback()
                 self._state = state
                 return result
             self._note_outcome(cursor, outcome)
-            kept, branches = ledger.kept(), ledger.branches()
+            kept = ledger.kept()
+            branches = ledger.branches()
             bases = frozenset(branch.base for branch in branches.values()) - {*kept}
             leaving = _versions_with_removals(state, outcome, kept[-1])
             leaving, compacted = self._compact(cursor, leaving, kept[0], bases)
@@ -464,7 +470,8 @@ class Writer:
         finally:
             self._rowids_lock.release()
         self.constraints.end_transaction(is_committed=True)
-        self._compacted, self._bases = compacted, bases
+        self._compacted = compacted
+        self._bases = bases
         if versions := [each.version for each in outcome.news if each.branch == MASTER]:
             self._sharing = {version for version in self._sharing if version > kept[0]} | {*versions[1:]}
         self._indexes.count_changes({**dict.fromkeys(outcome.of_branch, Effect()), **outcome.effects})
@@ -481,15 +488,17 @@ class Writer:
         """Make sure that neither a failed start nor a lost file drops a write unnoticed."""
         if not outcome.is_copy:
             self.before_write()
-        for each in outcome.news if self.is_provisional else ():
-            if outcome.is_copy:
-                Savepoint(cursor).note_copy(each.tables or ())
-            else:
-                Savepoint(cursor).note_commit(each.tables)
+        if self.is_provisional:
+            for each in outcome.news:
+                if outcome.is_copy:
+                    Savepoint(cursor).note_copy(each.tables or ())
+                else:
+                    Savepoint(cursor).note_commit(each.tables)
 
     def _read_state(self, cursor: Cursor) -> WriterState:
         """Read the state from the database. Every kept version is assumed to have removed rows from every table."""
-        entries, names = Ledger(cursor, self._clock).read(opened_ms=self.opened_ms), tables_with_history(cursor)
+        entries = Ledger(cursor, self._clock).read(opened_ms=self.opened_ms)
+        names = tables_with_history(cursor)
         return WriterState(entries, names, dict.fromkeys(names, frozenset({0, *entries.kept})))
 
     def _compact(
@@ -502,7 +511,8 @@ class Writer:
         """
         compacted = dict(self._compacted)
         if self._bases - bases:  # the rows that were kept for a branch are read again only when it lets go of them
-            leaving, compacted = {name: versions | {0} for name, versions in leaving.items()}, {}
+            leaving = {name: versions | {0} for name, versions in leaving.items()}
+            compacted = {}
         left = dict(leaving)
         for name, versions in leaving.items():
             if name in self._tables and min(versions, default=oldest + 1) <= oldest:

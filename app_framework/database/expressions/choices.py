@@ -61,7 +61,8 @@ def _values(node: dict[str, Any]) -> Iterator[TreePosition]:
 
 
 def _count_nodes(node: dict[str, Any]) -> int:
-    count, left = 0, list[Any]([node])
+    count = 0
+    left = list[Any]([node])
     while left:
         part = left.pop()
         if isinstance(part, dict):

@@ -115,7 +115,8 @@ TEMPLATES: Mapping[str, tuple[tuple[str, ...], str]] = MappingProxyType({
 
 def _refuse_different(lengths: str) -> str:
     """Return the branch of a CASE that fails unless the lengths of some arrays are equal."""
-    least, most = f"least({lengths})", f"greatest({lengths})"
+    least = f"least({lengths})"
+    most = f"greatest({lengths})"
     message = f"concat('arrays of ', {least}, ' and ', {most}, ' elements cannot be put together.')"
     return f"WHEN {least} <> {most} THEN error({message})"
 

@@ -178,16 +178,18 @@ class ExpressionParser:
         def read_types(values: Sequence[TreePosition]) -> Sequence[DataType]:
             return types_of(self._text(*(holder[key] for holder, key in values))) if values else ()
 
-        tree, changed = _copy(tree), False
+        tree = _copy(tree)
+        changed = False
         found = [*choices(tree)]
         unchanged = iter(read_types([each for values in found for each in values]))
         for values in found:
             # A choice within another one comes first. With its casts, the other one has other types.
             casts = exact_types(read_types(values) if changed else [next(unchanged) for _ in values])
-            for (holder, key), kind in zip(values, casts, strict=True) if any(casts) else ():
-                if kind:
-                    holder[key] = _filled(self._syntax(f'CAST("value" AS {kind})'), {"value": holder[key]})
-                    changed = True
+            if any(casts):
+                for (holder, key), kind in zip(values, casts, strict=True):
+                    if kind:
+                        holder[key] = _filled(self._syntax(f'CAST("value" AS {kind})'), {"value": holder[key]})
+                        changed = True
         return self._text(tree) if changed else ""
 
     def functions(self, text: str) -> frozenset[str]:
@@ -215,7 +217,8 @@ class ExpressionParser:
         narrow_node = wide_node
         if wide.widened:
             narrow_node = _copy(_Walk(text, resolve, self._syntax, widen=False).check(_copy(node)))
-        sql, narrow_sql = self._text(wide_node), self._text(narrow_node)
+        sql = self._text(wide_node)
+        narrow_sql = self._text(narrow_node)
         return Expression(text, sql, narrow_sql, frozenset(wide.names), wide.size, wide_node, narrow_node)
 
     @cached_property

@@ -91,7 +91,8 @@ class LakeFeed(TableFeed):
         if is_new:
             self._count(self._commit(snapshot, self._find_added(snapshot, files)))
             self._changed = self._database.changes(self.table).last
-        self._position, self._files = snapshot.position, files
+        self._position = snapshot.position
+        self._files = files
 
     def _find_added(self, snapshot: LakeSnapshot, files: Set[str] | None) -> Set[str] | None:
         """Return the new files, None if anything else has changed in the lake or in the table."""

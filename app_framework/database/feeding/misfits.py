@@ -92,7 +92,8 @@ async def drop_unwanted_misfits(
     """Return rows without those that do not fit, but that `where` excludes by their other columns anyway."""
 
     def drop(cursor: Cursor) -> Sequence[Mapping[str, object]]:
-        reader, unwanted = RowReader(table, texts=False), set[object]()
+        reader = RowReader(table, texts=False)
+        unwanted = set[object]()
         if reader.read_all([*enumerate(rows)]) is not None:
             return rows
         alike = defaultdict[frozenset[str], list[Sequence[object]]](list)

@@ -66,7 +66,9 @@ class RefreshQueue:
     @contextmanager
     def refreshing(self, has_failed: Callable[[], bool] = lambda: False) -> Iterator[None]:
         """Answer those who wait now with the result of a block, which reads the source."""
-        served, began_s, has_succeeded = [*self._waiting], loop_time_s(), False
+        served = [*self._waiting]
+        began_s = loop_time_s()
+        has_succeeded = False
         self._requested.clear()
         try:
             yield
@@ -95,7 +97,8 @@ class RefreshQueue:
         while True:
             await self._requested.wait()
             with suppress(*expected, asyncio.InvalidStateError), self.refreshing():
-                work, gone = asyncio.ensure_future(catch_up()), asyncio.gather(*self._waiting, return_exceptions=True)
+                work = asyncio.ensure_future(catch_up())
+                gone = asyncio.gather(*self._waiting, return_exceptions=True)
                 try:
                     await asyncio.wait((work, gone), return_when=asyncio.FIRST_COMPLETED)
                     work.result()

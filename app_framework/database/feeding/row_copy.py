@@ -34,8 +34,12 @@ PIECE = 1_000_000
 """The number of rows in one commit to an empty table. Other commits can be made in between."""
 
 _PIECE = '"#piece"'
-_READ, _DIFFERENT, _HELD = '"#read"', '"#different"', "#held"
-_HERE, _HELD_KEY = quote(FROM), quote(ID)  # no table has columns with these names
+_READ = '"#read"'
+_DIFFERENT = '"#different"'
+_HELD = "#held"
+# no table has columns with these names
+_HERE = quote(FROM)
+_HELD_KEY = quote(ID)
 
 
 class RowCopy:
@@ -142,7 +146,8 @@ class RowCopy:
             InvalidRowsError: a key is null, or several rows have it.
         """
         self._refuse_keys()
-        columns, key = self._table.columns, self._table.key
+        columns = self._table.columns
+        key = self._table.key
         same = " AND ".join(f"read.{quote(name)} = held.{quote(name)}" for name in key)
         equal = " AND ".join(f"read.{quote(name)} IS NOT DISTINCT FROM held.{quote(name)}" for name in columns)
         keys = ", ".join(f"CAST(held.{quote(name)} AS VARCHAR)" for name in key)

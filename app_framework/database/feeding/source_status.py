@@ -93,7 +93,8 @@ class SourceStatuses:
 
     def set_trouble(self, status: SourceStatus, trouble: str) -> None:
         """Record why a table is behind, or with an empty text that it is not."""
-        was_behind, status.trouble = bool(status.trouble), trouble
+        was_behind = bool(status.trouble)
+        status.trouble = trouble
         if was_behind != bool(trouble):
             since = datetime.fromtimestamp(self._clock.now().timestamp() - (self.read_age_s(status) or 0.0), UTC)
             status.behind_since = f"{since:%Y-%m-%dT%H:%M:%SZ}" if trouble else ""
@@ -101,7 +102,8 @@ class SourceStatuses:
 
     def announce(self, *, is_for_all: bool = False) -> None:
         """Tell the listeners of commits that marks have changed, even if no row has; `is_for_all` branches or not."""
-        newest, branches = self._snapshots.newest, self._snapshots.branches.values()
+        newest = self._snapshots.newest
+        branches = self._snapshots.branches.values()
         told = {each.name: newest if each.follows else each.version for each in branches if each.follows or is_for_all}
         self._tell([CommitNews(name, version, None) for name, version in {MASTER: newest, **told}.items()])
 

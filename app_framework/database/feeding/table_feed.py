@@ -109,7 +109,8 @@ class TableFeed(ABC):
 
     async def start(self) -> None:
         """Read the position of the last commit, and begin to follow the source."""
-        state, statuses = self.state, self._core.sources
+        state = self.state
+        statuses = self._core.sources
         state.refusal = statuses.get(self.table).refusal
         statuses.put(self.table, state)
         if self._database.tables[self.table]._is_elsewhere:
@@ -125,7 +126,8 @@ class TableFeed(ABC):
 
     async def _restore(self) -> None:
         """Restore the status of the last commit."""
-        receipts, clock = await self._database.receipts(self._name).wait(), self._core.clock
+        receipts = await self._database.receipts(self._name).wait()
+        clock = self._core.clock
         if not (receipts and self._continue(json.loads(receipts[-1].digest))):
             self._refuse_reads()
             return

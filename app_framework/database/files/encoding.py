@@ -51,7 +51,8 @@ def text_form(path: Path, encoding: str = "", *, file: str = "") -> TextForm:
         chosen = found if (found := _unmarked(start)).startswith(chosen) else f"{chosen}-le"
     if chosen not in (UTF_8, "utf-8-sig"):
         return TextForm(chosen, "")
-    decoder, before = IncrementalNewlineDecoder(codecs.getincrementaldecoder(UTF_8)(), translate=False), 0
+    decoder = IncrementalNewlineDecoder(codecs.getincrementaldecoder(UTF_8)(), translate=False)
+    before = 0
     with path.open("rb") as opened:
         while True:
             piece = opened.read(PIECE_BYTES)
@@ -106,7 +107,8 @@ def _known(encoding: str) -> str:
 def _not_utf_8(path: Path, at: int, file: str) -> FileRefusedError:
     """Describe the first byte that is not UTF-8 by its line, and show the line in the most common other encoding."""
     with path.open("rb") as opened:
-        line, found = 1, b""
+        line = 1
+        found = b""
         passed = 0
         while text := opened.readline(PIECE_BYTES):
             found = text

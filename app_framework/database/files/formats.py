@@ -135,14 +135,14 @@ def check_format(path: Path, written: FileFormat, file: str) -> None:
     expected = FORMATS[written].title
     if found is None and start.lstrip()[:1] == b"<":
         saved = "Open it in a spreadsheet program and save it as a workbook"
-        text, advice = (
-            "a web page or XML",
-            saved if written == "xlsx" else "The download may have failed: download it again",
-        )
+        text = "a web page or XML"
+        advice = saved if written == "xlsx" else "The download may have failed: download it again"
     elif found is None:
-        text, advice = "another file", "If it is text, read it as `csv`"
+        text = "another file"
+        advice = "If it is text, read it as `csv`"
     else:
-        text, advice = found.title, f"Read it as `{found.source or found.title}`, with a name that ends with "
+        text = found.title
+        advice = f"Read it as `{found.source or found.title}`, with a name that ends with "
         advice += found.suffixes[0]
     raise FileRefusedError(f"it is {text}, not {expected}", file=file, advice=advice)
 

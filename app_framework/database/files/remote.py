@@ -92,7 +92,8 @@ def find_remote(address: str) -> list[RemoteFile]:
 
 def _check_password(address: str) -> None:
     if has_cut_password(address):
-        text, advice = "the password in the address has a /, ? or #", "Write them as %2F, %3F and %23"
+        text = "the password in the address has a /, ? or #"
+        advice = "Write them as %2F, %3F and %23"
         raise FileRefusedError(text, file=shown_address(address), advice=advice)
 
 

@@ -94,7 +94,8 @@ class DeltaSnapshot(LakeSnapshot):
         folder = fs.SubTreeFileSystem(str(self._folder.path), self._folder.bucket or fs.LocalFileSystem())
         options = dataset.ParquetReadOptions(coerce_int96_timestamp_unit="us")  # nanoseconds end in the year 2262
         # `to_pyarrow_dataset` refuses every table that may have deletion vectors.
-        parquet, schema = dataset.ParquetFileFormat(options), pa.schema(self._table.schema().to_arrow())
+        parquet = dataset.ParquetFileFormat(options)
+        schema = pa.schema(self._table.schema().to_arrow())
         actions = pa.table(self._table.get_add_actions(flatten=True))
         root = unquote(self._table.table_uri).rstrip("/") + "/"
         places = {unquote(path).removeprefix(root): place for place, path in enumerate(actions["path"].to_pylist())}
@@ -117,7 +118,8 @@ def _write_predicate(predicate: Predicate) -> str:
     operator = predicate.operator
     if isinstance(predicate, Junction):
         return f"({f' {operator} '.join(map(_write_predicate, predicate.parts))})"
-    column, values = quote(predicate.column), predicate.values
+    column = quote(predicate.column)
+    values = predicate.values
     if not values:
         return f"({column} {operator})"
     if any(isinstance(each, datetime) and each.year not in _NANOSECOND_YEARS for each in values):
@@ -140,7 +142,8 @@ def _write_value(value: object) -> str:
 def _translate_options(address: str, region: str) -> dict[str, str]:
     """Return the options in an address of S3 under the names that the library has for them."""
     parts = urlsplit(address)
-    given, options = dict(parse_qsl(parts.query)), {"aws_region": region}
+    given = dict(parse_qsl(parts.query))
+    options = {"aws_region": region}
     if endpoint := given.get("endpoint_override"):
         url = endpoint if "://" in endpoint else f"{given.get('scheme', 'https')}://{endpoint}"
         options |= {"aws_endpoint_url": url, "aws_allow_http": str(url.startswith("http:")).lower()}

@@ -31,7 +31,8 @@ def find_metadata(table: Folder) -> str:
     if not numbered:
         raise FileRefusedError("there is no Iceberg table", file=str(table))
     # A commit that failed leaves a second file with its number. A table that was created again begins at 0.
-    oldest, newest = numbered[min(numbered)], numbered[max(numbered)]
+    oldest = numbered[min(numbered)]
+    newest = numbered[max(numbered)]
     if len(newest) > 1 or len({_read_metadata(table, name).get("table-uuid") for name in {*oldest, *newest}}) > 1:
         raise FileRefusedError("its metadata has several histories", file=str(table), advice=_NAME_THE_METADATA)
     return newest[0]

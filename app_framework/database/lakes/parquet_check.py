@@ -51,12 +51,14 @@ def _find_tables(
     written = [urlsplit(name) for name in source.files if name.startswith("s3://")]
     addresses = {each.netloc.rpartition("@")[2]: each for each in written}
     connect = cache(lambda name: Folder.at(addresses[name].geturl()).bucket)
-    find_format, resolve = cache(Folder.find_format), cache(Path.resolve)
+    find_format = cache(Folder.find_format)
+    resolve = cache(Path.resolve)
     tables: dict[tuple[Folder, LakeFormat], dict[PurePath, SourceFile]] = {}
     for file in files:
         path: PurePath
         if file.remote is None:
-            path, bucket = resolve(file.path.parent) / file.path.name, None
+            path = resolve(file.path.parent) / file.path.name
+            bucket = None
         elif file.name.startswith("s3://"):
             path = PurePosixPath(file.name.removeprefix("s3://"))
             bucket = connect(path.parts[0])

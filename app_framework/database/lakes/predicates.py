@@ -123,7 +123,8 @@ class _Reader:
         kind = self._types[column]
         if (group := next((each for each in _COMPARABLE if re.fullmatch(each, kind)), None)) is None:
             return None
-        values, kinds = [], set()
+        values = []
+        kinds = set()
         for sql in map(self._render, constants):
             converted = f"TRY_CAST({sql} AS {kind})"
             ((value, own),) = self._cursor.rows(f"SELECT {converted}, typeof({sql})")

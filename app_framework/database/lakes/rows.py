@@ -27,7 +27,8 @@ def streaming(cursor: Cursor, source: Source, snapshot: LakeSnapshot, files: Set
         DatabaseError: a statement has failed, because the library could not read on.
     """
     with library_errors(source):
-        rows, name = _Stream(source, snapshot, files), f"##lake {uuid4().hex}"
+        rows = _Stream(source, snapshot, files)
+        name = f"##lake {uuid4().hex}"
     try:
         with cursor.registered(name, rows):
             yield f"SELECT * FROM {quote(name)}"  # noqa: S608 - quoted

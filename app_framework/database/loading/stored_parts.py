@@ -104,11 +104,12 @@ def describe_hashing(parts: TableParts, columns: Mapping[str, Column]) -> dict[s
 
 def check_hashed_columns(table: Table, columns: Collection[str]) -> Iterator[ModelProblem]:
     """Yield a problem for each column that should divide the rows and does not exist."""
-    for name in table.parts.by if table.parts else ():
-        if name not in columns:
-            path = (*table.path, "key") if name in table.key else ("distribution", "placement", table.name, "by")
-            text = f"table {table.name!r} has no column {name!r}."
-            yield ModelProblem(path, "UNKNOWN_COLUMN", text, near_matches(name, columns), word=name)
+    if table.parts:
+        for name in table.parts.by:
+            if name not in columns:
+                path = (*table.path, "key") if name in table.key else ("distribution", "placement", table.name, "by")
+                text = f"table {table.name!r} has no column {name!r}."
+                yield ModelProblem(path, "UNKNOWN_COLUMN", text, near_matches(name, columns), word=name)
 
 
 def hash_files(files: Sequence[SourceFile], settings: FileSettings) -> str:

@@ -386,7 +386,8 @@ class TableLoader:
         is_due = table.name not in self._present or source.reload != "never" or (last and not last.is_confirmed)
         if self._becomes_mirror(table) or (not is_due and last is None and self.values.is_given_up(table.name)):
             self._discard_for_source(table)
-            last, is_due = None, True
+            last = None
+            is_due = True
         elif not is_due and last is None:
             text = "table %s keeps the rows that it had before it got a source. Start once with %s to replace them"
             _logger.warning(text, table.name, _write_reload_option(table))
@@ -523,7 +524,8 @@ class TableLoader:
             return self._load_first(table, rows)
         self._savepoint.save_records(table.name)
         self._receipts.forget(table.name)
-        reload, version = TableReload(self._cursor, table, rows), self._ledger.version()
+        reload = TableReload(self._cursor, table, rows)
+        version = self._ledger.version()
         if even_if_equal or not reload.changes_nothing():
             self.changed, version = True, self._ledger.next_version()
             if _asks_for_reloads(table) and table.name in self._written:
@@ -544,7 +546,9 @@ class TableLoader:
         return count
 
     def _commit_reload(self, table: Table, reload: TableReload, version: int) -> None:
-        branches, newest, misfits = self.branches().values(), self._ledger.version(), reload.list_misfits()
+        branches = self.branches().values()
+        newest = self._ledger.version()
+        misfits = reload.list_misfits()
         self._discard_columns(table, reload, misfits)
         oldest = (*self._ledger.kept(), version)[-self._keep :][0]
         if misfits:
@@ -561,7 +565,8 @@ class TableLoader:
     def _discard_columns(self, table: Table, reload: TableReload, misfits: Mapping[str, str]) -> None:
         """Report the values of branches that do not fit the new columns of a table."""
         for name in reload.list_dropped():
-            is_lost, is_key = partial(has_values, self._cursor, column=name), not reload.can_match_rows()
+            is_lost = partial(has_values, self._cursor, column=name)
+            is_key = not reload.can_match_rows()
             cause = f"the source of table {table.name!r} no longer has a column {name!r}"
             self.values.discard(
                 self.values.describe_column(table.name, name, is_lost, is_key=is_key),
@@ -674,7 +679,8 @@ def write_condition(cursor: Cursor, table: str, where: str, select: str) -> str:
 
     def column(parts: tuple[str, ...]) -> Name:
         if len(parts) > 1 or parts[0] not in columns:
-            name, near = ".".join(parts), near_matches(parts[-1], columns)
+            name = ".".join(parts)
+            near = near_matches(parts[-1], columns)
             raise UnresolvedNameError(f"the files of table {table!r} have no column {name!r}", near, name)
         return Name(parts[0], parts, columns[parts[0]].type)
 

@@ -81,7 +81,8 @@ class TableReload:
 
     def has_misfits(self, name: str, stored: Sequence[str]) -> bool:
         """Return whether the new type of a column loses or changes a value of some stored rows."""
-        cursor, new = self._cursor, self._table.columns[name]
+        cursor = self._cursor
+        new = self._table.columns[name]
         old = self._old.get(name.casefold(), new).type
         return old != new.type and bool(
             not converts_exactly(cursor, stored, name, old.sql, new.type.sql)
@@ -106,7 +107,8 @@ class TableReload:
 
     def commit(self, version: int, oldest: int, bases: Collection[int]) -> None:
         """Make the new rows those of a version. Keep the versions from `oldest` on, and the bases of branches."""
-        cursor, table = self._cursor, self._table
+        cursor = self._cursor
+        table = self._table
         saved = Savepoint(cursor).save_rows(table.name)
         pairs = self._write_pairs(saved[self._row_tables[0]])
         hiding = [rows for rows in self._row_tables[2:] if ID in (e.name for e in cursor.describe(saved[rows]))]
@@ -128,8 +130,9 @@ class TableReload:
             cursor.execute(f"INSERT INTO {removed_rows(table)} BY NAME FROM ({rows}) WHERE {' OR '.join(needed)}")
         for rows in self._row_tables[2:]:
             cursor.execute(f"CREATE TABLE {rows} AS {self._convert(saved[rows], *[_ID] * (rows in hiding))}")
-        for rows in () if table.key else hiding:
-            self._hide_moved_rows(rows, version)
+        if not table.key:
+            for rows in hiding:
+                self._hide_moved_rows(rows, version)
 
     def close(self, version: int) -> None:
         """Record that the table equals its source in a version, and drop the copy of the new rows."""

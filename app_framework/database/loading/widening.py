@@ -36,9 +36,12 @@ class Widening:
 
 def explain_new_meaning(cursor: Cursor, row_tables: Sequence[str], column: str, old: DataType, new: DataType) -> str:
     """Return why the stored values of a column compare differently in a wider type, "" if they do not."""
-    before, after, name = old, new, quote(column)
+    before = old
+    after = new
+    name = quote(column)
     while before.family == after.family == "array":
-        before, after = before.element, after.element
+        before = before.element
+        after = after.element
     if (before.sql, after.sql) == ("FLOAT", "DOUBLE"):
         differs = f"CAST(CAST({name} AS VARCHAR) AS {new.sql}) IS DISTINCT FROM CAST({name} AS {new.sql})"
         is_inexact = has_rows(cursor, row_tables, differs)
@@ -55,7 +58,8 @@ def check_widenings(
 ) -> Iterator[ModelProblem]:
     """Yield a problem for each column after whose widening a key or a reference would find other rows."""
     for each in widenings:
-        table, is_date = each.table, each.old.family == "date"
+        table = each.table
+        is_date = each.old.family == "date"
         uses = ["the key"] if each.column in table.key and not is_date else []
         for reference in references:
             for source, target in zip(reference.source_columns, reference.target_columns, strict=True):

@@ -203,7 +203,8 @@ def _members(sql: str) -> frozenset[str]:
 @cache
 def _integer_range(name: str) -> tuple[int, int]:
     """Return the range of an integer type. It is cached, because every member of a filter is compared with it."""
-    signed, bits = not name.startswith("u"), int(re.sub(r"\D", "", name))
+    signed = not name.startswith("u")
+    bits = int(re.sub(r"\D", "", name))
     return (-(2 ** (bits - 1)), 2 ** (bits - 1) - 1) if signed else (0, 2**bits - 1)
 
 

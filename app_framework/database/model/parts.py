@@ -92,7 +92,8 @@ class TableParts:
         They come part by part, so that a query for one part skips the others. Within a part they keep their order,
         by which filters skip rows, unless they are a stream that can be read only once.
         """
-        listed, part = names(name for name in columns if name != PART), self.write_part(columns)
+        listed = names(name for name in columns if name != PART)
+        part = self.write_part(columns)
         if is_stream or not self.own:
             own = f"FROM {rows} WHERE {self.write_condition(columns)}"
             return f"(SELECT {listed}, {part} AS {quote(PART)} {own} ORDER BY {quote(PART)})"
@@ -104,7 +105,8 @@ class TableParts:
         own = self.select_own(rows, columns, is_stream=is_stream)
         if not key or {*self.by} <= {*key} or not {*key} <= columns.keys():
             return own
-        selected, is_own = f"SELECT *, {self.write_part(columns)} AS {quote(PART)}", self.write_condition(columns)
+        selected = f"SELECT *, {self.write_part(columns)} AS {quote(PART)}"
+        is_own = self.write_condition(columns)
         if is_stream:
             is_double = f"count(*) OVER (PARTITION BY {names(key)}) > 1"
             return f"({selected} FROM {rows} QUALIFY {is_double} OR {is_own} ORDER BY {quote(PART)})"

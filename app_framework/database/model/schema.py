@@ -167,7 +167,8 @@ class Reference:
         """
         left, arrow, right = text.partition("->")
         target_text, name = _split_name(right)
-        source, target = _side(left), _side(target_text)
+        source = _side(left)
+        target = _side(target_text)
         if not arrow or source is None or target is None:
             raise ReferenceSyntaxError(text)
         if len(source[1]) != len(target[1]):

@@ -72,7 +72,8 @@ def value_reader(kind: DataType, *, texts: bool = False) -> ValueReader:
     if parse is None:
         return _unwritable(kind)
     parse_text = _PARSERS.get(kind.family) if texts else None
-    check, write = _MISFITS.get(kind.family), _choose_writer(kind)
+    check = _MISFITS.get(kind.family)
+    write = _choose_writer(kind)
 
     def read_value(value: object) -> Bound:
         if value is None or (texts and value == ""):

@@ -55,5 +55,6 @@ def column_letters(number: int) -> str:
     """Return the letters of a column from its number, from 0."""
     letters = ""
     while number >= 0:
-        letters, number = chr(ord("A") + number % 26) + letters, number // 26 - 1
+        letters = chr(ord("A") + number % 26) + letters
+        number = number // 26 - 1
     return letters

@@ -116,9 +116,11 @@ def csv_layout(
         table = _Table.of(replace(layout, delimiter=unused), lines, settings, known)
     if table.start >= len(table.rows):
         raise FileRefusedError("the file has no rows", file=file)
-    first, line = table.rows[table.start], table.lines[table.start] + bool(separator)
+    first = table.rows[table.start]
+    line = table.lines[table.start] + bool(separator)
     if not settings.comment and (sign := table.comment(lines)):
-        reason, advice = "the line may be a comment or a row", f'Set `comment: "{sign[0]}"`, or `comment: none`'
+        reason = "the line may be a comment or a row"
+        advice = f'Set `comment: "{sign[0]}"`, or `comment: none`'
         raise FileRefusedError(reason, file=file, line=sign[1] + bool(separator), advice=advice)
     if table.doubt:
         raise FileRefusedError(table.doubt[0], file=file, line=line, advice=table.doubt[1])
@@ -243,7 +245,8 @@ class _Table:
 
     def has_header(self, known: Collection[str]) -> bool | None:
         """Return whether the first row names the columns, None if that is unclear."""
-        first, below = self.rows[self.start], self.rows[self.start + 1 :]
+        first = self.rows[self.start]
+        below = self.rows[self.start + 1 :]
         cells = {place: cell.strip() for place, cell in enumerate(first) if cell.strip()}
         values = [cell for cell in cells.values() if kind_of(cell) in ("number", "date")]
         if self.is_named or not values or any(column_name(cell).casefold() in known for cell in cells.values()):
@@ -274,7 +277,8 @@ def _start(
     named, shared = _rows_of_names(rows, filled, known)
     if settings.skip_rows is not None:
         return filled[0], filled[0] == named, ()
-    top, head = filled[0], filled[: TITLE_ROWS_MAX + 1]
+    top = filled[0]
+    head = filled[: TITLE_ROWS_MAX + 1]
     if named in head and settings.header is None:
         names = [column_name(cell) for cell in rows[named] if cell.strip()]
         if named == top or len(set(names)) == len(names):
@@ -358,7 +362,8 @@ def has_texts_only(row: Sequence[str]) -> bool:
 
 def _joined_names(groups: Sequence[str], names: Sequence[str]) -> list[str]:
     """Return the names of a header with two rows. A cell of the upper row also stands for the empty ones after it."""
-    joined, group = [], ""
+    joined = []
+    group = ""
     for above, name in zip_longest(groups[: len(names)], names, fillvalue=""):
         group = column_name(above) or group
         joined.append(f"{group} {column_name(name)}".strip())
@@ -370,7 +375,8 @@ def _last_name(cells: Sequence[str]) -> tuple[int, bool]:
 
     It is -1 if the column does not end with at least two numbers or dates, or one below the only text.
     """
-    below, count = "", 0
+    below = ""
+    count = 0
     for place in range(len(cells) - 1, -1, -1):
         kind = kind_of(cells[place])
         if below and kind and kind != below:
@@ -379,7 +385,8 @@ def _last_name(cells: Sequence[str]) -> tuple[int, bool]:
             return (place, is_only) if is_name and (is_only or count > 1) else (-1, False)
         if kind == "text":
             break
-        below, count = below or kind, count + bool(kind)
+        below = below or kind
+        count = count + bool(kind)
     return -1, False
 
 
@@ -444,7 +451,8 @@ def _first_rows(lines: Iterable[str], layout: CsvLayout) -> tuple[list[list[str]
     The strict reader explains the problem later.
     """
     reader = CsvReader(lines, layout, strict=False)
-    rows, begins = list[list[str]](), [1]
+    rows = list[list[str]]()
+    begins = [1]
     with suppress(csv.Error):
         for row in islice(reader, SAMPLE_ROWS):
             rows.append(row)
@@ -487,7 +495,8 @@ class CsvReader:
         return next(self._rows)
 
     def _changed(self, lines: Iterable[str]) -> Iterator[str]:
-        escape, comment = self._layout.escape, self._layout.comment
+        escape = self._layout.escape
+        comment = self._layout.comment
         pair = re.compile(f"{re.escape(escape)}(.)", re.DOTALL)
         special = {self._layout.quote, escape, self._layout.delimiter, "\r", "\n"}
         for line in lines:

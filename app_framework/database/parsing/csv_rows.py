@@ -104,7 +104,8 @@ def _filled(path: Path, form: TextForm, layout: CsvLayout, file: str) -> Iterato
             above = CsvReader(lines, layout, strict=False)  # a title may contain a single quotation mark
             for _ in islice(above, layout.first_row):
                 line = above.line_num + 1
-            reader, before = CsvReader(lines, layout), line
+            reader = CsvReader(lines, layout)
+            before = line
             for cells in reader:
                 begin, line = line, before + reader.line_num
                 if not width(cells) and len(cells) <= COLUMNS_MAX:
@@ -147,7 +148,8 @@ def _lines(text: object, file: str) -> Iterator[str]:
 
 def _unreadable(error: csv.Error, layout: CsvLayout, file: str, line: int) -> FileRefusedError:
     """Describe a row that has a quotation mark in the wrong place."""
-    reason, advice = str(error), f"Set `quote: none` if {layout.quote} is part of the text"
+    reason = str(error)
+    advice = f"Set `quote: none` if {layout.quote} is part of the text"
     if reason == "unexpected end of data":
         reason = f"a value begins with {layout.quote} and never ends"
     elif "expected after" in reason:

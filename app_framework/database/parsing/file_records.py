@@ -36,7 +36,9 @@ class FileRecords:
     """
 
     def __init__(self, path: Path, form: TextForm, layout: CsvLayout) -> None:
-        self._path, self._form, self._layout = path, form, layout
+        self._path = path
+        self._form = form
+        self._layout = layout
         self.size = path.stat().st_size
         self.is_whole = self.size <= HEAD_BYTES + TAIL_BYTES
         rows = self._records()
@@ -69,14 +71,17 @@ class FileRecords:
 
     def may_have_blank_line(self) -> bool:
         """Return whether a line below the header has no value."""
-        end, above = self._form.line_end or "\n", sum(not each.cells for each in self.above)
+        end = self._form.line_end or "\n"
+        above = sum(not each.cells for each in self.above)
         separators = self._layout.delimiter * (len(self._layout.names) - 1)
         return self._count(end + end) > above or self._count(end + separators + end) > 0
 
     def _count(self, text: str) -> int:
         """Return how often a text is in the file. This is much faster than reading its rows."""
         encoding = "utf-8" if self._form.encoding == "utf-8-sig" else self._form.encoding
-        wanted, rest, count = text.encode(encoding, "replace")[_MARKS.get(encoding, 0) :], b"", 0
+        wanted = text.encode(encoding, "replace")[_MARKS.get(encoding, 0) :]
+        rest = b""
+        count = 0
         with self._path.open("rb") as opened:
             while piece := opened.read(PIECE_BYTES):
                 count += (rest + piece).count(wanted)
@@ -108,7 +113,8 @@ def filled_rows(rows: Iterable[CsvRecord], count: int) -> Iterator[CsvRecord]:
 
 
 def _records(lines: Iterable[str], layout: CsvLayout, first: int) -> Iterator[CsvRecord]:
-    reader, line = CsvReader(lines, layout, strict=False), first
+    reader = CsvReader(lines, layout, strict=False)
+    line = first
     with suppress(csv.Error, UnicodeError):
         for cells in reader:
             yield CsvRecord(line, cells)

@@ -160,8 +160,11 @@ def json_lines(
             first = [*_objects(islice(iter(lambda: file.readline(LINE_CHARS_MAX), ""), SAMPLE_OBJECTS))]
         if len(first) < 2:  # a single object may have the rows inside
             return None
-        shape, flattener, places = _Shape(), Flattener(first) if flatten else None, dict[KeyPath, None]()
-        objects, tried = first, ""
+        shape = _Shape()
+        flattener = Flattener(first) if flatten else None
+        places = dict[KeyPath, None]()
+        objects = first
+        tried = ""
         for _ in range(ROUNDS_MAX):
             for item in objects:
                 shape.learn(item)

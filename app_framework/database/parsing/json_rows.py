@@ -39,14 +39,15 @@ def json_objects(path: Path, settings: FileSettings, file: str, known: Collectio
     with path.open(encoding=text_form(path, settings.encoding, file=file).encoding, newline="") as text:
         document = JsonDocument(text, json_decoder())
         try:
-            for name in settings.path.split(".") if settings.path else ():
-                if document.next_sign() != "{":
-                    reason = f"there is no object that could hold {name!r}"
-                    raise FileRefusedError(reason, file=file, line=document.line)
-                if (names := document.enter(name)) is not None:
-                    known = ", ".join(names[:10]) or "nothing"
-                    reason = f"`path` names {name!r}, and the object has {known}"
-                    raise FileRefusedError(reason, file=file, line=document.line)
+            if settings.path:
+                for name in settings.path.split("."):
+                    if document.next_sign() != "{":
+                        reason = f"there is no object that could hold {name!r}"
+                        raise FileRefusedError(reason, file=file, line=document.line)
+                    if (names := document.enter(name)) is not None:
+                        known = ", ".join(names[:10]) or "nothing"
+                        reason = f"`path` names {name!r}, and the object has {known}"
+                        raise FileRefusedError(reason, file=file, line=document.line)
             if document.next_sign() == "[":
                 yield from document.list()
                 if not settings.path and document.next_sign():

@@ -131,7 +131,8 @@ def numbers(decimal: str, thousands: str = "", *, strict: bool, lenient: bool = 
         strict: whether texts that may be codes do not count as numbers, such as ``007`` and ``1E5``.
         lenient: whether ``1.0E10`` is a number nevertheless, as Java writes it.
     """
-    point, group = re.escape(decimal), re.escape(thousands)
+    point = re.escape(decimal)
+    group = re.escape(thousands)
     whole = "(?:0|[1-9][0-9]*)" if strict else "[0-9]+"
     if thousands:
         whole = f"(?:{whole}|[1-9][0-9]{{0,2}}(?:{group}[0-9]{{3}})+)"
@@ -182,13 +183,16 @@ def amounts(texts: Collection[str], decimal: str = "", thousands: str = "", *, l
 
 def _hundredth(number: str) -> str:
     """Return the SQL of a number as text with its point two digits further to the left, so that no digit is lost."""
-    whole, fraction = f"split_part({number}, '.', 1)", f"split_part({number}, '.', 2)"
+    whole = f"split_part({number}, '.', 1)"
+    fraction = f"split_part({number}, '.', 2)"
     padded = f"regexp_replace({whole}, '^(-?)', '\\1000')"
     return f"(left({padded}, -2) || '.' || right({padded}, 2) || {fraction})"
 
 
 def _amounts(unit: str, decimal: str, thousands: str, *, lenient: bool) -> Notation:
-    point, group, name = re.escape(decimal), re.escape(thousands), re.escape(unit)
+    point = re.escape(decimal)
+    group = re.escape(thousands)
+    name = re.escape(unit)
     number = f"(?:(?:0|[1-9][0-9]*|[1-9][0-9]{{0,2}}(?:{group}[0-9]{{3}})+)(?:{point}[0-9]+)?|{point}[0-9]+)"
     before, after = (f"{name}{_SPACE}", f"{_SPACE}{name}") if unit else ("", "")
     if lenient:

@@ -36,7 +36,8 @@ def _cut_last_rows(path: Path, layout: CsvLayout) -> bool:
     with path.open("r+b") as opened:
         end = path.stat().st_size
         opened.seek(max(0, end - TAIL_BYTES))
-        count, quote = layout.last_rows, layout.quote.encode()
+        count = layout.last_rows
+        quote = layout.quote.encode()
         for line in reversed(opened.read().splitlines(keepends=True)[1:]):
             if quote and line.count(quote) % 2:
                 return False

@@ -136,7 +136,8 @@ def as_csv(
     Raises:
         FileRefusedError: the file cannot be read.
     """
-    path, sheet = folder / "cells.csv", None
+    path = folder / "cells.csv"
+    sheet = None
     if written == "xlsx":
         from app_framework.database.parsing.spreadsheet import write_sheet  # it needs libraries for archives and XML
 
@@ -174,7 +175,8 @@ def _lines(source: SourceFile, written: FileFormat, reading: FileReading, cursor
 
 def _objects(source: SourceFile, written: FileFormat, reading: FileReading, folder: Path) -> PreparedFile:
     """Convert a file with objects."""
-    settings, path = reading.settings, folder / "rows.csv"
+    settings = reading.settings
+    path = folder / "rows.csv"
     folder.mkdir(exist_ok=True)
     objects = resolve_name(FORMATS[written].objects)(source.path, settings, source.name, reading.declared)
     objects, flattener = flatten_objects(objects) if settings.flatten else (objects, Flattener(()))

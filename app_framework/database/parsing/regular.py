@@ -40,7 +40,8 @@ def write_objects(
         FileRefusedError: a row is not an object, or there are too many columns.
     """
     columns: dict[str, set[str]] = {}
-    is_ragged, number = False, 0
+    is_ragged = False
+    number = 0
     with path.open("w", encoding="utf-8", newline="") as target:
         for number, row in enumerate(rows, 1):
             if not isinstance(row, Mapping):

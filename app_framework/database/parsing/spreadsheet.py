@@ -87,7 +87,8 @@ def write_sheet(
         FileRefusedError: the file is not a spreadsheet, does not have the sheet, or has cells without a clear value.
     """
     area = CellRange.parse(cells)
-    columns, rows = area.columns, area.rows
+    columns = area.columns
+    rows = area.rows
     with _opened(path, target.with_suffix(".zip"), file) as book:
         found = _sheet(book, sheet, file)
         details = sheet_details(path, found.name, area)
@@ -139,7 +140,8 @@ def _write(target: Path, rows: Iterable[Sequence[Cell]], last: Sequence[Mapping[
     """Write rows, and return the line on which each begins."""
     timed = ["time of day" in kinds for kinds in last]
     with_comma = [place for place, kinds in enumerate(last) if "comma" in kinds]
-    lines, line = array("q"), 1
+    lines = array("q")
+    line = 1
     with target.open("w", encoding="utf-8", newline="") as written:
         writer = csv.writer(written, lineterminator="\n")
         for row in rows:
@@ -156,7 +158,9 @@ def _write(target: Path, rows: Iterable[Sequence[Cell]], last: Sequence[Mapping[
 def _without(cell: str, sheet: CalamineSheet, area: CellRange) -> str:
     """Return the advice to leave out a cell in the last row or the last column; an empty text for other cells."""
     place = CellRange.parse(f"{cell}:{cell}")
-    row, column, (bottom, right) = place.rows.start, place.columns.start, sheet.end or (0, 0)
+    row = place.rows.start
+    column = place.columns.start
+    (bottom, right) = sheet.end or (0, 0)
     if row >= bottom:
         rest = CellRange(range(area.columns.start, min(area.columns.stop, right + 1)), range(area.rows.start, row))
     elif column >= right and column > area.columns.start:

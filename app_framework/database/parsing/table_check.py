@@ -61,7 +61,11 @@ class _Check:
     def __init__(
         self, records: FileRecords, layout: CsvLayout, settings: FileSettings, file: str, sheet: Sheet | None
     ) -> None:
-        self._records, self._layout, self._settings, self._file, self._sheet = records, layout, settings, file, sheet
+        self._records = records
+        self._layout = layout
+        self._settings = settings
+        self._file = file
+        self._sheet = sheet
         self._warnings: list[FileRefusedError] = []
         self._left_out: set[int] = set()
         self._checks_footer = settings.skip_footers or (settings.skip_footers, settings.skip_last_rows) == (None, None)
@@ -103,7 +107,8 @@ class _Check:
 
     def _check_above(self) -> None:
         """Check that the lines above the table are titles, unless a setting leaves them out."""
-        layout, above = self._layout, self._records.above
+        layout = self._layout
+        above = self._records.above
         rows = table_above(above[: layout.titles]) if self._settings.skip_rows is None else []
         if not rows:
             return
@@ -116,7 +121,8 @@ class _Check:
         self._warnings.append(problem)  # pairs of names and values often describe the table below them
 
     def _edges(self) -> TableEdges:
-        records, layout = self._records, self._layout
+        records = self._records
+        layout = self._layout
         edges = TableEdges(layout.names, records.sample)
         if records.is_whole:
             return edges
@@ -127,7 +133,8 @@ class _Check:
 
     def _short_end(self) -> int:
         """Return the first of the last lines that have fewer cells than the lines above them, or 0."""
-        records, count = self._records, width(self._layout.names)
+        records = self._records
+        count = width(self._layout.names)
         if all(len(each.cells) >= count for each in records.sample[-2:]) or self._settings.fill_short_rows:
             return 0
         line = 0
@@ -137,7 +144,8 @@ class _Check:
         return line if line != records.sample[0].line else 0
 
     def _check_beside(self, footer: int) -> None:
-        records, names = self._records, self._layout.names
+        records = self._records
+        names = self._layout.names
         if self._settings.range or all(names) or isinstance(self._settings.header, tuple):
             return
         is_small = self._sheet is not None or records.is_whole
@@ -147,7 +155,8 @@ class _Check:
         columns, record, place = found
         record = record or records.above[-1]
         cell = f"{column_letters(place)}{self._sheet.row_at(record.line) + 1 if self._sheet else record.line}"
-        table, whole = CellRange(columns), CellRange(range(len(names)))
+        table = CellRange(columns)
+        whole = CellRange(range(len(names)))
         raise FileRefusedError(
             f"cell {cell} with {record.cells[place][:SHOWN_CHARS_MAX]!r} is beside the table",
             file=self._file,
@@ -163,7 +172,9 @@ class _Check:
             raise self._problem(headers[0].line, "the header is repeated", advice)
 
     def _totals(self, footer: int) -> FoundTotals:
-        records, sheet, chosen = self._records, self._sheet, self._settings.skip_totals
+        records = self._records
+        sheet = self._sheet
+        chosen = self._settings.skip_totals
         if chosen is False:
             return FoundTotals()
         if isinstance(chosen, tuple):
@@ -173,7 +184,8 @@ class _Check:
         if not records.is_whole and (footer or self._left_out):  # the lines at the end of the sample are unknown
             rows = self._rows(records.all(), footer)
             sample = [*islice(rows, len(sample)), *deque(rows, maxlen=TAIL_ROWS)]
-        finder, formulas = TotalFinder(sample), sheet.formulas if sheet is not None else frozenset()
+        finder = TotalFinder(sample)
+        formulas = sheet.formulas if sheet is not None else frozenset()
         totals = finder.find(sample, formulas if records.is_whole else ())
         if not records.is_whole:
             has_label = records.size <= SEARCHED_BYTES_MAX and finder.has_label()
@@ -192,7 +204,8 @@ class _Check:
         """Return the totals between the rows of the table, and those that have only notes below them."""
         if not totals:
             return [], []
-        lines, last = {each.line for each in totals}, 0
+        lines = {each.line for each in totals}
+        last = 0
         for each in self._rows(self._records.all(), footer):
             if each.line not in lines and (each.line < totals[0].line or width(each.cells) > 1):
                 last = each.line

@@ -138,7 +138,8 @@ def cells_beside(names: Sequence[str], rows: Sequence[CsvRecord]) -> tuple[range
     own = rows_of(table)
     counts = Counter(name.casefold() for name in names if name)
     for part in parts:
-        found, labels = rows_of(part), [names[place].casefold() for place in part if names[place]]
+        found = rows_of(part)
+        labels = [names[place].casefold() for place in part if names[place]]
         if part is table:
             continue
         # Columns behind an empty one belong to the table if they have names and fill the same rows.

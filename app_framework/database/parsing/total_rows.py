@@ -368,7 +368,8 @@ def _only_resembles_a_row(suspect: _Suspect, scan: _Scan) -> bool:
     """Return whether a row without a label is near the sum only because it is near one large row, as in 1, 999, 999."""
     if suspect.sign != "gap":
         return False
-    values, total = suspect.values, scan.total
+    values = suspect.values
+    total = scan.total
     near = [at for at in range(1, 1 + len(total) // 2) if values[at] and isclose(values[at], total[at], rel_tol=1e-3)]
     if any(abs(values[at] - total[at]) + ulp(total[at]) < 0.005 for at in near):  # it is the sum, to the cent
         return False
@@ -377,7 +378,8 @@ def _only_resembles_a_row(suspect: _Suspect, scan: _Scan) -> bool:
 
 def _adds_up(suspect: _Suspect, sums: Sums) -> bool:
     """Return whether a row has the sums of other rows. Some columns may have other numbers, such as prices or years."""
-    count, values = len(sums) // 2, suspect.values
+    count = len(sums) // 2
+    values = suspect.values
     if sums[0] < 0.5:
         return False
     filled = [at for at in range(1, 1 + count) if values[at]]
@@ -395,13 +397,15 @@ def _adds_up(suspect: _Suspect, sums: Sums) -> bool:
     if suspect.sign in ("total", "formula"):
         return bool(equal)
     # Small numbers are often the sum of others by chance.
-    least, most = 10 if suspect.is_end else 100, max((abs(values[at]) for at in equal), default=0)
+    least = 10 if suspect.is_end else 100
+    most = max((abs(values[at]) for at in equal), default=0)
     return (2 * len(equal) >= len(filled) and most not in (1, 2, 3)) or (most >= least and suspect.sign != "statistic")
 
 
 def _stays_within(numbers: Iterable[float], most: float) -> bool:
     """Return whether numbers may be a part of a sum. This ends after a few of them in ordinary tables."""
-    total, signs = 0.0, set[bool]()
+    total = 0.0
+    signs = set[bool]()
     for count, number in enumerate(numbers):
         total += number
         if number:

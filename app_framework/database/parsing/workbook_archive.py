@@ -108,9 +108,12 @@ def sheet_details(path: Path, sheet: str, cells: CellRange) -> SheetDetails:
 def _open_document_details(archive: zipfile.ZipFile, sheet: str, cells: CellRange) -> SheetDetails:
     details = SheetDetails()
     with archive.open(_DOCUMENT) as content:
-        is_read, row, column = False, 0, 0
+        is_read = False
+        row = 0
+        column = 0
         for event, each in ET.iterparse(content, ("start", "end")):  # noqa: S314
-            kind, is_start = each.tag.removeprefix(_TABLES), event == "start"
+            kind = each.tag.removeprefix(_TABLES)
+            is_start = event == "start"
             if kind == "table":
                 is_read = is_start and each.get(_TABLES + "name") == sheet
             elif is_read and kind == "table-row" and is_start:
@@ -144,7 +147,8 @@ def _excel_details(archive: zipfile.ZipFile, sheet: str, cells: CellRange) -> Sh
             place = _PLACE.search(found["cell"])
             if place is None:
                 continue
-            letters, row = place[1].decode(), int(place[2]) - 1
+            letters = place[1].decode()
+            row = int(place[2]) - 1
             if column_number(letters) not in cells.columns or row not in cells.rows:
                 continue
             if _adds_up_column((found["formula"] or b"").decode(errors="replace"), letters):
@@ -176,15 +180,17 @@ def _adds_up_column(formula: str, column: str) -> bool:
 def _total_rows(archive: zipfile.ZipFile, sheet: str, cells: CellRange) -> Iterator[int]:
     """Yield the total rows of the tables in a sheet."""
     folder, name = posixpath.split(sheet)
-    links, parts = f"{folder}/_rels/{name}.rels", archive.namelist()
-    for link in ET.fromstring(archive.read(links)) if links in parts else ():  # noqa: S314
-        part = posixpath.normpath(posixpath.join("/", folder, link.get("Target", ""))).lstrip("/")
-        if link.get("Type", "").endswith("/table") and part in parts:
-            table = ET.fromstring(archive.read(part))  # noqa: S314
-            if table.get("totalsRowCount", "0") != "0":
-                area = CellRange.parse(table.get("ref", ""))
-                if area.columns.start in cells.columns or cells.columns.start in area.columns:
-                    yield area.rows[-1]
+    links = f"{folder}/_rels/{name}.rels"
+    parts = archive.namelist()
+    if links in parts:
+        for link in ET.fromstring(archive.read(links)):  # noqa: S314
+            part = posixpath.normpath(posixpath.join("/", folder, link.get("Target", ""))).lstrip("/")
+            if link.get("Type", "").endswith("/table") and part in parts:
+                table = ET.fromstring(archive.read(part))  # noqa: S314
+                if table.get("totalsRowCount", "0") != "0":
+                    area = CellRange.parse(table.get("ref", ""))
+                    if area.columns.start in cells.columns or cells.columns.start in area.columns:
+                        yield area.rows[-1]
 
 
 def _part(archive: zipfile.ZipFile, workbook: ET.Element, sheet: str) -> str:

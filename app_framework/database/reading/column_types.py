@@ -41,7 +41,9 @@ COLUMNS_AT_ONCE = 1_000
 SEARCHES_MAX = 10
 """The most columns in which all rows are searched for the texts that a warning names."""
 
-_TEXTS, _VALUES, _VALUE = '"#texts"', '"#values"', "#value"
+_TEXTS = '"#texts"'
+_VALUES = '"#values"'
+_VALUE = "#value"
 _POINTS = tuple(numbers(".", ",", strict=True, lenient=lenient) for lenient in (False, True))
 _NO_NOTE = ColumnNote()
 
@@ -153,7 +155,8 @@ class ColumnTypes:
             FileRefusedError: the values of a column are ambiguous.
         """
         columns = [self._column(name, self._choice, self._nulls) for name in names]
-        rows, has_many = f"({self._rows})", len(names) > COLUMNS_MANY
+        rows = f"({self._rows})"
+        has_many = len(names) > COLUMNS_MANY
         if has_many:
             self._reader.execute(f"CREATE OR REPLACE TEMP TABLE {_TEXTS} AS {self._rows}")
             self._reader.execute(f"CREATE OR REPLACE TEMP TABLE {_VALUES} (place BIGINT, {quote(_VALUE)} VARCHAR)")
@@ -248,7 +251,8 @@ class ColumnTypes:
             possible = [each for each in possible if sign in ("", each.decimal)]
         if len(possible) > 1:
             raise self._ambiguous(column, possible)
-        notation, note = possible[0] if possible else None, ColumnNote()
+        notation = possible[0] if possible else None
+        note = ColumnNote()
         if notation is not None and "%y" in (notation.day or ""):
             notation, note = self._with_century(column, notation)
         if column.type is not None:
@@ -491,7 +495,8 @@ class _Column:
     def learn(self, answers: Mapping[str, object]) -> None:
         """Use the texts that `checks` has found."""
         found = {key: str(text) for key, text in answers.items() if text is not None}
-        before, known = self.possible, (self.has_spaces, self.nulls)
+        before = self.possible
+        known = (self.has_spaces, self.nulls)
         refuted = [each for place, each in enumerate(self._deciding()) if str(place) in found]
         self.is_long = found.pop("long", None) is not None
         self.add(found.values())
@@ -504,7 +509,8 @@ class _Column:
             self.possible = before if self._settled else self.possible
             self.is_checked = not found
             if found:  # others may have spaces or be missing values
-                self.has_spaces, self.nulls = True, self._possible_nulls
+                self.has_spaces = True
+                self.nulls = self._possible_nulls
         elif self.type is None:
             self.possible = [each for each in self.possible if each not in refuted]
             self._settled = not refuted and "any" not in answers

@@ -120,7 +120,8 @@ def _note(column: ColumnReading) -> str:
 
 def _settings(table: FileTable, given: FileSettings) -> dict[str, object]:
     """Return the recognised settings and the given ones."""
-    file, settings = table.files[0], dict[str, object]()
+    file = table.files[0]
+    settings = dict[str, object]()
     if file.form is not None and file.form.encoding not in ("utf-8", "utf-8-sig"):
         settings["encoding"] = file.form.encoding
     if file.layout is not None and file.form is not None and file.layout.delimiter != ",":

@@ -225,7 +225,8 @@ class FileTable:
 
 def _rejected(row: Row, columns: Sequence[ColumnReading]) -> RejectedRow:
     number, *rest = row
-    texts, misfits = [None if text is None else str(text) for text in rest[: len(columns)]], rest[len(columns) :]
+    texts = [None if text is None else str(text) for text in rest[: len(columns)]]
+    misfits = rest[len(columns) :]
     problems = (
         RowProblem(int(str(number)), column.name, _reason(str(text), column))
         for column, text, is_bad in zip(columns, texts, misfits, strict=True)
@@ -307,7 +308,9 @@ class FileReader:
 
 
 def _table(cursor: Cursor, files: Sequence[PreparedFile], reading: FileReading, folders: Iterator[Path]) -> FileTable:
-    settings, declared, numbered = reading.settings, reading.declared, reading.bad is not None
+    settings = reading.settings
+    declared = reading.declared
+    numbered = reading.bad is not None
     try:
         texts = [file.text for file in files]
         if len(texts) > FILES_MANY:

@@ -33,7 +33,8 @@ class LoadProgress:
     def files(self, parts: Sequence[tuple[SourceFile, T]], folder: Path) -> Iterator[tuple[SourceFile, T]]:
         """Yield files while they are converted to files in a folder, whose size shows how far that has come."""
         sizes = [file.path.stat().st_size + 1 if self._bar else 1 for file, _ in parts]
-        step, before = PREPARED / max(1, sum(sizes)), 0
+        step = PREPARED / max(1, sum(sizes))
+        before = 0
         for number, (part, size) in enumerate(zip(parts, sizes, strict=True)):
             if self._bar is not None:
                 done = partial(_written_share, folder / str(number), size)

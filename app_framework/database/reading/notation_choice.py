@@ -47,7 +47,8 @@ class NotationChoice:
 
     def amounts(self, name: str, kind: DataType | None, texts: Collection[str]) -> list[Notation]:
         """Return the notations with currencies and other signs that some texts of a column may have."""
-        decimal, thousands = self.settings.decimal, self.settings.thousands
+        decimal = self.settings.decimal
+        thousands = self.settings.thousands
         if (kind is not None and not kind.numeric) or not (self.is_written(name) or self._has_both(name)):
             return []
         if not self.is_written(name):
@@ -81,7 +82,8 @@ class NotationChoice:
         return [n.BOOLEAN, n.INTEGER, *self._numbers(name, strict=True), *dates, n.ISO_ZONED, n.TIME, *more]
 
     def _numbers(self, name: str, *, strict: bool) -> list[Notation]:
-        decimal, thousands = self.settings.decimal, self.settings.thousands
+        decimal = self.settings.decimal
+        thousands = self.settings.thousands
         if self.is_written(name):
             signs = [(".", thousands or ","), (",", thousands or ".")]
             pairs = [pair for pair in signs if decimal in ("", pair[0])]

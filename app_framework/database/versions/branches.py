@@ -42,7 +42,8 @@ MASTER = "master"
 GAPS_MAX = 16
 """The most ranges of ids that a scan tests. Unlike a join, they cost nothing in blocks without a hidden row."""
 
-_ADDED, _LEFT_OUT = "+", "~"
+_ADDED = "+"
+_LEFT_OUT = "~"
 _FOLLOWS = ">"
 """Precedes the name of a following branch in the names of its tables, which have other columns."""
 
@@ -110,7 +111,8 @@ class Overlay:
         self._label = _FOLLOWS + branch.name if branch.follows else branch.name
         self._cursor = cursor
         self._tables = tables
-        stored, prefix = list_meta_tables(cursor), f"{_ADDED}{self._label}{_ADDED}"
+        stored = list_meta_tables(cursor)
+        prefix = f"{_ADDED}{self._label}{_ADDED}"
         self._written = {name.removeprefix(prefix) for name in stored if name.startswith(prefix)}
         self._with_history = set(select_histories(stored)) if tables_with_history is None else tables_with_history
 
@@ -123,8 +125,10 @@ class Overlay:
             keys: the earlier findings for this branch.
         """
         with_history = self._with_history & self._tables.keys()
-        base, changed = self.branch.base, {name: min(find_change(name), newest) for name in with_history}
-        sources, own = {}, {}
+        base = self.branch.base
+        changed = {name: min(find_change(name), newest) for name in with_history}
+        sources = {}
+        own = {}
         for name, version in changed.items():
             table = self._tables[name]
             if name in self._written:
@@ -172,7 +176,9 @@ class Overlay:
 
         `rowids` are those of master's present rows that satisfy the condition, if an index has found them.
         """
-        base, present, sought = self.branch.base, present_rows(table), condition
+        base = self.branch.base
+        present = present_rows(table)
+        sought = condition
         if rowids is not None:
             sought = Condition(f"rowid IN (SELECT unnest(CAST('{[*rowids]}' AS BIGINT[])))")
             present = f"(FROM {present} WHERE {sought.sql} OFFSET 0)"
@@ -180,8 +186,10 @@ class Overlay:
         lost = Condition(f"{quote(TO)} > {base} AND ({condition.sql})", condition.parameters)
         number_rows(self._cursor, table, removed_rows(table), lost)
         kept = self._kept(table, present)
-        bound, where = tuple(condition.parameters), f"AS {quote(table.name)} WHERE {condition.sql}"
-        hide, columns = f"INSERT INTO {self._left_out(table)} BY NAME", self._list_left_out_columns(table)
+        bound = tuple(condition.parameters)
+        where = f"AS {quote(table.name)} WHERE {condition.sql}"
+        hide = f"INSERT INTO {self._left_out(table)} BY NAME"
+        columns = self._list_left_out_columns(table)
         left_out = self._cursor.count(f"{hide} SELECT {columns} FROM {kept} {where}", bound)
         if self.branch.follows and table.key:  # master may have these keys by now, or get them later
             own = _match(self._added(table), "ANTI", self._left_out(table), table.key)
@@ -235,14 +243,17 @@ class Overlay:
         return f"(SELECT {columns} FROM {kept} AS kept UNION ALL SELECT {columns} FROM {self._added(table)})"
 
     def _describe_own_rows(self, table: TableSchema) -> OwnRows:
-        added, left_out, key = self._added(table), self._left_out(table), names(table.key)
+        added = self._added(table)
+        left_out = self._left_out(table)
+        key = names(table.key)
         if not (self.branch.follows and table.key):
             return OwnRows(added, left_out, [ID])
         return OwnRows(added, f"(SELECT {key} FROM {left_out} UNION ALL SELECT {key} FROM {added})", table.key)
 
     def _find_own_rows(self, table: TableSchema, changed: int, keys: HiddenKeys | None) -> OwnRows:
         """Return the changes to a table in the form that is fastest to read, which hides rows by their ids."""
-        own, hidden = self._describe_own_rows(table), self._left_out(table)
+        own = self._describe_own_rows(table)
+        hidden = self._left_out(table)
         if keys is None:
             return own
         numbered = f"SELECT {quote(ID)} FROM {hidden} WHERE {quote(ID)} IS NOT NULL LIMIT {IDS_MAX + 1}"
@@ -301,7 +312,8 @@ class Trunk:
 
     def delete_rows(self, table: TableSchema, condition: Condition) -> int:
         """Remove rows and return their number."""
-        bound, inserted = tuple(condition.parameters), table.name in self.inserted
+        bound = tuple(condition.parameters)
+        inserted = table.name in self.inserted
         return remove_rows(self._cursor, table, condition.sql, bound, self.version, inserted=inserted)
 
     def insert_rows(self, table: TableSchema, batch: str) -> int:

@@ -33,7 +33,8 @@ class HiddenKeys:
 
     def find_stored_ids(self, branch: Branch, table: str, read: Callable[[], Sequence[Row]]) -> frozenset[int] | None:
         """Return the ids that the branch has stored, None if there are too many. They are read once after a write."""
-        written, known = branch._changed or branch.version, self._stored.get(table)
+        written = branch._changed or branch.version
+        known = self._stored.get(table)
         if known is None or known[0] != written:
             ids = frozenset(whole(row[0]) for row in rows) if len(rows := read()) <= IDS_MAX else None
             known = self._stored[table] = written, ids
@@ -59,7 +60,8 @@ class HiddenKeys:
             return known
         rows = read(since)
         if known and len(known) + len(rows) > IDS_MAX:  # master may have replaced most of them again
-            known, rows = frozenset(), read(None)
+            known = frozenset()
+            rows = read(None)
         ids = None if len(rows) > IDS_MAX or (None,) in rows else known | {whole(row[0]) for row in rows}
         self._found[table] = dict(sorted({**found, branch.base: ids}.items())[-FINDINGS_MAX:])
         return ids

@@ -147,7 +147,8 @@ def load_rows(cursor: Cursor, name: str, rows: str) -> int:
 
 def create_history(cursor: Cursor, table: TableSchema) -> int:
     """Create the history of a table, and return the number of rows that had to get the hidden columns."""
-    present, widened = present_rows(table), 0
+    present = present_rows(table)
+    widened = 0
     if not has_hidden_columns(cursor, table.name):
         widened = cursor.count(f"SELECT count(*) FROM {quote(table.name)}")
         cursor.execute(f"ALTER TABLE {quote(table.name)} RENAME TO {quote(PREFIX + table.name)}")
@@ -298,6 +299,7 @@ def rows_at(table: TableSchema, version: int, *further: str, present: str = "") 
 
     `further` are columns of the history. `present` is the SQL of some present rows, if the others are not needed.
     """
-    columns, came = names([*table.columns, *further]), f"({quote(FROM)} IS NULL OR {quote(FROM)} <= {version})"
+    columns = names([*table.columns, *further])
+    came = f"({quote(FROM)} IS NULL OR {quote(FROM)} <= {version})"
     lost = rows_lost(table, version, *further)
     return f"(SELECT {columns} FROM {present or present_rows(table)} WHERE {came} UNION ALL {lost})"

@@ -60,7 +60,9 @@ class Holds:
 
     def advance_horizon(self, table: str, oldest: int) -> int:
         """Return the version up to which the writer may delete removed rows. `oldest` is the oldest kept version."""
-        changes, now_s, horizon = self._changes(table), self._clock.monotonic_s(), oldest
+        changes = self._changes(table)
+        now_s = self._clock.monotonic_s()
+        horizon = oldest
         with self._lock:
             for hold in [hold for hold in self._holds if table in hold.removed_before]:
                 if hold.keeps_since_s is None and changes.removed > hold.version:

@@ -21,7 +21,8 @@ from app_framework.database.versions.version import META
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
 
-_LOAD, _MIRROR = "#reload", "#mirror"
+_LOAD = "#reload"
+_MIRROR = "#mirror"
 
 
 class RowOrigins:

@@ -72,7 +72,8 @@ class Savepoint:
         If it `is_dropped`, frozen branches also forget which of its rows they have removed.
         """
         stored = [*list_row_tables(self._cursor, table), *(list_hidden_ids(self._cursor, table) if is_dropped else ())]
-        saved, view = {rows: _name_saved(rows) for rows in stored}, []
+        saved = {rows: _name_saved(rows) for rows in stored}
+        view = []
         if has_hidden_columns(self._cursor, table):
             view = [column.name for column in self._cursor.columns_of(table)]
             self._cursor.execute(f"DROP VIEW {quote(table)}")
@@ -162,10 +163,12 @@ class Savepoint:
 
     def _restore_columns(self, table: str, types: Mapping[str, str]) -> None:
         """Give a table its earlier columns, except where rows that were committed since need the new ones."""
-        cursor, order = self._cursor, [*types]
+        cursor = self._cursor
+        order = [*types]
         row_tables = list_row_tables(cursor, table)
         for column in cursor.columns_of(table):
-            name, old = quote(column.name), types.get(column.name)
+            name = quote(column.name)
+            old = types.get(column.name)
             if old is None and has_values(cursor, row_tables, column.name):
                 order.append(column.name)
             elif old is None:

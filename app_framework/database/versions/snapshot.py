@@ -102,7 +102,8 @@ class Snapshots:
             VersionGoneError: the version is not kept.
             NoSuchBranchError: there is no such branch.
         """
-        begun, newest = self._begun, self.newest
+        begun = self._begun
+        newest = self.newest
         quiet = begun == self._ended and self.is_quiet
         if quiet and branch == MASTER and version in (None, newest):
             result = job(DataView(newest))
@@ -156,13 +157,15 @@ class Snapshots:
         self, kept: tuple[int, ...], branches: Mapping[str, Branch], effects: Mapping[str, Effect]
     ) -> Iterator[None]:
         """Announce a commit before the block runs it, and publish its versions and branches afterwards."""
-        before, first = self.changes, self.newest + 1
+        before = self.changes
+        first = self.newest + 1
         after = {name: before.get(name, UNCHANGED).plus(effect, kept[-1], first) for name, effect in effects.items()}
         self.changes = MappingProxyType({**before, **after})
         self._begun += 1
         try:
             yield
-            self.kept, self.branches = kept, branches
+            self.kept = kept
+            self.branches = branches
             known = self._hidden_keys
             self._hidden_keys = {
                 name: known.get(name) or HiddenKeys(each, is_new=True) for name, each in branches.items()
@@ -200,8 +203,10 @@ class Snapshots:
         return view_at(cursor, self._tables, version)
 
     def _view_branch(self, cursor: Cursor, version: int | None, name: str) -> DataView:
-        ledger, ended = Ledger(cursor, self._clock), self._ended
-        branch, kept = self.branches.get(name), ledger.kept()
+        ledger = Ledger(cursor, self._clock)
+        ended = self._ended
+        branch = self.branches.get(name)
+        kept = ledger.kept()
         is_settled = ended == self._begun  # otherwise, the transaction may have begun on either side of a commit
         if branch is None or not is_settled:
             branch = ledger.branch(name)

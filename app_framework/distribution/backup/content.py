@@ -67,8 +67,10 @@ class CubeRegistry:
         A data cube that has masks already, or was stopped and started, keeps its record.
         """
         cluster, records = await asyncio.to_thread(read_cubes, path)
-        ours, present = token(self.cluster), await self.read()
-        kept, missing = [], []
+        ours = token(self.cluster)
+        present = await self.read()
+        kept = []
+        missing = []
         for former, record in records.items():
             root, place, rest = former.split(".", 2)
             key = f"{root}.{ours if place == cluster else place}.{rest}"

@@ -44,7 +44,8 @@ class AnswerCheck:
 
     async def check_applications(self, reads: Reads) -> None:
         """Add the marks for the rows and the joined tables of data cubes."""
-        view, known = self.view, self.view.topology.applications
+        view = self.view
+        known = self.view.topology.applications
         for cube in (each for each in view.refused.values() if not each.edition):  # others have its parts
             cuboids = reads.get(cube.application, ()) if cube.application in known else _list_shared(cube, reads)
             if cuboids:
@@ -59,9 +60,10 @@ class AnswerCheck:
                 await self._check_tables(application, cubes, cuboids)
             if cuboids and application in known and (view.lacking or view.differences):
                 self._add(self._mark_facts(application, cuboids))
-            for cube in known[application].cubes if cuboids and application in known else ():
-                if cube.masks and self.reader.find_state(cube)[0] != MASTER:
-                    self._add(await UncountedRows(self.reader, view).mark_left_behind(cube, _list_filters(cuboids)))
+            if cuboids and application in known:
+                for cube in known[application].cubes:
+                    if cube.masks and self.reader.find_state(cube)[0] != MASTER:
+                        self._add(await UncountedRows(self.reader, view).mark_left_behind(cube, _list_filters(cuboids)))
 
     def check_copies(self, reads: Reads, copies: CopyMarks) -> None:
         """Add the marks for written tables and branches that differ between nodes, after `check_applications`."""
@@ -81,7 +83,8 @@ class AnswerCheck:
     @cached_property
     def _refused(self) -> Mapping[str, Contribution]:
         """The required data cubes that are refused since they started. They may have the only copy of a correction."""
-        view, registry = self.view, self.reader.registry
+        view = self.view
+        registry = self.reader.registry
         return {
             id_: cube
             for id_, cube in view.refused.items()
@@ -96,7 +99,8 @@ class AnswerCheck:
 
     def _mark_facts(self, application: str, cuboids: Sequence[PartialCuboid]) -> Iterator[Mark]:
         """Yield the marks for lost and missed writes, and for replicas that differ."""
-        view, table = self.view, self.view.table(application)
+        view = self.view
+        table = self.view.table(application)
         filters = [*map(self.reader.registry.routed_by, _list_filters(cuboids))]
         for id_, holder in table.holders.items():
             record = view.lacking.get(id_)
@@ -104,10 +108,11 @@ class AnswerCheck:
             if record and (id_ in self.asked or (record.lost and not all(table.owns_all(e, id_) for e in filters))):
                 yield {**missing_of(holder.node, {}), "reason": record.reason}
             members = frozenset(one for pair, each in view.differences.items() if id_ in pair for one in each)
-            for level in table.levels if members and id_ in view.published else ():
-                if read := frozenset[object]().union(*(select_members(level, members, each) for each in filters)):
-                    facts = view.published[id_].contribution.facts
-                    yield {**missing_of(holder.node, {level.label: read}), "reason": DIFFERS, "table": facts}
+            if members and id_ in view.published:
+                for level in table.levels:
+                    if read := frozenset[object]().union(*(select_members(level, members, each) for each in filters)):
+                        facts = view.published[id_].contribution.facts
+                        yield {**missing_of(holder.node, {level.label: read}), "reason": DIFFERS, "table": facts}
 
     async def _check_tables(
         self, application: str, cubes: Sequence[Contribution], cuboids: Sequence[PartialCuboid]
@@ -123,7 +128,8 @@ class AnswerCheck:
         alike: dict[tuple[str, frozenset[str]], list[Contribution]] = {}
         routing = set()
         for cube in cubes:
-            unread, read = set[str](), set[str]()
+            unread = set[str]()
+            read = set[str]()
             for path, table in cube.joined.items():
                 readers = [name for name in table.readers if name in names or name.rpartition(".")[0] in names]
                 (read if readers else unread).add(table.table)
@@ -149,18 +155,24 @@ class AnswerCheck:
 
     def _list_copies(self, cubes: Iterable[Contribution], path: str, read: Set[str]) -> list[TableCopy]:
         """Return the copies of a table, also on nodes that filters leave out, because a correction may be there."""
-        usable, versions, found = self.reader.registry.usable.union(self._refused), self.reader.versions, []
+        usable = self.reader.registry.usable.union(self._refused)
+        versions = self.reader.versions
+        found = []
         for cube in cubes:
-            id_, state, table = str(cube.id), self.reader.find_state(cube), cube.joined.get(path)
+            id_ = str(cube.id)
+            state = self.reader.find_state(cube)
+            table = cube.joined.get(path)
             if table and (id_ in self.asked or (id_ in usable and (not versions or cube.id.node in versions))):
-                is_newest, reader = state == (MASTER, cube.version), partial(self.reader.read, cube)
+                is_newest = state == (MASTER, cube.version)
+                reader = partial(self.reader.read, cube)
                 found.append(TableCopy(cube.id.node, cube.incarnation, table, state, is_newest, id_ in read, reader))
         return found
 
     async def _compare(
         self, path: str, columns: Iterable[str], copies: Sequence[TableCopy], *, lists_members: bool = False
     ) -> None:
-        registry, database = self.reader.registry, self.view.federated.database
+        registry = self.reader.registry
+        database = self.view.federated.database
         try:
             comparison = TableComparison(registry, database, path, tuple(sorted(columns)), copies, lists_members)
             found = await comparison.find_contradiction()
@@ -182,7 +194,8 @@ class AnswerCheck:
 
     def _may_count(self, id_: str, application: str, cuboids: Sequence[PartialCuboid]) -> bool:
         """Return whether rows that a data cube has not told of may belong to the answer."""
-        table, routed_by = self.view.table(application), self.reader.registry.routed_by
+        table = self.view.table(application)
+        routed_by = self.reader.registry.routed_by
         if id_ in self.asked:
             return True
         is_replaced = table.overlap and not self.asked.isdisjoint(table.holders)
@@ -194,7 +207,8 @@ class AnswerCheck:
 
 def _list_shared(cube: Contribution, reads: Reads) -> list[PartialCuboid]:
     """Return the cuboids of other applications to which a data cube would add, if it were admitted."""
-    outline, cuboids = cube.outline, (each for several in reads.values() for each in several)
+    outline = cube.outline
+    cuboids = (each for several in reads.values() for each in several)
     return [
         each
         for each in cuboids

@@ -44,7 +44,8 @@ class DigestReader:
         Raises:
             DataCubeFailedError: the data cube does not answer.
         """
-        registry, state = self.registry, self.find_state(cube)
+        registry = self.registry
+        state = self.find_state(cube)
         # Requests may list many members, which the cache should not keep alive.
         wanted = repr((request, (state, registry.routed_by(())) if age is None else age)).encode()
         key = cube.incarnation, blake2b(wanted, digest_size=16).digest()

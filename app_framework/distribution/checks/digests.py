@@ -50,7 +50,12 @@ if TYPE_CHECKING:
     from app_framework.database.versions.history import DataView
 
 DIGEST = "#digest"
-FACTS, SAMPLE, TABLE, ROWS, USED, UNMATCHED = "facts", "sample", "table", "rows", "used", "unmatched"
+FACTS = "facts"
+SAMPLE = "sample"
+TABLE = "table"
+ROWS = "rows"
+USED = "used"
+UNMATCHED = "unmatched"
 KEYS = "keys"
 LOOKED_UP = "#"
 """The beginning of the path of a table that lookups read, before its name."""
@@ -91,7 +96,8 @@ class _ComparedTable:
 
     @property
     def keys(self) -> list[str]:
-        reference, table = self.join.reference, self.join.table
+        reference = self.join.reference
+        table = self.join.table
         columns = reference.target_columns if reference else table.key or table.columns
         return sorted(each for each in columns if each != self.latest)
 
@@ -114,10 +120,11 @@ class NodeDigests:
         self._joined: JoinedChanges | None = None
         self._facts = RecentValues[bytes, tuple[int, Table]](KEPT_BYTES, lambda kept: weigh(kept[1]))
         self._used = RecentValues[PartialCuboid, tuple[int, Table]](KEPT_BYTES, lambda kept: weigh(kept[1]))
-        for path, readers in _list_readers(model).items() if model else ():
-            join = self._cube.joins.joins[path]
-            if not join.flat and join.table.name not in local:  # trees have their own check
-                self._tables[".".join(path)] = _ComparedTable(join, JoinedTable(join.table.name, readers))
+        if model:
+            for path, readers in _list_readers(model).items():
+                join = self._cube.joins.joins[path]
+                if not join.flat and join.table.name not in local:  # trees have their own check
+                    self._tables[".".join(path)] = _ComparedTable(join, JoinedTable(join.table.name, readers))
 
     def add_lookups(self, tables: Iterable[str]) -> None:
         """Compare tables that lookups read, too."""
@@ -201,7 +208,8 @@ class NodeDigests:
         self, cursor: Cursor, query: PartialQuery, cuboid: PartialCuboid, columns: Sequence[object]
     ) -> PartialAnswer:
         """Return the digests of facts. They are sums, so earlier ones are corrected by the rows that have changed."""
-        tree, base = self._cube.joins, self._cube.joins.base.name
+        tree = self._cube.joins
+        base = self._cube.joins.base.name
         joined = [join.table.name for join in tree.needed(bind(self._cube, cuboid).joins) if join.path]
 
         def read_all(view: DataView) -> tuple[int, Table]:
@@ -237,10 +245,12 @@ class NodeDigests:
     def _write_facts(
         self, sources: Mapping[str, str], cuboid: PartialCuboid, kind: object, arguments: Sequence[object]
     ) -> tuple[str, list[object]]:
-        tree, bound = self._cube.joins.at(sources), bind(self._cube, cuboid)
+        tree = self._cube.joins.at(sources)
+        bound = bind(self._cube, cuboid)
         writer = ConditionWriter(facts := BaseRows(tree))
         source, conditions = facts.select_rows(bound.joins, bound.where, writer)
-        rows, base = f"FROM {source} WHERE {' AND '.join(conditions) or 'true'}", tree.joins[()]
+        rows = f"FROM {source} WHERE {' AND '.join(conditions) or 'true'}"
+        base = tree.joins[()]
         if kind == KEYS:
             if not (arguments and tree.base.key):
                 return f"SELECT count({'*' if tree.base.key else 'NULL'}) AS n {rows}", writer.parameters
@@ -264,7 +274,8 @@ class NodeDigests:
     def _read_table(
         self, cursor: Cursor, view: DataView, table: _ComparedTable, kind: object, columns: Sequence[str]
     ) -> Table:
-        join, source = table.join, _write_source(table.join, view)
+        join = table.join
+        source = _write_source(table.join, view)
         identity = [*table.keys, *filter(None, [table.latest])]
         if kind == TABLE:
             return cursor.arrow(f"SELECT {_write_total(join, {*identity, *columns})} FROM {source}")
@@ -282,7 +293,9 @@ class NodeDigests:
         self, cursor: Cursor, query: PartialQuery, table: _ComparedTable, cuboid: PartialCuboid, kind: object
     ) -> PartialAnswer:
         """Return the keys that facts join. Only new facts are read, unless other changes may have removed a key."""
-        tree, database, limit = self._cube.joins, self._database, f"LIMIT {query.rows_max + 1}"
+        tree = self._cube.joins
+        database = self._database
+        limit = f"LIMIT {query.rows_max + 1}"
         joined = self._joined = self._joined or JoinedChanges(tree, tree.joins)
 
         def read_all(view: DataView) -> tuple[int, Table]:
@@ -290,7 +303,8 @@ class NodeDigests:
             return view.version, cursor.arrow(f"{sql} {limit}", parameters, query.rows_max)
 
         def read_new(view: DataView, since: int, known: Table) -> tuple[int, Table]:
-            changed, base = ChangedRows(database, since, view), tree.base.name
+            changed = ChangedRows(database, since, view)
+            base = tree.base.name
             has_lost_keys = known.num_rows and changed.may_have_removals(base)
             others = (join.table.name for join in tree.joins.values() if join.path)
             has_other_rows = any(map(changed.may_differ, others))
@@ -321,7 +335,8 @@ class NodeDigests:
     def _write_used(
         self, sources: Mapping[str, str], table: _ComparedTable, cuboid: PartialCuboid, kind: object
     ) -> tuple[str, list[object]]:
-        tree, join = self._cube.joins.at(sources), table.join
+        tree = self._cube.joins.at(sources)
+        join = table.join
         assert join.reference is not None
         parent = tree.joins[join.path[:-1]]
         source_of = dict(zip(join.reference.target_columns, join.reference.source_columns, strict=True))
@@ -387,7 +402,8 @@ def write_fast_hash(join: Join, columns: Iterable[str]) -> str:
     """Write a hash of a row that is the same for 2 and 2.0. Another version of the engine may compute another one."""
     values = []
     for name in sorted(columns):
-        column, kind = _write_column(join, name), join.table.columns[name].type
+        column = _write_column(join, name)
+        kind = join.table.columns[name].type
         if kind.numeric:  # a double alone would lose the last digits of long keys
             values += [f"{column}::DOUBLE", f"TRY_CAST(trunc({column}) AS BIGINT)"]
         else:

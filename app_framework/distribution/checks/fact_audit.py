@@ -99,10 +99,13 @@ class FactAudit:
         return self._replicas.running
 
     async def _compare(self) -> Exception | None:
-        registry, began_s, limits = self.registry, loop_time_s(), self.registry.context.limits
+        registry = self.registry
+        began_s = loop_time_s()
+        limits = self.registry.context.limits
         try:
             for _ in range(limits.failures_max):
-                state, shared = self._read_state(), [*list_shared(registry.view.newest)]
+                state = self._read_state()
+                shared = [*list_shared(registry.view.newest)]
                 differences, is_complete = await compare_replicas(registry, began_s + limits.discovery_timeout_s)
                 if differences != registry.view.differences:
                     registry.show(differences=differences)
@@ -122,14 +125,16 @@ class FactAudit:
         return {id_: missed for id_ in ids if (missed := view.lacking[id_].missed)}
 
     def _start_missed(self) -> asyncio.Task[Exception | None] | None:
-        schedule, missed = self._missed, self._list_missed()
+        schedule = self._missed
+        missed = self._list_missed()
         is_due = missed and not schedule.running and loop_time_s() >= schedule.due_s
         if is_due and schedule.checked != (state := (self._read_state(), missed)):
             schedule.task = self.tasks.start(self._check_missed(missed, state), "check of missed writes")
         return schedule.running
 
     async def _check_missed(self, missed: Mapping[str, MissedWrites], state: object) -> Exception | None:
-        registry, began_s = self.registry, loop_time_s()
+        registry = self.registry
+        began_s = loop_time_s()
         with suppress(UserError, FrameworkError, DataCubeFailedError, VersionMovedError, TimeoutError):  # marks stay
             if self._has_replicas:
                 await self._await_comparison()

@@ -124,7 +124,8 @@ class TableComparison:
 
     async def _find_used(self, suspects: Table) -> Contradiction:
         """Return a contradiction in the suspect keys that the answer depends on."""
-        used, pairs = {}, [_LOOKED_UP]
+        used = {}
+        pairs = [_LOOKED_UP]
         if not self.path.startswith(LOOKED_UP):
             is_disputed = any(each.true_count for name in ("changed", "initial") for each in suspects[name].chunks)
             request = request_digest(USED if is_disputed else UNMATCHED, self.path)

@@ -37,7 +37,8 @@ class MissedWriteCheck:
 
     async def is_unaffected(self, missed: MissedWrites) -> bool:
         """Return whether it is certain that the writes would change nothing. Raises the errors of queries."""
-        id_, view = str(self.cube.id), self.view
+        id_ = str(self.cube.id)
+        view = self.view
         receivers = {*missed.receivers} - {id_}
         if missed.needs_decision or not receivers <= self.registry.usable & view.published.keys():
             return False

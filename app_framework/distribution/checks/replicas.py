@@ -35,7 +35,8 @@ async def compare_replicas(registry: DataCubeRegistry, deadline_s: float) -> tup
 
     The differences of a replica that does not answer stay as they were.
     """
-    reader, view = DigestReader(registry, deadline_s), registry.view.newest
+    reader = DigestReader(registry, deadline_s)
+    view = registry.view.newest
     pairs = [_ReplicaPair(reader, *each) for each in list_shared(view)]
     found = await all_of(each.compare(view.differences.get(each.ids, {})) for each in pairs)
     differences = {pair.ids: each for pair, each in zip(pairs, found, strict=True) if each}
@@ -44,12 +45,13 @@ async def compare_replicas(registry: DataCubeRegistry, deadline_s: float) -> tup
 
 def list_shared(view: View) -> Iterator[tuple[tuple[str, str], str, Members]]:
     """Yield each pair of replicas with its level and its members. Two copies of a source catch up by themselves."""
-    for application in view.topology.applications.values() if view.topology.gate.data_overlap else ():
-        for level in application.levels:
-            for a, b in combinations(application.cubes, 2):
-                is_compared = not all(each.facts in each.followed for each in (a, b))
-                if is_compared and (members := a.answered(level, [level]) & b.answered(level, [level])):
-                    yield (str(a.id), str(b.id)), level, members
+    if view.topology.gate.data_overlap:
+        for application in view.topology.applications.values():
+            for level in application.levels:
+                for a, b in combinations(application.cubes, 2):
+                    is_compared = not all(each.facts in each.followed for each in (a, b))
+                    if is_compared and (members := a.answered(level, [level]) & b.answered(level, [level])):
+                        yield (str(a.id), str(b.id)), level, members
 
 
 @dataclass(eq=False, repr=False)
@@ -63,7 +65,8 @@ class _ReplicaPair:
 
     async def compare(self, known: Mapping[object, int]) -> dict[object, int]:
         """Return the members that differ, each with the sign of the difference in rows. New ones get time to agree."""
-        registry, end_s = self.reader.registry, None
+        registry = self.reader.registry
+        end_s = None
         found = {member: sign for member, sign in known.items() if member in self.members}
         while {*self.ids} <= registry.usable & (view := registry.view.newest).published.keys():
             try:

@@ -40,16 +40,16 @@ class UncountedRows:
 
     async def mark(self, cube: Contribution, filters: Sequence[Sequence[Restriction]]) -> list[Mark]:
         """Return the marks for a refused contribution, given the filters of each cuboid of a query."""
-        application, foreign = (
-            self.view.topology.applications.get(cube.application),
-            self.view.foreign.get(str(cube.id)),
-        )
+        application = self.view.topology.applications.get(cube.application)
+        foreign = self.view.foreign.get(str(cube.id))
         levels = self.view.table(cube.application).levels
-        names, owners = [level.name for level in levels], application.cubes if application else ()
+        names = [level.name for level in levels]
+        owners = application.cubes if application else ()
         owners = tuple(each for each in owners if each.id != cube.id)
         if not owners or not levels or any(_find_family(cube, n) != _find_family(owners[0], n) for n in names):
             return [] if foreign is not None else await self._mark_whole(cube, () if levels else owners)
-        lacking, moving = {}, {}
+        lacking = {}
+        moving = {}
         for level in levels:
             held = cube.answered(level.name, names) if foreign is None else foreign[level.name]
             owned = [(each, each.answered(level.name, names)) for each in owners]
@@ -66,7 +66,8 @@ class UncountedRows:
 
         A move copies the rows of master, so a branch from the middle of it has only some of them on the new node.
         """
-        application, lacking = self.view.topology.applications[cube.application], {}
+        application = self.view.topology.applications[cube.application]
+        lacking = {}
         table = self.view.table(cube.application, self.reader.branch)
         for level in (each for each in table.levels if each.name in cube.masks):
             masked = table.list_held(str(cube.id), level.name) & cube.masks[level.name]
@@ -78,7 +79,8 @@ class UncountedRows:
 
     async def find_differing(self, cube: Contribution, level: str, members: Members) -> Members:
         """Return the masked members of a data cube whose rows are not known to be those of their new owner."""
-        application, found = self.view.topology.applications[cube.application], set[object]()
+        application = self.view.topology.applications[cube.application]
+        found = set[object]()
         for heir in application.cubes:
             if moved := members & cube.held(level) & heir.answered(level, application.levels):
                 try:
@@ -125,14 +127,16 @@ class UncountedRows:
     ) -> tuple[Members, Members]:
         """Return the members with rows that their owner lacks, and those of which it has more."""
         own = await self._read_digests(cube, level, held)
-        lacking, moving = frozenset(own), frozenset[object]()
+        lacking = frozenset(own)
+        moving = frozenset[object]()
         for owner, members in owners:
             if both := lacking & members:
                 theirs = await self._read_digests(owner, level, both)
                 lacking -= {each for each in both if own[each] == theirs.get(each)}
                 fewer = frozenset(each for each in both if each in theirs and own[each][0] < theirs[each][0])
                 if fewer and await self._is_subset(cube, owner, _restrict(level, fewer)):
-                    lacking, moving = lacking - fewer, moving | fewer
+                    lacking = lacking - fewer
+                    moving = moving | fewer
         return lacking, moving
 
     async def _read_digests(self, cube: Contribution, level: str, members: Members) -> dict[object, tuple[int, str]]:

@@ -47,7 +47,8 @@ if TYPE_CHECKING:
     from app_framework.security.cube_rules import CubeRules
 
 T = TypeVar("T")
-SERVICE, ENDPOINT = "copies", "read"
+SERVICE = "copies"
+ENDPOINT = "read"
 COMMITS_PAUSE_S = 0.05
 """The shortest time between two announcements of commits."""
 _PASSING = ("OVERLOADED", "SERVICE_UNAVAILABLE", "UNAVAILABLE", "NO_QUORUM", "UNSTABLE")
@@ -96,10 +97,12 @@ class ClusterCopies:
 
     async def open(self, cluster: str, store: ConsensusStore) -> None:
         """Begin to announce the copies of this node, and to answer for them."""
-        subjects, messenger = SubjectNames(f"{cluster}/{SERVICE}"), self.messenger
+        subjects = SubjectNames(f"{cluster}/{SERVICE}")
+        messenger = self.messenger
         context = QueryCubeContext(SERVICE, self.node, subjects, messenger, store, self.limits, AGGREGATIONS)
         self._loop, self._client = asyncio.get_running_loop(), DataCubeClient(context, lambda _: None)
-        running, tasks = self._running, BackgroundTasks("whole copies")
+        running = self._running
+        tasks = BackgroundTasks("whole copies")
         service = await messenger.serve(subjects.of_data(self.node, SERVICE, ENDPOINT), partial(answer_call, self))
         running.push_async_callback(service.unsubscribe)
         running.push_async_callback(lambda: self._send(replace(self.read_status(), versions={}, cubes={})))
@@ -112,7 +115,8 @@ class ClusterCopies:
     async def close(self) -> None:
         """Tell the other nodes that this one stops, and finish their running requests."""
         await self._running.aclose()
-        self.statuses, self.is_open = {}, False
+        self.statuses = {}
+        self.is_open = False
 
     def read_status(self) -> NodeStatus:
         """Return the status of this node."""
@@ -177,9 +181,12 @@ class ClusterCopies:
             (old_state, old), self._reported[name] = self._reported.get(name, (None, {})), (state, versions)
             branches = sorted({MASTER, *self.database.branches, *old, *versions})
             changed = [each for each in branches if state != old_state or old.get(each) != versions.get(each)]
-            for listener in self._listeners.get(name, ()) if changed else ():
-                if not listener._closed:
-                    listener.tell(CommitNews(each, versions.get(each, self.database.version), None) for each in changed)
+            if changed:
+                for listener in self._listeners.get(name, ()):
+                    if not listener._closed:
+                        listener.tell(
+                            CommitNews(each, versions.get(each, self.database.version), None) for each in changed
+                        )
 
     # -- forwarding ----------------------------------------------------------------------------------------------------
 
@@ -194,7 +201,9 @@ class ClusterCopies:
         if self._loop is not None and self._loop is not asyncio.get_running_loop():
             sent = asyncio.run_coroutine_threadsafe(self.forward(copies, request, read), self._loop)
             return await asyncio.wait_for(asyncio.wrap_future(sent), read.timeout_s + self.limits.suspect_s)
-        data, deadline_s, failed = request.to_bytes(), loop_time_s() + read.timeout_s, dict[str, str]()
+        data = request.to_bytes()
+        deadline_s = loop_time_s() + read.timeout_s
+        failed = dict[str, str]()
         while (left_s := deadline_s - loop_time_s()) > 0:
             node = copies.choose(read, failed).node
             try:

@@ -55,7 +55,9 @@ class CubeCopies:
         self.local = local
         self.facts = facts
         self.cluster = cluster
-        self.name, self.node, self.database = local.name, cluster.node, facts[0].database
+        self.name = local.name
+        self.node = cluster.node
+        self.database = facts[0].database
         self.rules = cluster.rules.digest(local.name)
         self._query_cube = local if isinstance(local, QueryCube) else None
         tables = {name for each in facts for name in tables_behind(each.model, {})}
@@ -96,7 +98,8 @@ class CubeCopies:
     def read_status(self) -> CubeStatus:
         """Return the state of the cube on this node."""
         tables = {name: each.digest for name, each in self.copied.items()}
-        sources, condition = _digest(*tables.values()), _digest(read_state(self.local))
+        sources = _digest(*tables.values())
+        condition = _digest(read_state(self.local))
         return CubeStatus(self._find_state(), self.model, self.rules, sources, condition, tables)
 
     def _find_state(self) -> str:
@@ -104,7 +107,8 @@ class CubeCopies:
             return "unlisted"
         if self._query_cube is not None and _is_assembling(self._query_cube):
             return "loading"
-        state, followed = "current", self.cluster.followed
+        state = "current"
+        followed = self.cluster.followed
         for name in self._tables:
             if name in followed:
                 status = core_of(self.database).sources.get(name)
@@ -127,11 +131,12 @@ class CubeCopies:
     def list_allowed(self, read: Read | None) -> Collection[str]:
         """Return the nodes that may answer a request. Each node numbers its own versions, so versions choose nodes."""
         statuses = self.cluster.statuses
-        for versions in (read.version, read.min_version) if read else ():
-            if versions and isinstance(versions, Mapping):
-                has_copy = {*self.nodes, *(node for node, each in statuses.items() if self._can_answer(each))}
-                if named := sorted(has_copy.intersection(versions)):
-                    return named
+        if read:
+            for versions in (read.version, read.min_version):
+                if versions and isinstance(versions, Mapping):
+                    has_copy = {*self.nodes, *(node for node, each in statuses.items() if self._can_answer(each))}
+                    if named := sorted(has_copy.intersection(versions)):
+                        return named
         return (*self.nodes, *statuses)  # a new node answers before all others list it
 
     def find_answering(self, read: Read | None = None, failed: Collection[str] = ()) -> NodeStatus | None:
@@ -155,7 +160,8 @@ class CubeCopies:
         """
         if best := self.find_answering(read, failed or ()):
             return best
-        faults, allowed = self.find_faults(), self.list_allowed(read)
+        faults = self.find_faults()
+        allowed = self.list_allowed(read)
         reasons = {node: faults.get(node, OTHER_RULES) for node in self.nodes if node in allowed}
         raise NoCopyError(self.name, {**reasons, **(failed or {})}, is_pinned=len(reasons) < len(self.nodes))
 
@@ -173,7 +179,8 @@ class CubeCopies:
 
     def find_faults(self) -> dict[str, str]:
         """Return the listed nodes without a current copy, each with the reason."""
-        statuses, faults = self.cluster.statuses, {}
+        statuses = self.cluster.statuses
+        faults = {}
         for node in self.nodes:
             if node == self.node:
                 faults[node] = _FAULTS[self._find_state()]
@@ -187,7 +194,8 @@ class CubeCopies:
         """Return a sentence for each table that has lost a copy."""
         if not (faults := self.find_faults()):
             return {}
-        count, reasons = len(self.nodes), "; ".join(f"{node} {why}" for node, why in faults.items())
+        count = len(self.nodes)
+        reasons = "; ".join(f"{node} {why}" for node, why in faults.items())
         return {n: f"Table {n!r} has {count - len(faults)} of {count} copies: {reasons}." for n in self.copied}
 
     def list_differences(self) -> list[str]:
@@ -232,7 +240,8 @@ class CubeCopies:
 
     def describe(self) -> dict[str, object]:
         """Return the nodes with a copy, and those that have lost it."""
-        faults, warning = self.find_faults(), " ".join([*self.list_warnings().values(), *self.list_differences()])
+        faults = self.find_faults()
+        warning = " ".join([*self.list_warnings().values(), *self.list_differences()])
         logged = [name for name, each in self.copied.items() if each.is_logged]  # clients may repeat writes to these
         return {
             "table": ", ".join(self.copied),

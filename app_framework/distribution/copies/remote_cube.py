@@ -128,7 +128,8 @@ class RemoteCube:
             read = as_base(self.local)._with_timeout(read)
         else:
             read = read._with_filters(as_base(self.local)._with_timeout(read.query))
-        copies, document = self.copies, read.to_dict() if document is None else document
+        copies = self.copies
+        document = read.to_dict() if document is None else document
         request = Request(copies.name, kind, document, self.part, copies.model, copies.rules)
         return await copies.cluster.forward(copies, request, read)
 

@@ -51,7 +51,8 @@ class ClosedColumnsRegistry:
             # A column is closed for all applications, or a measure would silently leave one of them out.
             closed = {name for each in view.published.values() for name in self._list_closed(each.contribution)}
             federated = copy(view.federated)
-            model, offered = federated.model, federated.defined.columns or {}
+            model = federated.model
+            offered = federated.defined.columns or {}
             joins = ReadableRows(model.joins, None, model.joins, {((), name) for name in closed})
             columns = {application: {*(names or ())} - closed for application, names in offered.items()}
             federated.defined = DefinedMeasures(replace(model, joins=joins), federated.database, columns=columns)

@@ -243,7 +243,8 @@ class DataCubeRegistry:
         if self.view.topology.gate.placement is not None:
             faults = "; ".join(f"{node} {why}" for node, why in find_faults(self)[1].items())
             return faults or "a branch of a placed table must be created on each of its nodes, and is lost with a disk"
-        peer, record = self.peers.get(data_cube), self.view.required.get(data_cube)
+        peer = self.peers.get(data_cube)
+        record = self.view.required.get(data_cube)
         if record is not None and record.is_awaited:
             ids = [
                 id_
@@ -275,7 +276,8 @@ class DataCubeRegistry:
 
     def knows_version(self, node: str, branch: str, version: int) -> bool:
         """Return whether answers have the rows of a version of a node, or say that they lack them."""
-        view, records = self.view, [each for each in self._requirements.cubes.values() if each.node == node]
+        view = self.view
+        records = [each for each in self._requirements.cubes.values() if each.node == node]
         ids = {
             each.id
             for each in records
@@ -331,7 +333,8 @@ class DataCubeRegistry:
             return
         if is_over(self._requirements.cubes.get(id_), announcement.turn):
             return  # sent before it left
-        before, self.announced[id_] = self.announced.get(id_), announcement
+        before = self.announced.get(id_)
+        self.announced[id_] = announcement
         if before is not None and before.trouble and not announcement.trouble:
             self._try_again()
         if self.view.topology.gate.placement is not None:  # a copy that still loads is told from a dead one
@@ -349,7 +352,9 @@ class DataCubeRegistry:
 
     def _note_unread(self, id_: str) -> None:
         """Let answers say if a data cube may have commits that they lack, because its contribution cannot be read."""
-        announced, peer, unread = self.announced.get(id_), self.peers.get(id_), None
+        announced = self.announced.get(id_)
+        peer = self.peers.get(id_)
+        unread = None
         if announced is not None and peer is not None:
             if announced.trouble or (peer.refused and id_ not in self.view.refused):
                 unread = UnreadCube(announced.node, announced.application, REFUSED)
@@ -538,7 +543,8 @@ class DataCubeRegistry:
 
     def is_gone(self, published: Published) -> bool:
         """Return whether a data cube left or restarted since this contribution was fetched."""
-        id_, contribution = str(published.contribution.id), published.contribution
+        id_ = str(published.contribution.id)
+        contribution = published.contribution
         announced = self.announced.get(id_)
         if announced is None or announced.incarnation != contribution.incarnation:
             return True
@@ -610,7 +616,8 @@ class DataCubeRegistry:
 
     async def _find_differing(self, admitted: Admitted, view: View) -> list[object]:
         """Return the members that a data cube has just masked, and whose new owner has other rows."""
-        cube, found = admitted.published.contribution, list[object]()
+        cube = admitted.published.contribution
+        found = list[object]()
         if admitted.before is None or view.topology.gate.data_overlap:
             return found
         reader = DigestReader(self, asyncio.get_running_loop().time() + self.context.limits.mask_s / 2)
@@ -625,7 +632,8 @@ class DataCubeRegistry:
 
     async def _acknowledge(self, admitted: Admitted, view: View) -> None:
         """Confirm masks to a data cube after all queries that did not know them have ended."""
-        serial, published = self.view.serial, admitted.published
+        serial = self.view.serial
+        published = admitted.published
         differing = await self._find_differing(admitted, view)
         await self.wait_until(lambda: min(self._reading, default=serial) >= serial, None)
         contribution = published.contribution
@@ -687,7 +695,8 @@ class Admission:
         Raises:
             ServiceUnavailableError: the decision cannot be stored now, or the members on branches could not be fetched.
         """
-        id_, context = str(published.contribution.id), self._registry.context
+        id_ = str(published.contribution.id)
+        context = self._registry.context
         self._keep(published)
         if unknown := await self._find_masked(published):
             return str(unknown)
@@ -739,13 +748,15 @@ class Admission:
 
     def _claimed(self, published: Published) -> Refusal | None:
         """Return the refusal of a new data cube with members of a required one that is not discovered yet."""
-        new, view = published.contribution, self._registry.view
+        new = published.contribution
+        view = self._registry.view
         claims = () if str(new.id) in view.required or view.topology.gate.data_overlap else view.undiscovered
         for record in claims:
-            for level, members in (record.members or {}).items() if record.application == new.application else ():
-                both = frozenset(map(member_json, new.answered(level, record.labels))).intersection(members)
-                if both := both.difference(view.masks.get(record.id, {}).get(level, ())):
-                    return view.topology.gate.duplicate(new, DataCubeId(record.node, record.cube), level, both)
+            if record.application == new.application:
+                for level, members in (record.members or {}).items():
+                    both = frozenset(map(member_json, new.answered(level, record.labels))).intersection(members)
+                    if both := both.difference(view.masks.get(record.id, {}).get(level, ())):
+                        return view.topology.gate.duplicate(new, DataCubeId(record.node, record.cube), level, both)
         return None
 
     def _has_equal_rights(self, refusal: Refusal) -> bool:
@@ -769,7 +780,8 @@ class Admission:
         Raises:
             MessengerError, RemoteError: an admitted data cube sends heartbeats, but not its contribution.
         """
-        contribution, registry = published.contribution, self._registry
+        contribution = published.contribution
+        registry = self._registry
         before = registry.view.published.get(str(contribution.id))
         masks = before.contribution.masks if before else contribution.masks
         if contribution._masks_at_most(masks):
@@ -849,7 +861,8 @@ class Admission:
         Each further one is the newest of a data cube that conflicts in its earlier state, or that has members which the
         others give up.
         """
-        together, before = {str(published.contribution.id): published}, self._registry.view.topology
+        together = {str(published.contribution.id): published}
+        before = self._registry.view.topology
         first: Refusal | None = None
         while True:
             topology = self._joined(before, tuple(together.values()))
@@ -868,14 +881,17 @@ class Admission:
 
     async def _branch_members(self, published: Published) -> BranchMembers:
         """Return the members that a data cube holds on its branches. Only those of changed branches are fetched."""
-        view, contribution = self._registry.view.newest, published.contribution
-        id_, before = str(contribution.id), view.published.get(str(contribution.id))
+        view = self._registry.view.newest
+        contribution = published.contribution
+        id_ = str(contribution.id)
+        before = view.published.get(str(contribution.id))
         kept: BranchMembers = {}
         levels = [level.name for level in self._levels(published)]
-        for branch, version in contribution.branches.items() if levels else ():
-            same = before is not None and before.contribution.branches.get(branch) == version
-            held = view.branch_members.get((id_, branch)) if same else None
-            kept[id_, branch] = held or await self._registry.client.members(contribution, levels, branch, version)
+        if levels:
+            for branch, version in contribution.branches.items():
+                same = before is not None and before.contribution.branches.get(branch) == version
+                held = view.branch_members.get((id_, branch)) if same else None
+                kept[id_, branch] = held or await self._registry.client.members(contribution, levels, branch, version)
         return kept
 
     def _levels(self, published: Published, topology: Topology | None = None) -> Sequence[DistributingLevel]:
@@ -887,9 +903,11 @@ class Admission:
         return distributing_levels(topology.applications[name], topology.gate.applications[name])
 
     def _record(self, published: Published, topology: Topology | None = None) -> RequirementRecord:
-        contribution, view = published.contribution, self._registry.view
+        contribution = published.contribution
+        view = self._registry.view
         labels = {level.name: level.label for level in self._levels(published, topology)}
-        before, written = view.published.get(str(contribution.id)), view.required.get(str(contribution.id))
+        before = view.published.get(str(contribution.id))
+        written = view.required.get(str(contribution.id))
         same = before is not None and all(before.contribution.held(each) is contribution.held(each) for each in labels)
         if written is not None and written.members is not None and same:
             members: Mapping[str, tuple[object, ...]] = written.members

@@ -41,7 +41,8 @@ def list_nodes(registry: DataCubeRegistry, now_s: float | None) -> tuple[DataNod
 
 
 def _read_node(registry: DataCubeRegistry, view: View, id_: str, now_s: float | None) -> DataNode:
-    peer, heard_s = registry.peers.get(id_), registry.beacon.heard_s.get(id_)
+    peer = registry.peers.get(id_)
+    heard_s = registry.beacon.heard_s.get(id_)
     known = view.published[id_].contribution if id_ in view.published else None
     source = registry.announced.get(id_) or view.required.get(id_)
     data_cube = known.id if known else DataCubeId(source.node, source.cube) if source else DataCubeId(id_, "")

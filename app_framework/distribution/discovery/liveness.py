@@ -142,7 +142,8 @@ def _fetch(peer: Peer) -> tuple[Peer, tuple[Effect, ...]]:
 
 
 def _discovered(peer: Peer, stamp: ContributionVersion) -> tuple[Peer, tuple[Effect, ...]]:
-    fetched, peer = peer.fetching, replace(peer, fetching=None)
+    fetched = peer.fetching
+    peer = replace(peer, fetching=None)
     if peer.announced is not None and peer.announced.incarnation != stamp.incarnation:
         return _fetch(peer)
     phase: Phase = "suspect" if peer.phase == "suspect" else "active"

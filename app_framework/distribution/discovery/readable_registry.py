@@ -113,7 +113,8 @@ class ReadableRegistry:
 
     def _hidden(self, federated: FederatedModel) -> frozenset[str]:
         """Return the hidden names, with the levels and measures that show the same in a data cube."""
-        model, hide = federated.model, self._part.hide
+        model = federated.model
+        hide = self._part.hide
         levels = {level.full_name for name in hide for level in model.find_levels(name)}
         levels |= {one.full_name for name in hide for each in model.find_hierarchies(name) for one in each.levels}
         known = [pair for outline in federated.applications.values() for pair in outline.alike.items()]

@@ -87,7 +87,8 @@ class View:
 
     @cached_property
     def _newest(self) -> View:
-        cubes, gate = dict(self.topology.contributions), self.topology.gate
+        cubes = dict(self.topology.contributions)
+        gate = self.topology.gate
         # More masks hand members over, which needs an admission.
         later = {
             new.id: new if new._masks_at_most(old.masks) else replace(new, masks=old.masks)
@@ -105,7 +106,8 @@ class View:
         foreign: dict[str, dict[str, Members]] = {str(id_): {} for id_ in later}
         published = dict(self.published)
         for id_, new in later.items():
-            levels, masks = gate.levels(new), dict(new.masks)
+            levels = gate.levels(new)
+            masks = dict(new.masks)
             others = [each.id for each in cubes.values() if each.id != id_ and each.application == new.application]
             for level in levels:
                 held = new.answered(level, levels)
@@ -119,7 +121,8 @@ class View:
     @cached_property
     def condition(self) -> str:
         """A digest of all that may change an answer or its marks on nodes that the query does not read."""
-        cubes, outlines = self.topology.contributions.values(), self.topology.outlines.values()
+        cubes = self.topology.contributions.values()
+        outlines = self.topology.outlines.values()
         # Default members, and those along which values repeat, come from all nodes.
         has_default = any(one.slicing and one.default is None for each in outlines for one in each.hierarchies)
         watched = [*self.refused.values(), *cubes] if self.refused or has_default or len(outlines) > 1 else []
@@ -390,9 +393,10 @@ class Topology:
             return refusal
         before = self.contributions.get(newcomer.id)
         others = [each for each in self.contributions.values() if each.id != newcomer.id]
-        for known in others if before is None or not self._unchanged(before, newcomer) else ():
-            if (refusal := self.gate.conflict(newcomer, known, required=required)) is not None:
-                return replace(refusal, other=known.id)
+        if before is None or not self._unchanged(before, newcomer):
+            for known in others:
+                if (refusal := self.gate.conflict(newcomer, known, required=required)) is not None:
+                    return replace(refusal, other=known.id)
         both = {**self.contributions, newcomer.id: newcomer}
         return replace(self, contributions=MappingProxyType(dict(sorted(both.items()))))
 
@@ -429,7 +433,8 @@ class Topology:
     @cached_property
     def applications(self) -> Mapping[str, ApplicationCubes]:
         """The applications that have a data cube, in the order in which the query cube lists them."""
-        found, known = {}, [*self.contributions.values()]
+        found = {}
+        known = [*self.contributions.values()]
         outlines = in_common_types([each.outline for each in known])
         known = [each.cast(outline) for each, outline in zip(known, outlines, strict=True)]
         for name in self.gate.applications:

@@ -28,7 +28,8 @@ class MissedWrites:
         return bool(self.receivers or self.deletes or self.needs_decision)
 
     def __or__(self, other: MissedWrites) -> MissedWrites:
-        receivers, deletes = sorted({*self.receivers, *other.receivers}), sorted({*self.deletes, *other.deletes})
+        receivers = sorted({*self.receivers, *other.receivers})
+        deletes = sorted({*self.deletes, *other.deletes})
         is_long = len(deletes) > DELETES_MAX or sum(len(filters) for _, filters in deletes) > DELETES_CHARS_MAX
         if is_long or self.needs_decision or other.needs_decision:
             return MissedWrites(needs_decision=True)
@@ -73,7 +74,8 @@ class WriteRecord:
         return WriteRecord(self.node, self.cube, self.stored, accepted=self.stored.start)
 
     def _advance(self, new: StoredVersions) -> WriteRecord:
-        old, lost = self.stored, self.lost
+        old = self.stored
+        lost = self.lost
         if new.start < old.start:  # of an earlier start, whose last commits others may not have seen
             is_lost = new.start >= self.accepted and old.found < new.written
             if is_lost and (lost is None or lost[0] < new.written):

@@ -134,7 +134,9 @@ class WriteTracker:
         return cube.saving
 
     async def _save(self, cube: _TrackedCube, change: Callable[[WriteRecord], WriteRecord] = lambda same: same) -> None:
-        unsaved, revision, known = cube.unsaved, cube.revision, cube.saved
+        unsaved = cube.unsaved
+        revision = cube.revision
+        known = cube.saved
 
         def edit(entry: Entry | None) -> bytes:
             record = WriteRecord.parse(entry.value) if entry else known

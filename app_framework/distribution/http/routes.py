@@ -150,7 +150,8 @@ def _add_states(router: APIRouter, find: Find) -> None:
     @answers(CubeDistribution, *_CODES)
     async def accept_rows(cube: CubeName, body: JsonBody[AcceptedNode], manager: Autowired[Manager]) -> Response:
         """Accept the present rows of a node, so that answers of a query cube lose its marks `lost` and `missed`."""
-        found, query_cube = _distribution_of(cube, manager, find), manager.cube(cube)
+        found = _distribution_of(cube, manager, find)
+        query_cube = manager.cube(cube)
         if not isinstance(query_cube, QueryCube):
             raise NotDistributedError(cube, needed="query cube")
         await query_cube.accept(body.node)

@@ -104,7 +104,8 @@ def add_writes(router: APIRouter, find: Callable[[], Distribution | None]) -> No
             response = await insert_rows(table, request, database, properties, context, on_error, branch)
             core_of(database).note_cube_write(table, branch)
             return response
-        content_type, unpacked_max = request.headers.get("content-type", ""), find_unpacked_max(properties)
+        content_type = request.headers.get("content-type", "")
+        unpacked_max = find_unpacked_max(properties)
         row_format = read_format(content_type, request.headers.get("content-encoding", ""))
         write = TableWrite(table, branch, row_format, encoding=charset(content_type), unpacked_max=unpacked_max)
         if on_error != "refuse":
@@ -145,7 +146,9 @@ def add_writes(router: APIRouter, find: Callable[[], Distribution | None]) -> No
 
 async def _check_rights(request: Request, manager: Autowired[Manager]) -> None:
     """Check the rights of the table's own route before the body is read. The nodes with the table check them again."""
-    cube, table, access = request.path_params["cube"], request.path_params["table"], access_of(request)
+    cube = request.path_params["cube"]
+    table = request.path_params["table"]
+    access = access_of(request)
     path = f"/database/tables/{table}/{request.scope['route'].path.rpartition('/')[2]}"
     access.check_route("POST", path)
     access.check_branch(request.query_params.get("branch", MASTER), "POST")

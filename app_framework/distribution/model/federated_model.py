@@ -399,7 +399,8 @@ class RowlessCube:
         )  # fmt: skip
 
     def _level(self, full_name: str, level: PublishedLevel) -> LevelDefinition:
-        order, column = None, self._column(full_name, level.type)
+        order = None
+        column = self._column(full_name, level.type)
         if level.order.key:
             key = self._column(f"{full_name} by", level.order.key)
             order = OrderDefinition(self.path, (), key, level.order.descending)
@@ -422,7 +423,8 @@ class RowlessCube:
 
     def _measure(self, measure: PublishedMeasure) -> MeasureDefinition:
         levels = {full for each in self.merged.hierarchies.values() for full, _ in each.full_names()}
-        argument, options = measure.argument, dict(measure.over(levels).options)
+        argument = measure.argument
+        options = dict(measure.over(levels).options)
         if measure.types:
             # Each aggregated value has a column. The first one is the argument, and options name the others.
             argument = self._column(f"#{measure.name}", measure.types[0])

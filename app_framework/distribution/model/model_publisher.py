@@ -224,7 +224,8 @@ def _level(level: Level, definition: LevelDefinition) -> PublishedLevel:
 
 
 def _order(level: Level, definition: LevelDefinition) -> PublishedOrder:
-    order, written = level.order, definition.order
+    order = level.order
+    written = definition.order
     if order.key:
         assert order.type is not None
         return PublishedOrder((), _type(order.type), order.descending, order.text)
@@ -244,12 +245,15 @@ def _conditions(written: Mapping[object, object], conditions: Sequence[Condition
     for name, condition in zip(written, conditions, strict=False):  # alternatives may follow the conditions
         if isinstance(condition, AnyPath):
             dimension, hierarchy = place_of(condition.levels[0])
-            full, filter_ = f"{dimension}.{hierarchy}", _json({"path": condition.paths})
+            full = f"{dimension}.{hierarchy}"
+            filter_ = _json({"path": condition.paths})
         elif isinstance(condition, Subtrees):
-            full, filter_ = condition.hierarchy, _json(condition.filter.to_json())
+            full = condition.hierarchy
+            filter_ = _json(condition.filter.to_json())
         else:
             assert isinstance(condition, Predicate)
-            full, filter_ = condition.level.full_name, _json(condition.filter.to_json())
+            full = condition.level.full_name
+            filter_ = _json(condition.filter.to_json())
         # A level may be given twice, by two names. Both conditions apply.
         found[str(name) if full in found else full] = filter_
     return found
@@ -318,7 +322,8 @@ class _ConcealmentReader:
         self._model = model
 
     def hierarchy(self, position: int, name: str) -> str:
-        place, found = ("concealed-hierarchies", position), self._model.find_hierarchies(name)
+        place = ("concealed-hierarchies", position)
+        found = self._model.find_hierarchies(name)
         if len(found) == 1:
             self._refuse_slicing(place, found[0])
             return found[0].full_name

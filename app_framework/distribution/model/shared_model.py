@@ -92,7 +92,8 @@ class _Comparison:
 
     def _share_merged(self) -> dict[str, str]:
         """Return the measures that follow the merge, and that all data cubes define in the same way."""
-        models, shared = self._models, {}
+        models = self._models
+        shared = {}
         hidden = {name for each in models.values() for name in each.concealed_measures - each.merged_measures.keys()}
         for name in sorted({name for each in models.values() for name in each.merged_measures} - hidden):
             found = {id_: each.merged_measures.get(name) for id_, each in models.items()}
@@ -107,14 +108,16 @@ class _Comparison:
         name = hierarchy.partition(".")[2]
         known = [model.hierarchy[hierarchy] for model in self._models.values() if hierarchy in model.hierarchy]
         levels = {full: level for each in known for full, level in each.full_names()}
-        shared, whole = [], ""
+        shared = []
+        whole = ""
         if any(each.tree for each in known):  # some of its levels are not a tree
             whole = self._difference(
                 f"tree {hierarchy!r}", {i: m.hierarchy.get(hierarchy) for i, m in self._models.items()}
             )
         for full, level in levels.items():
             found = {id_: model.levels.get(full) for id_, model in self._models.items()}
-            what, texts = f"level {full!r}", {id_: each.get(full, "") for id_, each in self._expressions.items()}
+            what = f"level {full!r}"
+            texts = {id_: each.get(full, "") for id_, each in self._expressions.items()}
             if reason := whole or self._difference(what, found) or self._difference(what, texts):
                 self._note(reason, level.name, f"{name}.{level.name}", full)
             else:

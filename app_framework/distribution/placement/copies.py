@@ -58,11 +58,13 @@ class Copies:
 
 def find_faults(registry: DataCubeRegistry) -> tuple[Layout, dict[str, str]]:
     """Return the layout that queries use now, and its nodes whose copies are lost, each with the reason."""
-    view, usable = registry.view.newest, registry.usable
+    view = registry.view.newest
+    usable = registry.usable
     placement = view.topology.gate.placement
     assert placement is not None
     table = view.route_parts(placement)
-    edition, faults = table.choose_edition(usable), {}
+    edition = table.choose_edition(usable)
+    faults = {}
     for node in edition.layout.nodes:
         id_ = placement.name_copy(node)
         if id_ not in registry.announced or registry.beacon.is_silent(id_):

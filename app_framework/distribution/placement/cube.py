@@ -77,7 +77,8 @@ class PlacedCube(QueryCube):
     @override
     def _create_topology(self) -> Topology:
         gate = super()._create_topology().gate
-        read_only, division = core_of(self.local.database).writer.read_only, Division(self.local.model)
+        read_only = core_of(self.local.database).writer.read_only
+        division = Division(self.local.model)
         return Topology(replace(gate, placement=Placement(self.name, self._edition, read_only, division)))
 
     @override
@@ -108,7 +109,8 @@ def _federate(
     model: CubeModel, database: Database, aggregations: Aggregations, topology: Topology, rules: Iterable[CubeRule] = ()
 ) -> FederatedModel:
     """Return the model for merged cells. It has the levels and measures that single nodes cannot compute."""
-    definition, outline = model.definition, outline_of(model)
+    definition = model.definition
+    outline = outline_of(model)
     assert definition is not None, "every model that was built has its definition"
     dimensions = [
         replace(each, hierarchies=hierarchies)

@@ -24,9 +24,11 @@ class Division:
     """The levels of a cube whose members are the values of a column in `by` or in the key."""
 
     def __init__(self, model: CubeModel) -> None:
-        table, alias = model.joins.base, quote(model.joins.joins[()].alias)
+        table = model.joins.base
+        alias = quote(model.joins.joins[()].alias)
         assert table.parts is not None
-        self._table, self._parts = table, table.parts
+        self._table = table
+        self._parts = table.parts
         # In a time zone, two moments may be one member.
         names = [each for each in (*table.parts.by, *table.key) if table.columns[each].type.family != "zoned"]
         by_sql = {f"{alias}.{quote(name)}": name for name in names}

@@ -41,7 +41,8 @@ def find_edition(model: CubeModel, followed: Mapping[str, FollowedSource]) -> Ed
     table = model.joins.base
     if (parts := table.parts) is None:
         return None
-    rows, columns = "", parts._columns
+    rows = ""
+    columns = parts._columns
     if (source := followed.get(table.name)) and source.declared.sql:
         rows, columns = source.describe(table)
     rows = hash_document([table.name, rows, table.key, describe_hashing(parts, table.columns)]) if columns else ""
@@ -74,7 +75,9 @@ def split_query(sql: str, columns: Collection[str]) -> tuple[list[str], dict[str
     (['select', 'from', 'orders'], {'id': ['id'], 'amount': ['round', '(', 'net', ',', '2', ')', 'as', 'amount']})
     """
     tokens = [each for each in _TOKEN.findall(sql) if not each.startswith(("--", "/*"))]
-    found, outer, depth = {name: [name] for name in columns}, dict[int, str](), 0
+    found = {name: [name] for name in columns}
+    outer = dict[int, str]()
+    depth = 0
     for at, token in enumerate(tokens):
         depth += (token in ("(", "[")) - (token in (")", "]"))
         if not depth:

@@ -53,7 +53,8 @@ class DeclaredPlacement(TablePlacer):
             if name in by_name:
                 yield from self._check_table(by_name[name])
             else:
-                text, near = f"there is no table {name!r}.", near_matches(name, by_name)
+                text = f"there is no table {name!r}."
+                near = near_matches(name, by_name)
                 yield ModelProblem((*SECTION, name), "UNKNOWN_TABLE", text, near, of_key=True)
         for written in self.database.references:
             with suppress(ReferenceSyntaxError):  # the database reports it
@@ -94,7 +95,9 @@ class DeclaredPlacement(TablePlacer):
         return self.placement[table].copies == "all"
 
     def _place_table(self, table: Table) -> Table:
-        declared, followed, files = self.placement[table.name], self._find_followed(table), table.source
+        declared = self.placement[table.name]
+        followed = self._find_followed(table)
+        files = table.source
         nodes = tuple(sorted(declared.nodes))
         if files is None and followed is None:
             return replace(table, _copy=WholeCopy(nodes, self.node in nodes, "its log", True, LOGGED, is_logged=True))

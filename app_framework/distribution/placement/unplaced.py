@@ -53,7 +53,10 @@ class UnplacedTables:
 
     def __init__(self, node: ClusterNode, database: Database, followed: Collection[str], fed: Collection[str]) -> None:
         self.use = TableUse()
-        self._node, self._core, self._followed, self._fed = node, core_of(database), followed, fed
+        self._node = node
+        self._core = core_of(database)
+        self._followed = followed
+        self._fed = fed
         self._store = NodeConsensusStore(node)
         self._tables: list[str] = []
         self._unsourced: set[str] = set()  # those behind cubes that have only written rows
@@ -68,7 +71,8 @@ class UnplacedTables:
 
     def open(self, behind_cubes: Collection[str]) -> None:
         """Begin to compare the tables of this node with those of the others."""
-        core, others = self._core, {*self.use.exempt, *self._followed}
+        core = self._core
+        others = {*self.use.exempt, *self._followed}
         self._tables = sorted(name for name, each in core.tables.items() if not each._placement and name not in others)
         self._unsourced = {*self._tables}.intersection(behind_cubes).difference(core.file_sources, self._fed)
         self._written |= self._unsourced & core.written  # in earlier runs, perhaps on a single node

@@ -366,7 +366,8 @@ class ContributionValidator:
 
     def _wrong_level(self, newcomer: Contribution, name: str) -> Refusal | None:
         """Return the refusal of a data cube in which a distributing level is unknown, concealed or ambiguous."""
-        outline, application = newcomer.outline, newcomer.application
+        outline = newcomer.outline
+        application = newcomer.application
         found = outline.find_levels(name)
         if len(found) == 1:
             return None
@@ -386,7 +387,8 @@ class ContributionValidator:
 
         Names that only one of them has are no contradiction: queries cannot use them.
         """
-        a, b = newcomer.outline, known.outline
+        a = newcomer.outline
+        b = known.outline
         levels = [(a.levels[name], b.levels.get(name)) for name in self.levels(newcomer)]
         if all(mine == theirs for mine, theirs in levels) and _fit(a, b, required=required):
             return None
@@ -398,7 +400,8 @@ class ContributionValidator:
 
     def _other_meaning(self, newcomer: Contribution, known: Contribution) -> Refusal | None:
         """Return the refusal of a data cube whose names have another definition in another application."""
-        a, b = newcomer.outline, known.outline
+        a = newcomer.outline
+        b = known.outline
         both = [(each, b.hierarchy[name]) for name, each in a.hierarchy.items() if name in b.hierarchy]
         hierarchies = [one.full_name for one, other in both if not (one.begins_with(other) or other.begins_with(one))]
         measures = _different(a.measure, b.measure, a.measure.keys() ^ b.measure.keys())
@@ -420,7 +423,8 @@ class ContributionValidator:
             *(_measure_line(newcomer, known, name) for name in measures),
         ]
         code, part, action = about
-        a, b = newcomer.outline.levels, known.outline.levels
+        a = newcomer.outline.levels
+        b = known.outline.levels
         if any(a[name].type != b[name].type for name in a.keys() & b.keys()):
             action += " A level has one type: convert it in one of the models, as `CAST(sold_at AS DATE)` does."
         typed = [{(one.name, str(one)): one.types for one in each.outline.measures} for each in (newcomer, known)]
@@ -452,10 +456,11 @@ class ContributionValidator:
             reason = f"application {newcomer.application!r} has no distributing level, so {only}."
             action = "Name the level that divides the rows in `distributing-levels`, or give one another application."
             return self._refuse(newcomer, "SECOND_DATA_CUBE", reason, action)
-        for level in levels if not self.data_overlap else ():
-            both = newcomer.answered(level, levels) & known.answered(level, levels)
-            if both:
-                return self.duplicate(newcomer, known.id, level, both)
+        if not self.data_overlap:
+            for level in levels:
+                both = newcomer.answered(level, levels) & known.answered(level, levels)
+                if both:
+                    return self.duplicate(newcomer, known.id, level, both)
         return None
 
     def _refuse(self, newcomer: Contribution, code: str, reason: str, action: str) -> Refusal:
@@ -493,7 +498,8 @@ def _hierarchy_line(mine: Contribution, theirs: Contribution, name: str) -> str:
 
 
 def _measure_line(mine: Contribution, theirs: Contribution, name: str) -> str:
-    a, b = mine.outline.measure.get(name), theirs.outline.measure.get(name)
+    a = mine.outline.measure.get(name)
+    b = theirs.outline.measure.get(name)
     alike = a is not None and b is not None and str(a) == str(b)
     own, other = (each.typed if each and alike else each or "none" for each in (a, b))
     return f"measure {name!r}: '{mine.id}' has {own}, '{theirs.id}' has {other}"
@@ -508,7 +514,8 @@ def _lines(differences: Sequence[str]) -> str:
 
 def _members(members: frozenset[object]) -> str:
     named = sorted("the missing member" if each is None else repr(member_json(each)) for each in members)
-    shown, more = named[:MEMBERS_SHOWN_MAX], len(named) - MEMBERS_SHOWN_MAX
+    shown = named[:MEMBERS_SHOWN_MAX]
+    more = len(named) - MEMBERS_SHOWN_MAX
     text = ", ".join(shown) + (f" and {more:,} more" if more > 0 else "")
     return text if shown == ["the missing member"] else f"{'member' if len(named) == 1 else 'members'} {text}"
 

@@ -322,7 +322,8 @@ class DataCubeClient:
         reply = await self._request(data_cube, endpoint, data, reply_s, headers)
         if reply[:1] not in (ANSWERS.inline, ANSWERS.ticket):
             raise InvalidContributionError("a reply begins with neither 0 nor 1")
-        pieces, size = [], 0
+        pieces = []
+        size = 0
         async with aclosing(ANSWERS.unpack(self.context.messenger, reply, timeout_s=timeout_s)) as coming:
             async for piece in coming:
                 size += len(piece)

@@ -47,7 +47,8 @@ class MemberFinder:
         check_discovered(
             each for each in view.undiscovered if each.application not in applications and each.may_know(level)
         )
-        pinned, found = await self.gatherer.read_pinned(view, query, deadline_s), []
+        pinned = await self.gatherer.read_pinned(view, query, deadline_s)
+        found = []
         for name, application in applications.items():
             if level in application.outline.levels:
                 table = view.table_for(name, query.branch, pinned, (requested_versions(query), query.min_version))
@@ -98,7 +99,8 @@ class _MemberSearch:
             missing = [missing_in(self.view, each) for each in routes.missing]
             raise DataNodeUnavailableError(missing, reason or self.gatherer.registry.why_not(routes.missing[0].id))
         known = [self._cubes[each.id] for each in routes.queried if each.id in self._published]
-        name, levels = self._hierarchy.full_name, self.application.levels
+        name = self._hierarchy.full_name
+        levels = self.application.levels
         found = [(str(each.id), each.members[name].without(each.masks, levels)) for each in known]
         asked = await all_of(self._request(each) for each in routes.queried if each.id not in self._published)
         return found + [each for several in asked for each in several]

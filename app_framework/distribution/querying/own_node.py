@@ -139,7 +139,8 @@ class OwnNode:
 
     async def _read_rows(self, table: str, state: State) -> Table:
         def read(cursor: Cursor, view: DataView) -> Table:
-            columns, source = names(self.database.tables[table].columns), view.sources.get(table) or quote(table)
+            columns = names(self.database.tables[table].columns)
+            source = view.sources.get(table) or quote(table)
             return cursor.arrow(f"SELECT {columns} FROM {source} LIMIT {self._rows_max + 1}")  # noqa: S608 - quoted
 
         try:

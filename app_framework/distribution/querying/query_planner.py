@@ -103,7 +103,8 @@ class QueryPlanner:
         names = {name for each in plan.aggregates for name in each.applications}
         if plan.limit is None or len(names) != 1:
             return found
-        application, keys = view.topology.applications[names.pop()], {key.level.full_name for key in plan.keys}
+        application = view.topology.applications[names.pop()]
+        keys = {key.level.full_name for key in plan.keys}
         # In another time zone, a member of a distributing level may have rows on two nodes.
         is_whole = len(application.cubes) == 1 or not (keys.isdisjoint(application.levels) or plan.time_zone)
         if placement := view.topology.gate.placement:

@@ -94,22 +94,26 @@ class QueryRunner:
     def plan_cell(self, cell: Drillthrough, known: Sequence[QueryProblem] = (), view: View | None = None) -> QueryPlan:
         """Return the plan of the cell whose rows are requested."""
         with self.hiding():
-            plain, view = self.dates.expand(cell.query), view or self.registry.view.newest
+            plain = self.dates.expand(cell.query)
+            view = view or self.registry.view.newest
             return self._planner.plan_cell(view, cell._with_filters(plain.query), (*known, *plain.problems))
 
     def find_versions(self, query: CubeQuery | None) -> dict[str, int]:
         """Return the data version of each node from which a query would be answered now."""
         with self.hiding():
-            view, usable = self.registry.view.newest, self.registry.usable
+            view = self.registry.view.newest
+            usable = self.registry.usable
             if query is None:
                 return _find_all_versions(view, usable)
             cached_for = view.serial, usable
             if self._versions_for != cached_for or len(self._versions) >= QUERIES_CACHED:
-                self._versions, self._versions_for = {}, cached_for
+                self._versions = {}
+                self._versions_for = cached_for
             return self._versions.get(query) or self._plan_versions(view, query)
 
     def _plan_versions(self, view: View, query: CubeQuery) -> dict[str, int]:
-        wanted, ids = [self.plan(query, view=view)], set()
+        wanted = [self.plan(query, view=view)]
+        ids = set()
         for each in wanted:  # grows during the loop
             wanted += [members for _, members in each.measured]
             split_plan = split(resolve_defaults(each, lambda level: view.topology.first(level.full_name)))
@@ -157,7 +161,8 @@ class QueryRunner:
 
     async def answer(self, query: CubeQuery, *, arrow: bool = False) -> MergedAnswer:
         """Answer a query."""
-        started, query = time.perf_counter(), await self.prepare(query)
+        started = time.perf_counter()
+        query = await self.prepare(query)
 
         async def work(view: View, deadline_s: float) -> MergedAnswer:
             routed = await self.route(view, query, deadline_s)
@@ -186,13 +191,16 @@ class QueryRunner:
         versions = self._find_own_version(view, split_plan.plan, query)
         lookups = await self._copy_lookups(check, _list_lookups(split_plan.plan), query)
         missing = self._accept(check, gathered.missing)
-        model, database, known = view.federated.model, view.federated.database, self.gatherer.dictionaries
+        model = view.federated.model
+        database = view.federated.database
+        known = self.gatherer.dictionaries
         merger = CellMerger(model, database, self.rows_max, dictionaries=known, lookups=lookups)
         left = replace(query, timeout=left_s(deadline_s, query.timeout_s))
         cells = await (merger.cells_arrow if arrow else merger.cells)(split_plan, gathered.parts, left)
         cells.cube, cells.periods = self._name, self.dates.expand(query).periods
         cells.versions = dict(sorted((versions | gathered.versions).items()))
-        cells.partial, cells.missing = bool(missing), missing
+        cells.partial = bool(missing)
+        cells.missing = missing
         cells.elapsed_ms = (time.perf_counter() - started) * 1000
         return MergedAnswer(cells, query, split_plan, gathered, view, merger._statements, self.registry.is_restricted)
 
@@ -309,7 +317,8 @@ class QueryRunner:
         """Return the rows of tables that lookups read, after comparing them with those on other nodes."""
         found = {}
         if tables and self.own:
-            state, sources = self.own.find_state(check.view, query), core_of(self.own.database).sources
+            state = self.own.find_state(check.view, query)
+            sources = core_of(self.own.database).sources
             for name in sorted(tables):
                 found[name], copy = await self.own.copy_table(name, state)
                 await check.check_lookup(copy, sources.list_marks(copy.node, {name}, *state))

@@ -124,7 +124,8 @@ class RoutingTable:
         filters = {level.name: _filters(level, where) for level in self.levels}
         if self.overlap and self.levels:
             return self._each_once(self.levels[0], filters[self.levels[0].name], usable, loads or {}, turn)
-        queried, missing = [], []
+        queried = []
+        missing = []
         for holder in self.holders.values():
             members = self._held(holder, filters)
             if members is None:
@@ -152,7 +153,8 @@ class RoutingTable:
 
         They also decide on the members that they hold `now`, but not in the branch or version of this table.
         """
-        level, holders = self.levels[0].name, dict(self.holders)
+        level = self.levels[0].name
+        holders = dict(self.holders)
         decided: Members = frozenset()
         for group in groups:
             claimed = frozenset[object]().union(*(_answered(holders[id_], level) for id_ in group))
@@ -198,12 +200,13 @@ class RoutingTable:
     @cached_property
     def doubly_held(self) -> tuple[DistributingLevel, object, tuple[Holder, Holder]] | None:
         """A member that two data cubes would answer for although overlap is not allowed; None if there is none."""
-        for level in self.levels if not self.overlap else ():
-            first: dict[object, Holder] = {}
-            for holder in self.holders.values():
-                for member in _answered(holder, level.name):
-                    if first.setdefault(member, holder) is not holder:
-                        return level, member, (first[member], holder)
+        if not self.overlap:
+            for level in self.levels:
+                first: dict[object, Holder] = {}
+                for holder in self.holders.values():
+                    for member in _answered(holder, level.name):
+                        if first.setdefault(member, holder) is not holder:
+                            return level, member, (first[member], holder)
         return None
 
     def left_out(self, now: RoutingTable) -> tuple[DistributingLevel, object, Holder] | None:
@@ -249,7 +252,8 @@ class RoutingTable:
             return {}
         held = {}
         for level in self.levels:
-            known, tests = holder.members[level.name], filters[level.name]
+            known = holder.members[level.name]
+            tests = filters[level.name]
             passing = _passing(known, tests)
             masked = holder.masked.get(level.name)
             held[level.name] = passing - masked if masked else passing
@@ -331,7 +335,8 @@ def _known(holder: Holder) -> Mapping[str, Members]:
 
 def _answered(holder: Holder, level: str) -> Members:
     """Return the members of a level for which a data cube answers."""
-    held, masked = (holder.members or {}).get(level, frozenset()), holder.masked.get(level)
+    held = (holder.members or {}).get(level, frozenset())
+    masked = holder.masked.get(level)
     return held - masked if masked else held
 
 

@@ -162,7 +162,8 @@ class ScatterGather:
                 the time is over.
         """
         self._turn += 1
-        split, plans = routed.split, routed.plans
+        split = routed.split
+        plans = routed.plans
         gathering = _Gathering(self, view, routed.query, deadline_s, routed.received)
         return await gathering.run(plans, undiscovered_data_cubes(view, split, plans), _hierarchies(split))
 
@@ -256,19 +257,20 @@ class ScatterGather:
         """
         found: dict[str, MembersByLevel] = {}
         wanted = requested_versions(query)
-        for id_ in sorted(view.published) if wanted else ():
-            contribution = view.published[id_].contribution
-            version = wanted.get(contribution.id.node)
-            divided = view.topology.applications[contribution.application].levels
-            if version is not None and version != view.version_of(id_, query.branch) and divided:
-                found[id_] = None
-                if id_ in self.registry.usable:
-                    branch = view.branch_of(id_, query.branch)
-                    try:
-                        async with asyncio.timeout_at(deadline_s):
-                            found[id_] = await self._client.members_of_query(contribution, divided, branch, version)
-                    except TimeoutError as error:
-                        raise QueryTimeoutError(query.timeout_s) from error
+        if wanted:
+            for id_ in sorted(view.published):
+                contribution = view.published[id_].contribution
+                version = wanted.get(contribution.id.node)
+                divided = view.topology.applications[contribution.application].levels
+                if version is not None and version != view.version_of(id_, query.branch) and divided:
+                    found[id_] = None
+                    if id_ in self.registry.usable:
+                        branch = view.branch_of(id_, query.branch)
+                        try:
+                            async with asyncio.timeout_at(deadline_s):
+                                found[id_] = await self._client.members_of_query(contribution, divided, branch, version)
+                        except TimeoutError as error:
+                            raise QueryTimeoutError(query.timeout_s) from error
         return found
 
 
@@ -373,7 +375,8 @@ class _Gathering:
         work.rewrites += [name for each in answer.rewrites for name in each]
 
     def _part(self, plan: ApplicationPlan, hierarchies: Set[str]) -> ApplicationPart:
-        application_model, topology = plan.application_model, self.view.topology
+        application_model = plan.application_model
+        topology = self.view.topology
         # In the order of their arrival, the last digits of a sum of doubles would change from query to query.
         came = (self._tables.get((plan.application, number), []) for number in range(len(plan.cuboids)))
         tables = tuple(tuple(table for _, table in sorted(each, key=itemgetter(0))) for each in came)
@@ -502,7 +505,8 @@ def _check_even(view: View, plans: Sequence[ApplicationPlan], query: CubeQuery) 
     pinned = requested_versions(query)
     first: dict[str, int] = {}
     for id_ in {share.data_cube.id for plan in plans for share in plan.shares}:
-        node, version = view.published[id_].contribution.id.node, view.version_of(id_, query.branch)
+        node = view.published[id_].contribution.id.node
+        version = view.version_of(id_, query.branch)
         if node not in pinned and first.setdefault(node, version) != version:
             raise UnevenVersionsError(node)
 

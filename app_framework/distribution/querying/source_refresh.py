@@ -40,7 +40,8 @@ class SourceRefresh:
         Raises:
             DataNodeUnavailableError: a running node has not read its sources, and no replica takes its place.
         """
-        query, began_s = self.query, loop_time_s()
+        query = self.query
+        began_s = loop_time_s()
         end_s = began_s + query.timeout_s * REFRESH_SHARE
         tasks: dict[str, asyncio.Task[None]] = {}
         try:
@@ -66,7 +67,8 @@ class SourceRefresh:
         return replace(query, min_version=self._versions, timeout=left_s(began_s + query.timeout_s, query.timeout_s))
 
     def _list_running(self) -> dict[str, list[Contribution]]:
-        published, by_node = self.registry.view.published, dict[str, list["Contribution"]]()
+        published = self.registry.view.published
+        by_node = dict[str, list["Contribution"]]()
         for cube in (published[id_].contribution for id_ in sorted(self.registry.usable & published.keys())):
             by_node.setdefault(cube.id.node, []).append(cube)
         return by_node
@@ -78,7 +80,8 @@ class SourceRefresh:
             self._failures[node] = error.reason.removesuffix(".")
 
     async def _refresh_cube(self, cube: Contribution) -> int:
-        registry, id_ = self.registry, str(cube.id)
+        registry = self.registry
+        id_ = str(cube.id)
         version = await registry.client.refresh(cube, self.query.timeout_s)
 
         def is_known() -> bool:

@@ -39,22 +39,27 @@ class ViewChoice:
         Raises:
             DataNodeUnavailableError: they are not announced in time.
         """
-        registry, branch = self.registry, query.branch
-        for cube in self.own.list_cubes() if self.own else ():
-            id_, version = str(cube.id), cube._find_version(branch)
-            if not registry.has_reached(id_, branch, version) and cube.id.node not in requested_versions(query):
-                await self._await_own(cube, version, query)
+        registry = self.registry
+        branch = query.branch
+        if self.own:
+            for cube in self.own.list_cubes():
+                id_ = str(cube.id)
+                version = cube._find_version(branch)
+                if not registry.has_reached(id_, branch, version) and cube.id.node not in requested_versions(query):
+                    await self._await_own(cube, version, query)
         # A write through a query cube with `cubes` names the versions of all copies, but it reads only one.
         is_alone = self.own and self.own.copies and not registry.view.topology.gate.placement
-        for node, version in () if is_alone else query.min_version.items():
-            wait_s = min(query.timeout_s, registry.context.limits.announcement_s)
-            if not await registry.wait_until(partial(registry.knows_version, node, branch, version), wait_s):
-                raise DataNodeUnavailableError([missing_of(node, {})], f"its version {version} is not known here")
+        if not is_alone:
+            for node, version in query.min_version.items():
+                wait_s = min(query.timeout_s, registry.context.limits.announcement_s)
+                if not await registry.wait_until(partial(registry.knows_version, node, branch, version), wait_s):
+                    raise DataNodeUnavailableError([missing_of(node, {})], f"its version {version} is not known here")
         await registry.audit.wait(query.timeout_s)
 
     async def _await_own(self, cube: DataCube, version: int, query: CubeQuery) -> None:
         def is_over() -> bool:  # the branch may be deleted meanwhile
-            id_, wanted = str(cube.id), min(version, cube._find_version(query.branch))
+            id_ = str(cube.id)
+            wanted = min(version, cube._find_version(query.branch))
             return id_ not in self.registry.usable or self.registry.has_reached(id_, query.branch, wanted)
 
         if not await self.registry.wait_until(is_over, query.timeout_s):
@@ -63,7 +68,8 @@ class ViewChoice:
     async def run(self, work: Callable[[View, float], Awaitable[T]], query: CubeQuery) -> T:
         """Do the work of a query, which gets a view and the deadline, and again if a newer view may help."""
         deadline_s = asyncio.get_running_loop().time() + query.timeout_s
-        limits, repetitions = self.registry.context.limits, 0
+        limits = self.registry.context.limits
+        repetitions = 0
         while True:
             with self.registry.reading() as view:
                 try:

@@ -34,7 +34,9 @@ if TYPE_CHECKING:
     from app_framework.distribution.limits import DistributionLimits
     from app_framework.olap.model.cube_model import CubeModel
 
-ALL, CAME, LEFT = "all", "came", "left"
+ALL = "all"
+CAME = "came"
+LEFT = "left"
 _LENGTH = struct.Struct("<I")
 
 
@@ -127,7 +129,8 @@ class Publisher:
         before = self.current.contribution if self.current else None
         # First, because a table that catches up meanwhile has its rows only in a later version.
         behind = {name: since for name, since in self._database.behind.items() if name in self.contribution.tables}
-        earlier, sources = self._database.branches, core_of(self._database).sources
+        earlier = self._database.branches
+        sources = core_of(self._database).sources
         version, members = await self._members()
         joined = await self.digests.describe(version)
         if self._read_outline and (outline := await self._read_outline()) is not self.contribution.outline:
@@ -142,7 +145,8 @@ class Publisher:
             }
             self._note(_Change(version, {name: delta for name, delta in deltas.items() if len(delta)}))
         found = [*self._list_branches(version, earlier)]
-        branches, following = {each.name: each.version for each in found}, sorted(e.name for e in found if e.follows)
+        branches = {each.name: each.version for each in found}
+        following = sorted(e.name for e in found if e.follows)
         contribution = replace(
             self.contribution.having(members, version), branches=branches, following=(*following,), masks=dict(masks)
         )
@@ -267,7 +271,8 @@ def read_published(
     answer = PartialAnswer.read([data[start:]])
     if len(header.tables) != len(answer.tables):
         raise InvalidContributionError("its tables are not those that it names")
-    contribution, since = header.contribution.contribution(aggregations), header.since
+    contribution = header.contribution.contribution(aggregations)
+    since = header.since
     if since is not None and (known is None or known.version != since):
         raise StaleDeltaError(known.version if known else 0, since)
     try:

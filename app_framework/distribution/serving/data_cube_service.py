@@ -99,7 +99,8 @@ class DataCubeService:
             rewrites=rewrites,
         )
         self._services: list[Service] = []
-        tables, visible = publisher.contribution.tables, concealed.visible(model)
+        tables = publisher.contribution.tables
+        visible = concealed.visible(model)
         self._writes = TableService(database, tables, messenger, guard, limits, visible, concealed.branches)
         self._branches = BranchService(database, messenger, guard, concealed.branches)
 

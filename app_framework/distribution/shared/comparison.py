@@ -77,7 +77,11 @@ class CopyComparison:
         followed: Collection[str],
         unsourced: Collection[str],
     ) -> None:
-        self.node, self.database, self.store, self.limits, self.tables = node, database, store, limits, tables
+        self.node = node
+        self.database = database
+        self.store = store
+        self.limits = limits
+        self.tables = tables
         schemas = [database.tables[name] for name in sorted(tables)]
         self.listed = {name for each in schemas if each.parts for name in each.parts.layout.nodes}
         self.listed |= {name for each in schemas if each._copy for name in each._copy.nodes}
@@ -93,7 +97,8 @@ class CopyComparison:
         self._cached: tuple[object, Mapping[str, _Differences]] = None, {}
         self._announced: object = None
         self._publishing = asyncio.Lock()
-        self._due, self._received = asyncio.Event(), asyncio.Event()
+        self._due = asyncio.Event()
+        self._received = asyncio.Event()
         self._tasks = BackgroundTasks("the comparison of copies")
 
     # -- for answers ---------------------------------------------------------------------------------------------------
@@ -105,7 +110,8 @@ class CopyComparison:
 
     def list_marks(self, tables: Container[str], branch: str, *, is_local: bool = True) -> tuple[Mark, ...]:
         """Return the marks of an answer from some tables. Unless `is_local`, it has not read a doubtful branch."""
-        state, found = self.database.branches.get(branch), self._differences
+        state = self.database.branches.get(branch)
+        found = self._differences
         if is_local and self._own and self.is_doubtful(branch):
             return ({"node": self.node, "members": {}, "reason": LOST},)
         differences = {**(found.get(MASTER, {}) if state and state.follows else {}), **found.get(branch, {})}
@@ -142,18 +148,21 @@ class CopyComparison:
 
     def list_warnings(self) -> Iterator[str]:
         """Yield sentences for the status of the cluster. They name no branch, because some are closed to readers."""
-        for table in self._differences.get(MASTER, ()) if self.is_ready else ():
-            if any(each.tables.get(table) == {"0": LOGGED} for each in self.records.values()):
-                yield f"Table {table!r} has `copies: all` on only some nodes: start all with the same placement."
-            else:
-                yield f"Table {table!r} differs between nodes: write its rows again through a cube."
+        if self.is_ready:
+            for table in self._differences.get(MASTER, ()):
+                if any(each.tables.get(table) == {"0": LOGGED} for each in self.records.values()):
+                    yield f"Table {table!r} has `copies: all` on only some nodes: start all with the same placement."
+                else:
+                    yield f"Table {table!r} differs between nodes: write its rows again through a cube."
         if nodes := sorted({node for each in self.list_incomplete_branches().values() for node in each}):
             yield f"Branches are missing or outdated on {', '.join(nodes)}: delete them, and create them again."
 
     @property
     def _differences(self) -> Mapping[str, _Differences]:
         """The differences by branch, for master and the branches whose answers can have a mark."""
-        database, holds, (cached_for, found) = self.database, self._holds, self._cached
+        database = self.database
+        holds = self._holds
+        (cached_for, found) = self._cached
         if cached_for != (state := (database.version, dict(database.branches), self._known, self._own, holds)):
             names = {MASTER, *database.branches, *(name for each in self.records.values() for name in each.branches)}
             compared = {
@@ -171,11 +180,13 @@ class CopyComparison:
 
     def _list_unconfirmed(self, branch: str) -> Iterable[str]:
         """Return the tables with rows on this node that have not been compared with those of another one."""
-        own, records = self._own, self.records
+        own = self._own
+        records = self.records
         if self.listed | records.keys() <= {self.node}:
             return ()
         if branch != MASTER:
-            state, known = self.database.branches.get(branch), own[1].branches.get(branch) if own else None
+            state = self.database.branches.get(branch)
+            known = own[1].branches.get(branch) if own else None
             return () if state is None or (known and known.version == find_own_version(state)) else self._stored
         if own is None:
             return sorted({*self._list_written(), *(name for name in self._writable if name in self._unsourced)})
@@ -237,7 +248,9 @@ class CopyComparison:
         await self._tasks.stop()
         for held in self._holds.values():
             held.end.cancel()
-        self._known, self._own, self._holds = {}, None, {}
+        self._known = {}
+        self._own = None
+        self._holds = {}
 
     async def forget(self, staying: Collection[str]) -> None:
         """Delete the records of the nodes that have left the cluster. One that is back writes its record again."""
@@ -270,7 +283,9 @@ class CopyComparison:
 
     def _read(self, cursor: Cursor, stored: NodeRecord | None) -> tuple[int, NodeRecord]:
         version, tables = self._digests.read_master(cursor, self._writable)
-        known, before, branches = self._own[1].branches if self._own else {}, stored.branches if stored else {}, {}
+        known = self._own[1].branches if self._own else {}
+        before = stored.branches if stored else {}
+        branches = {}
         for name, state in self.database.branches.items():
             if name in known and known[name].version == find_own_version(state):
                 branches[name] = known[name]

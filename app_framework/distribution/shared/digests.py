@@ -43,7 +43,8 @@ class TableDigests:
         """Return the newest version of master, and the digests of some tables in it."""
 
         def read(view: DataView, table: TableSchema) -> _Sums:
-            changed, known = ChangedRows(self._database, self._version, view), self._master.get(table.name)
+            changed = ChangedRows(self._database, self._version, view)
+            known = self._master.get(table.name)
             if known is not None and self._database.changes(table.name).last <= self._version:
                 return known
             if known is not None and changed.are_known(table.name):
@@ -62,7 +63,9 @@ class TableDigests:
 
         def read(view: DataView) -> tuple[BranchRecord, dict[tuple[int, str], _Sums]]:
             assert view._branch is not None
-            branch, found, bases = view._branch.state, dict[str, _Sums](), dict(self._bases)
+            branch = view._branch.state
+            found = dict[str, _Sums]()
+            bases = dict(self._bases)
             for table in map(self._database.tables.__getitem__, tables):
                 if branch.follows:
                     is_written = table.name in view._branch.own
@@ -81,7 +84,8 @@ class TableDigests:
     def _sum_own(self, cursor: Cursor, table: TableSchema, branch: Branch) -> _Sums:
         """Return the sums of the rows that a following branch adds, less those of the keys that it hides."""
         overlay = Overlay(cursor, branch, self._database.tables)
-        added, hidden = overlay._added(table), overlay._left_out(table)
+        added = overlay._added(table)
+        hidden = overlay._left_out(table)
         if table.key:  # a node may have had a key in master earlier than another one
             key = names([*table.key, PART] if table.parts else table.key)
             hidden = f"(SELECT {key} FROM {hidden} EXCEPT SELECT {key} FROM {added})"
@@ -96,7 +100,8 @@ def digest_rows(cursor: Cursor, table: TableSchema, rows: str) -> str:
 def _sum_changes(cursor: Cursor, table: TableSchema, changed: ChangedRows) -> _Sums:
     if not changed.may_differ(table.name):
         return {}
-    added, removed = changed.write_added(table.name), changed.write_removed(table.name)
+    added = changed.write_added(table.name)
+    removed = changed.write_removed(table.name)
     return _add(_sum_rows(cursor, table, added), _sum_rows(cursor, table, removed), -1)
 
 

@@ -54,11 +54,13 @@ class TreeCheck:
             QueryError: two of the data cubes have different trees, or a filter names a node that none has.
         """
         rule: Condition | None = getattr(registry, "rule", None)
-        reader, filters = TreeReader(self._shapes, registry, view, query, until_s), list_node_filters(plan)
+        reader = TreeReader(self._shapes, registry, view, query, until_s)
+        filters = list_node_filters(plan)
         depths = {}
         for tree in sorted(_list_trees(plan, rule)):
             having = [id_ for id_, each in view.published.items() if tree in each.contribution.outline.trees]
-            asked, own = sorted({*ids} & {*having}), [each for each in filters if each.hierarchy == tree]
+            asked = sorted({*ids} & {*having})
+            own = [each for each in filters if each.hierarchy == tree]
             if len(asked) < 2 and not own:
                 continue
             shapes = await reader.read_all(asked, tree)

@@ -34,7 +34,11 @@ class TreeReader:
         query: CubeQuery,
         until_s: float,
     ) -> None:
-        self._kept, self._client, self._view, self._query, self._until_s = kept, registry.client, view, query, until_s
+        self._kept = kept
+        self._client = registry.client
+        self._view = view
+        self._query = query
+        self._until_s = until_s
 
     async def read_all(self, ids: Collection[str], tree: str) -> dict[str, TreeShape]:
         """Return the shapes of a tree in some data cubes."""
@@ -54,7 +58,8 @@ class TreeReader:
         return dict.fromkeys(member for column in columns for member in read_members(column.unique(), kind))
 
     async def _read(self, id_: str, tree: str) -> TreeShape:
-        contribution, (branch, version) = self._view.published[id_].contribution, self._find_state(id_)
+        contribution = self._view.published[id_].contribution
+        (branch, version) = self._find_state(id_)
         key = id_, contribution.incarnation, tree, branch
         known = self._kept.get(key)
         if known is not None and known[0] == version:
@@ -71,7 +76,8 @@ class TreeReader:
         return await self._client.query(self._view.published[id_].contribution, query, self._until_s)
 
     def _find_state(self, id_: str) -> tuple[str, int]:
-        view, query = self._view, self._query
+        view = self._view
+        query = self._query
         node = view.published[id_].contribution.id.node
         return view.branch_of(id_, query.branch), requested_versions(query).get(
             node, view.version_of(id_, query.branch)

@@ -59,7 +59,8 @@ class BranchService:
         return await ANSWERS.pack(self.messenger, iter([write_json(asdict(reply))]))
 
     async def _apply(self, request: BranchRequest, timeout_s: float) -> BranchReply:
-        change, branches = request.change, self.database.branches
+        change = request.change
+        branches = self.database.branches
         if request.caller is not None:
             method, path = change.route
             self.guard.check(request.caller.principal, path, change.name, method)
@@ -71,7 +72,8 @@ class BranchService:
         frozen = [name for name, each in database.tables.items() if name in request.frozen and not each._is_elsewhere]
         if request.is_trial:
             await refresh_tables(database, frozen, timeout_s / 2)
-        newest, changed = database.version, max((database.changes(name).last for name in frozen), default=0)
+        newest = database.version
+        changed = max((database.changes(name).last for name in frozen), default=0)
         if request.is_trial:
             return BranchReply(applies=True, version=newest, changed=changed)
         if request.base is None:

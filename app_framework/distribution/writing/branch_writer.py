@@ -43,7 +43,9 @@ class BranchWriter:
         if self.registry.is_restricted:
             text = "Cube rules show you only a part of this cube, so you cannot change its branches."
             raise WriteRefusedError(text, "FORBIDDEN")
-        name, is_new, cubes = self.change.name, self.change.action == "create", self._list_data_cubes()
+        name = self.change.name
+        is_new = self.change.action == "create"
+        cubes = self._list_data_cubes()
         peers = [each for each in self.registry.list_peers() if each.state == "started" and each.tables]
         nodes = {each.node for each in cubes}
         cubes += [DataCubeId(each.node, each.name) for each in peers if each.node not in nodes]
@@ -121,7 +123,8 @@ class BranchSteps:
         """
         if not self.frozen or self.change.action != "create" or self.change.follow or len(cubes) == 1:
             return {}
-        request, before = BranchRequest(self.change, self.caller, is_trial=True, frozen=self.frozen), None
+        request = BranchRequest(self.change, self.caller, is_trial=True, frozen=self.frozen)
+        before = None
         end_s = loop_time_s() + STEP_S / 4
         for reading in range(READINGS_MAX):
             replies = await all_of(self._send(each, request) for each in cubes)

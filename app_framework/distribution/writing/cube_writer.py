@@ -133,7 +133,8 @@ class CubeWriter:
             ids = {DataCubeId(each.node, each.cube) for each in missing} - {target.id}
             application = view.topology.applications.get(target.application)
             if ids and target.cube and application and application.levels:
-                rows, search = None, replace(delete, levels=(*application.levels,))
+                rows = None
+                search = replace(delete, levels=(*application.levels,))
                 with suppress(DataCubeFailedError, MessengerError, RemoteError):
                     rows = await find_rows(self.registry, target.cube, search)
                 if rows != 0:
@@ -200,7 +201,8 @@ class CubeWriter:
         if node is not None and not divided and len(by_node) > 1:
             raise WriteRefusedError(f"Every node with table {write.table!r} gets its rows. Leave out `node`.")
         parts = [_Part(each, write) for name, each in by_node.items() if all(name != one.id.node for one in divided)]
-        plan, placed = _Plan(parts), dict[str, set[int]]()
+        plan = _Plan(parts)
+        placed = dict[str, set[int]]()
         for application in sorted({each.application for each in divided}):
             own = [each for each in divided if each.application == application]
             rows, key, found = await self._place(view, write, own, node)
@@ -314,13 +316,14 @@ def _check_placed(view: View, placement: Placement, write: TableWrite, node: str
     for name in placement.edition.layout.nodes:
         if placement.name_copy(name) not in view.published:
             raise WriteUnavailableError(name, "it has not offered its parts yet")
-    for cube in view.topology.contributions.values() if write.branch in view.topology.branches else ():
-        if write.branch not in cube.branches:
-            raise WriteRefusedError(
-                f"Node {cube.id.node!r} lacks branch {write.branch!r} or some of its changes, as after an old or empty"
-                " disk. Export the rows of the branch with a drillthrough, delete it, and create it again.",
-                "CONFLICT",
-            )
+    if write.branch in view.topology.branches:
+        for cube in view.topology.contributions.values():
+            if write.branch not in cube.branches:
+                raise WriteRefusedError(
+                    f"Node {cube.id.node!r} lacks branch {write.branch!r} or some of its changes, as after an old or"
+                    " empty disk. Export the rows of the branch with a drillthrough, delete it, and create it again.",
+                    "CONFLICT",
+                )
 
 
 def _list_searches(

@@ -87,7 +87,8 @@ class TableService:
         return WriteReply(commit.rows[0], commit.version)
 
     async def _try(self, write: TableWrite, timeout_s: float) -> WriteReply:
-        table, database = self.database.tables[write.table], self.database
+        table = self.database.tables[write.table]
+        database = self.database
 
         def read(cursor: Cursor, view: DataView) -> WriteReply:
             source = view.sources.get(table.name) or quote(table.name)
@@ -112,7 +113,8 @@ class TableService:
                 assert isinstance(delete, Delete)
                 sql = f"SELECT count(*) FROM {source} AS {quote(write.table)} WHERE {delete.condition.sql}"
                 return cursor.count(sql, delete.condition.parameters)
-        table, (keys,) = self.database.tables[write.table], PartialAnswer.read([write.body]).tables
+        table = self.database.tables[write.table]
+        (keys,) = PartialAnswer.read([write.body]).tables
         if {*keys.column_names} != {*table.key}:
             return 0
         same = " AND ".join(f"t.{quote(n)} = TRY_CAST(k.{quote(n)} AS {table.columns[n].type.sql})" for n in table.key)
@@ -130,8 +132,10 @@ class TableService:
         """Return `movable_key`, and the tried rows with their members of the distributing levels."""
         if self.model is None or self.model.joins.base.name != write.table:
             raise UnknownTableError(write.table, ())
-        levels, tree = bind(self.model, PartialCuboid(write.levels)).levels, self.model.joins.at(view.sources)
-        joins, alias = tree.needed(path for each in levels for path in each.joins), quote(tree.joins[()].alias)
+        levels = bind(self.model, PartialCuboid(write.levels)).levels
+        tree = self.model.joins.at(view.sources)
+        joins = tree.needed(path for each in levels for path in each.joins)
+        alias = quote(tree.joins[()].alias)
         keys = [f"{quote(each.alias)}.{quote(each.reference.target_columns[0])}" for each in joins if each.reference]
         columns = [f"{each.sql} AS {quote(each.full_name)}" for each in levels]
         columns.append(f"{' AND '.join(f'{key} IS NOT NULL' for key in keys) or 'true'} AS {quote(MATCHED)}")
@@ -144,7 +148,8 @@ class TableService:
 
 async def receive_write(call: Call, messenger: Messenger, guard: WriteGuard, limits: DistributionLimits) -> TableWrite:
     """Return the write in a call, if the rules of this node allow it."""
-    pieces, size = [], 0
+    pieces = []
+    size = 0
     async with aclosing(ANSWERS.unpack(messenger, call.data, timeout_s=call.remaining_s)) as coming:
         async for piece in coming:
             if (size := size + len(piece)) > limits.bytes_max:

@@ -62,12 +62,14 @@ def place_facts(
     Raises:
         NoOwnerError: facts have no owner, or several that exclude each other.
     """
-    table, rows = view.table(application, branch), dict[tuple[object, ...], list[int]]()
+    table = view.table(application, branch)
+    rows = dict[tuple[object, ...], list[int]]()
     for position, each in enumerate(members):
         rows.setdefault(tuple(each), []).append(position)
     unknown = {each.node for each in table.holders.values() if each.members is None}
     refused = [each for each in view.refused.values() if each.application == application]
-    names, found = [level.name for level in table.levels], dict[str, list[int]]()
+    names = [level.name for level in table.levels]
+    found = dict[str, list[int]]()
     answered = [(each.id.node, {name: each.answered(name, names) for name in names}) for each in refused]
     for own, positions in rows.items():
         pairs = [*zip(names, own, strict=True)]

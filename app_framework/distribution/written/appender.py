@@ -79,10 +79,13 @@ class Appender:
     """
 
     def __init__(self, follower: LogFollower, folder: LogFolder, peers: Peers, limits: DistributionLimits) -> None:
-        self._follower, self._stored, self._log = follower, follower.stored, follower.log
+        self._follower = follower
+        self._stored = follower.stored
+        self._log = follower.log
         self._folder = folder
         self._peers = peers
-        self._bytes_max, self._wait_s = limits.written_bytes_max, limits.suspect_s
+        self._bytes_max = limits.written_bytes_max
+        self._wait_s = limits.suspect_s
         self._waiting: deque[_Request] = deque()
         self._arrived = asyncio.Event()
 
@@ -116,7 +119,8 @@ class Appender:
             _fail([*group, *self._waiting], ServiceUnavailableError("it is stopping"))
 
     def _check_alone(self, write: TableWrite) -> CheckedRows | None:
-        stored, database = self._stored, self._stored.database
+        stored = self._stored
+        database = self._stored.database
         if len(write.body) > SMALL_BYTES or not is_plain_json(write, stored.schema):
             return None
         if find_unique_references(stored.schema, database.references):

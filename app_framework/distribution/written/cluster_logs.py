@@ -55,8 +55,11 @@ class ClusterLogs:
         limits: DistributionLimits,
     ) -> None:
         self.tables = {name: StoredTable(name, database) for name, each in database.tables.items() if each._is_logged}
-        self._node, self._store = node, store
-        self._messenger, self._guard, self._limits = messenger, guard, limits
+        self._node = node
+        self._store = store
+        self._messenger = messenger
+        self._guard = guard
+        self._limits = limits
         self._digests = {name: hash_document(each.columns)[:8] for name, each in self.tables.items()}
         self._followers: Mapping[str, LogFollower] = {}
         self._appenders: dict[str, Appender] = {}
@@ -69,9 +72,11 @@ class ClusterLogs:
 
     async def open(self, cluster: str, decisions: ConsensusStore) -> None:
         """Begin to follow the logs, and to accept writes."""
-        subjects, messenger = SubjectNames(f"{cluster}/{SERVICE}"), self._messenger
+        subjects = SubjectNames(f"{cluster}/{SERVICE}")
+        messenger = self._messenger
         context = QueryCubeContext(SERVICE, self._node, subjects, messenger, decisions, self._limits, AGGREGATIONS)
-        running, tasks = self._running, BackgroundTasks("written tables")
+        running = self._running
+        tasks = BackgroundTasks("written tables")
         self._followers = {name: LogFollower(each, RowLog(name, self._store)) for name, each in self.tables.items()}
         peers = Peers(context, self._read_statuses, self._alert)
         for follower in self._followers.values():
@@ -96,7 +101,8 @@ class ClusterLogs:
 
     async def close(self) -> None:
         """Stop. The senders of running writes repeat them on another node."""
-        self._appenders, self._peers = {}, None
+        self._appenders = {}
+        self._peers = None
         await self._running.aclose()
 
     async def write(self, write: TableWrite) -> CubeCommit:
@@ -109,9 +115,10 @@ class ClusterLogs:
     def list_obstacles(self) -> Iterator[tuple[str, str, str]]:
         """Yield the node, the table and the reason for each copy that cannot follow its log without an operator."""
         for table in self.tables:
-            for node, status in self._peers.list_statuses(table).items() if self._peers else ():
-                if status.obstacle:
-                    yield node, table, status.obstacle
+            if self._peers:
+                for node, status in self._peers.list_statuses(table).items():
+                    if status.obstacle:
+                        yield node, table, status.obstacle
 
     def list_warnings(self) -> dict[str, str]:
         """Return a sentence for each table whose log lacks a copy, so that the next failure could lose writes."""

@@ -23,7 +23,9 @@ class LogFolder:
     """Folds the log of one table. Only a node with all its columns, in types as wide, has all its values."""
 
     def __init__(self, follower: LogFollower) -> None:
-        self._follower, self._stored, self._log = follower, follower.stored, follower.log
+        self._follower = follower
+        self._stored = follower.stored
+        self._log = follower.log
         self._due = asyncio.Event()
         self._has_warned = False
         follower.on_reading = self._note_reading

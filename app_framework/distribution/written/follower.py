@@ -138,7 +138,8 @@ class LogFollower(TableFeed):
 
     async def _try_to_apply(self) -> bool:
         """Bring the table to the head, and return whether that needs no further attempt."""
-        position, (head, _) = self.stored.position, await self.log.read_head()
+        position = self.stored.position
+        (head, _) = await self.log.read_head()
         if head is None:
             return await self._meet_empty_log(position)
         await self._check_rows_belong(position, head)
@@ -205,7 +206,8 @@ class LogFollower(TableFeed):
         return [*changes, *[await self._read_change(each) for each in entries]]
 
     async def _read_change(self, stored: Entry | Base) -> Change:
-        data, by = await self.log.read_payload(stored), stored.deletes_by if isinstance(stored, Entry) else None
+        data = await self.log.read_payload(stored)
+        by = stored.deletes_by if isinstance(stored, Entry) else None
         return await run_aside(lambda: unpack_change(self.stored.schema, data, by), if_long=len(data) > LONG_BYTES)
 
 

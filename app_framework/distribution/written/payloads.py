@@ -86,7 +86,8 @@ def unpack_change(table: TableSchema, data: bytes, deletes_by: Columns | None) -
     Raises:
         UserError: a delete needs such a column.
     """
-    rows, own = pa.ipc.open_stream(data).read_all(), {name.casefold(): name for name in table.columns}
+    rows = pa.ipc.open_stream(data).read_all()
+    own = {name.casefold(): name for name in table.columns}
     if deletes_by is None:
         # A column without values may have any type on this node.
         known = {own[name]: rows[name] for name in rows.column_names if name in own}
@@ -121,7 +122,8 @@ def _find_packed_type(kind: DataType) -> DataType:
 
 
 def _write_stream(rows: pa.Table) -> bytes:
-    sink, options = pa.BufferOutputStream(), pa.ipc.IpcWriteOptions(compression="zstd", use_threads=False)
+    sink = pa.BufferOutputStream()
+    options = pa.ipc.IpcWriteOptions(compression="zstd", use_threads=False)
     with pa.ipc.new_stream(sink, rows.schema, options=options) as writer:
         writer.write_table(rows, max_chunksize=_BATCH_ROWS)
     return cast("bytes", sink.getvalue().to_pybytes())

@@ -17,7 +17,9 @@ from app_framework.messaging.beacon import Beacon
 if TYPE_CHECKING:
     from app_framework.messaging.bus import Message
 
-SERVICE, APPEND, CATCH_UP = "logs", "append", "catch-up"
+SERVICE = "logs"
+APPEND = "append"
+CATCH_UP = "catch-up"
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,10 +59,12 @@ class Peers:
         read_own: Callable[[], Mapping[str, TableStatus]],
         on_change: Callable[[str], None],
     ) -> None:
-        self.node, self.messenger = context.node, context.messenger
+        self.node = context.node
+        self.messenger = context.messenger
         self.statuses: Mapping[str, PeerStatus] = {}
         self._subject = context.subjects.announcements
-        self._read_own, self._on_change = read_own, on_change
+        self._read_own = read_own
+        self._on_change = on_change
         self._client = DataCubeClient(context, lambda _: None)
         self._beacon = Beacon[str](context.messenger, context.limits.heartbeat_s, context.limits.suspect_s)
         self._incarnation = uuid4().hex
@@ -119,7 +123,8 @@ class Peers:
             return
         others = {name: each for name, each in self.statuses.items() if name != node}
         self.statuses = {**others, node: status} if status else others
-        old, new = known.tables if known else {}, status.tables if status else {}
+        old = known.tables if known else {}
+        new = status.tables if status else {}
         for table in sorted({*old, *new}):
             if old.get(table) != new.get(table):
                 self._on_change(table)

@@ -60,9 +60,10 @@ class Head:
     def add(self, entry: Entry, payload: Payload) -> Head:
         """Return the head after an entry."""
         columns = dict(self.columns)
-        for name, kind in payload.columns.items() if entry.deletes_by is None else ():
-            if name not in columns or holds(kind, columns[name]):
-                columns[name] = kind
+        if entry.deletes_by is None:
+            for name, kind in payload.columns.items():
+                if name not in columns or holds(kind, columns[name]):
+                    columns[name] = kind
         return replace(self, number=entry.number, id=entry.id, size=self.size + payload.size, columns=columns)
 
 

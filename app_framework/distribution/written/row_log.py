@@ -59,7 +59,8 @@ class RowLog:
 
     async def read_entries(self, after: int, last: int) -> list[Entry]:
         """Return the entries after a number, up to another one."""
-        keys, texts = [_name_entry(number) for number in range(after + 1, last + 1)], []
+        keys = [_name_entry(number) for number in range(after + 1, last + 1)]
+        texts = []
         for at in range(0, len(keys), _KEYS_AT_ONCE):
             texts += await self._read_all(keys[at : at + _KEYS_AT_ONCE])
         return [read_json(Entry, each, "an entry of a log") for each in texts]
@@ -107,7 +108,8 @@ class RowLog:
 
     async def remove_before(self, base: Base) -> None:
         """Remove all that a base replaces, also the pieces of appends and folds that have failed."""
-        end, own = _name_entry(base.number + 1), _name_piece(base.number, base.id, "")
+        end = _name_entry(base.number + 1)
+        own = _name_piece(base.number, base.id, "")
         listed = await self.store.list_keys(self.table, "0", _REMOVED_MAX)
         keys = [key for key in listed if key < end and not key.startswith(own)]
         entries = [key for key in keys if "/" not in key]

@@ -71,7 +71,8 @@ class WriteSender:
 
     def _list_appending(self, table: str) -> list[str]:
         """Return the nodes for a write, the preferred one first. In a rolling change, that has the same columns."""
-        statuses, own = self.peers.list_statuses(table), self.peers.read_columns(table)
+        statuses = self.peers.list_statuses(table)
+        own = self.peers.read_columns(table)
         return sorted(statuses, key=lambda node: (statuses[node].state != "current", statuses[node].columns != own))
 
     async def _send_to(self, node: str, write: TableWrite, timeout_s: float) -> WriteReply:

@@ -163,7 +163,8 @@ def read_documents(
         copy.execute("DROP TABLE IF EXISTS entries")
     file = DatabaseFile.adopt(files[0], path, log=log, is_durable=is_durable)
     try:
-        file.strategies, file.revisions_kept = settings.strategy, settings.revisions_of
+        file.strategies = settings.strategy
+        file.revisions_kept = settings.revisions_of
         for each in files[1:]:
             entries = entries if (later := _read_entries(each)) is None else later
             with _opened(each) as source, file.transaction():
@@ -192,7 +193,8 @@ def check_documents(path: Path, facts: Mapping[str, Any], *, has_functions: bool
             wrong = {name: count for name, count in counted.items() if count != facts[name]}
             if wrong and not has_functions:
                 found.append(f"it has {wrong}, and the backup had { ({name: facts[name] for name in wrong}) }")
-            missing, changed = 0, 0
+            missing = 0
+            changed = 0
             for (digest,) in connection.execute(
                 "SELECT DISTINCT json_extract(e.value, '$.hash') FROM documents d, "
                 "json_each(d.metadata, '$.\"@attachments\"') e WHERE instr(d.metadata, '\"@attachments\":') > 0"
@@ -260,7 +262,8 @@ def _take_contents(source: sqlite3.Connection, writer: sqlite3.Connection) -> No
         if hash_ != digest and arriving is not None:
             arriving.finish(0, digest)
         if hash_ != digest:
-            arriving, digest = ArrivingContent(writer, 0), hash_
+            arriving = ArrivingContent(writer, 0)
+            digest = hash_
         assert arriving is not None
         assert len(part) <= PART_BYTES
         arriving.add(part, 0)

@@ -57,7 +57,8 @@ async def write_attachment(
     """Add or replace an attachment of a document, which gets a new version. `Content-Type` is kept."""
     found = databases[database]
     expected = expected_vector(request, found, id_)
-    replicas, timeout_s = wanted_replicas(request), wait_time_s(request)
+    replicas = wanted_replicas(request)
+    timeout_s = wait_time_s(request)
     check_name(name)
     is_new = name not in attachments_of(found.load(id_).metadata)
     content_type = request.headers.get("content-type", BINARY).strip()
@@ -108,7 +109,9 @@ async def read_attachment(
     }
     if client_has(request, tag):
         return Response(status_code=304, headers=headers)
-    first, end, status = 0, attachment.size, 200
+    first = 0
+    end = attachment.size
+    status = 200
     if request.headers.get("if-range", tag) == tag and (wanted := _range(request, attachment.size)) is not None:
         (first, end), status = wanted, 206
         if first >= end:

@@ -131,7 +131,8 @@ async def _lines(request: Request, bytes_max: int) -> AsyncIterator[bytes]:
         ClientDisconnect: the client left, or has sent nothing for a long time.
     """
     context: RequestContext = request.scope[REQUEST_CONTEXT]
-    rest, is_complete = b"", False
+    rest = b""
+    is_complete = False
     while not is_complete:
         try:
             async with asyncio.timeout(SILENCE_S):

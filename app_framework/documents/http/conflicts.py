@@ -193,7 +193,8 @@ async def list_revisions(
 
 async def conflict_response(database: DocumentDatabase, id_: str, error: Exception) -> Response:
     """Return the problem of a document in conflict, which is also an entry of `GET …/conflicts`."""
-    stored, problem = database.read(id_), problem_of(error)
+    stored = database.read(id_)
+    problem = problem_of(error)
     assert stored is not None, "the document has just been read"
     entry = await asyncio.to_thread(conflict_entry, database, stored)
     response = json_response(entry | problem.as_json(), problem.status)
@@ -287,7 +288,8 @@ def revisions_of(database: DocumentDatabase, id_: str, limit: int, offset: int =
                 for version in sorted(stored.versions, key=lambda version: -version.modified_ms)
                 if version.body != body
             ]
-        shown, listed = lost[offset : offset + limit], [each.version.vector for each in lost]
+        shown = lost[offset : offset + limit]
+        listed = [each.version.vector for each in lost]
         return shown + database.file.revisions(
             id_, limit=limit - len(shown), offset=max(0, offset - len(lost)), without=listed, connection=connection
         )

@@ -190,7 +190,8 @@ async def write_documents(
     limits = found.limits
     read = functools.partial(changes_of, size_max=limits.document_bytes_max, changes_max=limits.batch_max)
     changes = await parsed(body, read)
-    replicas, wait_s = wanted_replicas(request), wait_time_s(request)
+    replicas = wanted_replicas(request)
+    wait_s = wait_time_s(request)
     await refuse_without_client(request)
     vectors = await found.write(changes, replicas=replicas, timeout_s=wait_s) if changes else []
     return json_response([_entry_of(found, *each) for each in zip(changes, vectors, strict=True)])
@@ -229,7 +230,8 @@ def _expected_of_existing(request: Request, database: DocumentDatabase, id_: str
 
 
 async def _write(database: DocumentDatabase, change: Change, request: Request, status: int) -> Response:
-    replicas, wait_s = wanted_replicas(request), wait_time_s(request)
+    replicas = wanted_replicas(request)
+    wait_s = wait_time_s(request)
     await refuse_without_client(request)
     (vector,) = await database.write([change], replicas=replicas, timeout_s=wait_s)
     answer = _entry_of(database, change, vector)

@@ -120,7 +120,8 @@ def _add_lists(router: APIRouter, context: ApplicationContext, find: Callable[[]
     @router.get("/studio/databases")
     async def show_databases(request: Request, databases: Databases, form: Format = "html") -> Response:
         """Return the databases of the cluster."""
-        view, access = find().view(), access_of(request)
+        view = find().view()
+        access = access_of(request)
         nodes = {node.id: node for node in view.nodes}
         listed = []
         for record in await visible(databases, access):
@@ -301,7 +302,8 @@ def _add_tasks(router: APIRouter, context: ApplicationContext) -> None:
         form: Format = "html",
     ) -> Response:
         """Return the ongoing tasks of a database, with a form for administrators."""
-        found, listed = databases[database], [each.as_answer() for each in await ongoing.of(database)]
+        found = databases[database]
+        listed = [each.as_answer() for each in await ongoing.of(database)]
         if form == "json":
             return json_page({"database": database, "node": databases.node, "tasks": listed})
         records = {record.name: record for record in tasks.records(database)}
@@ -470,7 +472,8 @@ def indented(text: str) -> str:
     }
     """
     parts: list[str] = []
-    depth, previous = 0, ""
+    depth = 0
+    previous = ""
     for found in _PART.finditer(text):
         each = found[0]
         if each in ("}", "]"):

@@ -118,7 +118,8 @@ async def document_body(request: Request, database: DocumentDatabase, id_: str, 
         DocumentTooLargeError: the body is larger than the largest document.
     """
     document_max = database.limits.document_bytes_max
-    limit, length = max(document_max + ENTRY_BYTES, bytes_max), request.headers.get("content-length", "")
+    limit = max(document_max + ENTRY_BYTES, bytes_max)
+    length = request.headers.get("content-length", "")
     if length.isdecimal() and int(length) > limit:
         raise DocumentTooLargeError(id_, int(length), document_max)
     received = bytearray()

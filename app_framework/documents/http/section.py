@@ -26,9 +26,11 @@ class DatabasesSection(StudioSection):
         """Return the links to the pages, each with a summary."""
         known = self._databases()
         try:
-            records, without = await known.registry.list_records() if known is not None else [], "Create the first"
+            records = await known.registry.list_records() if known is not None else []
+            without = "Create the first"
         except ServiceUnavailableError:
-            records, without = [], "Unknown until this node has joined its cluster"
+            records = []
+            without = "Unknown until this node has joined its cluster"
         count = len(records)
         here = sum(record.name in known for record in records) if known is not None else 0
         conflicts = sum(len(each.file.conflicted(limit=1, is_open=True)) for each in known.values()) if known else 0

@@ -63,7 +63,8 @@ class ChangeVector:
 
     def compare(self, local: ChangeVector) -> Order:
         """Return what this vector is, seen from a local one: ``newer`` replaces it, ``older`` is ignored."""
-        ours, theirs = self.covers(local), local.covers(self)
+        ours = self.covers(local)
+        theirs = local.covers(self)
         if ours:
             return "equal" if theirs else "newer"
         return "older" if theirs else "conflict"
@@ -185,11 +186,12 @@ def _parsed(text: str) -> ChangeVector:
     numbers: dict[str, int] = {}
     if len(text) > CHARS_MAX:
         raise InvalidVectorError(text)
-    for entry in text.split(",") if text.strip() else ():
-        tag, _, rest = entry.strip().partition(":")
-        digits, _, file = rest.partition("-")
-        if not (tag.isascii() and tag.isalnum() and digits.isascii() and digits.isdecimal() and len(digits) < 19):
-            raise InvalidVectorError(text)
-        log = f"{tag}-{file}" if file else tag
-        numbers[log] = max(int(digits), numbers.get(log, 0))
+    if text.strip():
+        for entry in text.split(","):
+            tag, _, rest = entry.strip().partition(":")
+            digits, _, file = rest.partition("-")
+            if not (tag.isascii() and tag.isalnum() and digits.isascii() and digits.isdecimal() and len(digits) < 19):
+                raise InvalidVectorError(text)
+            log = f"{tag}-{file}" if file else tag
+            numbers[log] = max(int(digits), numbers.get(log, 0))
     return ChangeVector(numbers)

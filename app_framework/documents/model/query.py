@@ -48,8 +48,11 @@ GROUPING = (
 )
 """Names under which other systems group. They are refused with a hint at cubes."""
 
-ID, LAST_MODIFIED, METADATA = "@id", "@last-modified", "@metadata"
-COLLECTION, CHANGE_VECTOR = "@collection", "@change-vector"
+ID = "@id"
+LAST_MODIFIED = "@last-modified"
+METADATA = "@metadata"
+COLLECTION = "@collection"
+CHANGE_VECTOR = "@change-vector"
 SYSTEM_FIELDS = (ID, COLLECTION, CHANGE_VECTOR, LAST_MODIFIED)
 """The fields of `@metadata` that the database sets for every document."""
 

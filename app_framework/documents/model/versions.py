@@ -60,7 +60,8 @@ def merge(mine: Versions, theirs: Versions, my_seen: ChangeVector, their_seen: C
         my_seen: every change that this replica knows.
         their_seen: every change that the other replica knows.
     """
-    my_names, their_names = _names(mine), _names(theirs)
+    my_names = _names(mine)
+    their_names = _names(theirs)
     if my_names == their_names:
         return Merge(mine, is_change=False, is_news=False)
     both = newest(

@@ -72,7 +72,8 @@ class DatabaseNodes:
                 f"{replication_factor} copies need as many nodes, and the cluster has {len(known)}"
                 + (f" that can have databases. {_explain_lacking(lacking)}" if lacking else "")
             )
-        load, inactive = loads(records, known), self.inactive()
+        load = loads(records, known)
+        inactive = self.inactive()
         ordered = sorted(known, key=lambda node: (node in inactive, load[node], node != self.name, known.index(node)))
         return [self.check(node, records) for node in ordered[:replication_factor]]
 
@@ -87,7 +88,8 @@ class DatabaseNodes:
             raise DatabaseChangeError(f"there is no node {node!r}; the cluster has {', '.join(known)}")
         if node in self._lacking():
             raise DatabaseChangeError(_explain_lacking([node]))
-        count, limit = loads(records, [node])[node], self.databases_max
+        count = loads(records, [node])[node]
+        limit = self.databases_max
         if count >= limit:
             raise DatabaseChangeError(
                 f"node {node!r} has {count:,} databases, and may have {limit:,} (documents.limits.databases); delete "

@@ -227,7 +227,8 @@ class _View:
 
     def _place(self) -> ReplicaProposal | None:
         """Place a replica on another node when one has left the cluster, or is gone for long."""
-        record, rules = self._record, self._rules
+        record = self._record
+        rules = self._rules
         staying = [member for member in record.members if not self._is_gone(member, rules.replace_s)]
         has_left = len(record.members) < record.replication_factor
         if len(staying) >= record.replication_factor or not (record.is_dynamic or has_left):

@@ -120,7 +120,8 @@ class ReplicaFiles:
             former: the log id of the present file.
             why: the reason, for people.
         """
-        log, reason = self._new_log(), f"{why}; it copies the documents again"
+        log = self._new_log()
+        reason = f"{why}; it copies the documents again"
         record = await self._change(name, lambda newest: newest.copy_again(self._node, former, log, reason))
         return record.logs.get(self._node) == log
 
@@ -225,7 +226,8 @@ def _renamed_copy(former: DatabaseFile, log: str, *, is_durable: bool, is_alone:
         former.copy_to(path.with_suffix(".copy"))
     finally:
         former.close()
-    copy, renamed = path.with_suffix(".copy"), path.with_suffix(RENAMED)
+    copy = path.with_suffix(".copy")
+    renamed = path.with_suffix(RENAMED)
     DatabaseFile.adopt(copy, renamed, log=log, is_durable=is_durable, known=known, is_alone=is_alone).close()
     return path
 

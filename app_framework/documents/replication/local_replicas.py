@@ -160,7 +160,8 @@ class LocalReplicas:
 
     def _choose_served(self, name: str) -> None:
         """Offer a database from now on if the record names the replica of this node, else withdraw it."""
-        replica, record = self.all.get(name), self._registry.records.get(name)
+        replica = self.all.get(name)
+        record = self._registry.records.get(name)
         log = record.logs.get(self._node) if record is not None else None
         if replica is not None and log == replica.file.log and not replica.file.soundness.damage:
             self.served[name] = replica
@@ -282,7 +283,8 @@ class LocalReplicas:
         return self._database(record, file)
 
     async def _record_file(self, record: DatabaseRecord, file: DatabaseFile) -> DatabaseRecord:
-        log, is_copy = file.log, file.is_copy
+        log = file.log
+        is_copy = file.is_copy
         return await self._registry.change(record.name, lambda newest: newest.made(self._node, log, is_copy=is_copy))
 
     def _database(self, record: DatabaseRecord, file: DatabaseFile) -> DocumentDatabase:
@@ -316,7 +318,8 @@ class LocalReplicas:
 
     async def _retire_former_files(self, record: DatabaseRecord) -> None:
         """Delete files that were left when the node stopped, after their changes have reached the other replicas."""
-        folder, member = self._folder / record.folder, record.member(self._node)
+        folder = self._folder / record.folder
+        member = record.member(self._node)
         for path in await asyncio.to_thread(lambda: sorted(folder.glob("*.db"))):
             if (member is None or path.stem != member.log) and record.name not in self.all:
                 if (file := await self._files.open_former(path)) is None:
@@ -336,16 +339,17 @@ class LocalReplicas:
         request = json.dumps({"id": record.id, "node": self._node, "log": database.file.log}).encode()
         trouble: object = "none of them has confirmed them"
         is_refused = False
-        for other in others if self._messenger is not None else ():
-            assert self._messenger is not None
-            try:
-                reply = await self._messenger.request(subject_of(other, "collect"), request, timeout_s=COPY_IDLE_S)
-            except (MessengerError, RemoteError) as error:
-                trouble = error
-                is_refused |= isinstance(error, RemoteError)
-            else:
-                if ChangeVector.parse(reply.data.decode()).covers(everything):
-                    return Evidence("copied", database.file.path.stem)
+        if self._messenger is not None:
+            for other in others:
+                assert self._messenger is not None
+                try:
+                    reply = await self._messenger.request(subject_of(other, "collect"), request, timeout_s=COPY_IDLE_S)
+                except (MessengerError, RemoteError) as error:
+                    trouble = error
+                    is_refused |= isinstance(error, RemoteError)
+                else:
+                    if ChangeVector.parse(reply.data.decode()).covers(everything):
+                        return Evidence("copied", database.file.path.stem)
         if is_refused and database.file.soundness.damage:
             return None
         raise DatabaseUnavailableError(

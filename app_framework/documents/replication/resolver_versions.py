@@ -66,7 +66,8 @@ class ResolverVersions:
 
     def compare(self) -> bool:
         """Compare the versions of all nodes, and return whether conflicts have to be resolved again."""
-        nodes, former = {self._node, *self._nodes()}, self.differences
+        nodes = {self._node, *self._nodes()}
+        former = self.differences
         found = {
             name: {
                 node: known[name] for node, known in sorted(self._known.items()) if node in nodes and known.get(name)
@@ -112,7 +113,8 @@ def code_version(function: Callable[..., Any]) -> str:
             continue  # it was made by a program
         for part in vars(each).values() if inspect.isclass(each) else [each]:
             if inspect.isfunction(part):
-                package, named = part.__module__.partition(".")[0], _named_by(part)
+                package = part.__module__.partition(".")[0]
+                named = _named_by(part)
                 constants |= {*_constants_in(named)}
                 functions = [used for used in named.values() if inspect.isfunction(used) or inspect.isclass(used)]
                 waiting += [used for used in functions if _is_own(used.__module__, package)]

@@ -48,7 +48,8 @@ class ReplicaService:
 
     async def open(self) -> None:
         """Answer requests from now on."""
-        serve, node = self._messenger.serve, self._node
+        serve = self._messenger.serve
+        node = self._node
         self._services = [
             await serve(subject_of(node, "news"), self._answer_news),
             await serve(subject_of(node, "pull"), self._answer_pull, direct=True),

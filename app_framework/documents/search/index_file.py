@@ -200,7 +200,8 @@ class DocumentIndexes:
                 indexes = self._read(connection)
                 position = connection.execute("SELECT position FROM state").fetchone()[0]
             with self._updated:  # only now, because queries that wait for it cannot read it earlier
-                self._indexes, self._position = indexes, position
+                self._indexes = indexes
+                self._position = position
                 self._updated.notify_all()
         except sqlite3.DatabaseError as error:
             if isinstance(error, sqlite3.OperationalError):  # the disk is full, for instance
@@ -243,8 +244,12 @@ class DocumentIndexes:
     def _begin_again(self) -> None:
         """Remove the file, because it is damaged or belongs to other documents."""
         with self._lock:
-            connections, self._idle = [*self._idle, *([self._writer] if self._writer else [])], []
-            self._writer, self._indexes, self._position, self._is_damaged = None, (), 0, False
+            connections = [*self._idle, *([self._writer] if self._writer else [])]
+            self._idle = []
+            self._writer = None
+            self._indexes = ()
+            self._position = 0
+            self._is_damaged = False
             for connection in connections:
                 with suppress(sqlite3.Error):
                     connection.close()
@@ -372,7 +377,8 @@ class DocumentIndexes:
             connection.close()
             if is_corruption(error):
                 self._file.soundness.scrub()
-                self._indexes, self._is_damaged = (), True
+                self._indexes = ()
+                self._is_damaged = True
                 self._wanted()
                 raise DamagedFileError(str(self.path), "is damaged, and is being rebuilt") from None
             raise
@@ -470,10 +476,13 @@ def _insert(connection: sqlite3.Connection, index: Index, tables: str, first: in
         field = parse_path(index.field)
         if field.lists:
             found = Elements.of(field, parameters)
-            tables, number, value = f"{tables}, {found.tables}", found.number, found.value
+            tables = f"{tables}, {found.tables}"
+            number = found.number
+            value = found.value
             conditions.append(found.condition)
         else:
-            number, value = "0", value_of(field, parameters)
+            number = "0"
+            value = value_of(field, parameters)
         columns = f"d.id, {number}, {', '.join(sort_terms(value))}"
     names = "(rowid, content)" if index.field == TEXT else ""
     connection.execute(

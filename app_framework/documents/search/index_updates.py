@@ -65,10 +65,12 @@ class IndexUpdates:
                 if self._closing.is_set():
                     break
                 _logger.warning("the indexes in %s cannot be written now: %s", self.indexes.path, error)
-                self._is_wanted, pause_s = True, RETRY_S
+                self._is_wanted = True
+                pause_s = RETRY_S
             except Exception:
                 _logger.exception("the indexes in %s cannot be written, and it is tried again", self.indexes.path)
-                self._is_wanted, pause_s = True, RETRY_S
+                self._is_wanted = True
+                pause_s = RETRY_S
             await wait_briefly(self._closing, pause_s)
         self._task = None
 

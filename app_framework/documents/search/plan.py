@@ -162,7 +162,8 @@ def _statement(
         for pair, is_descending in zip(names, directions, strict=True)
         for name in pair
     ]
-    limit, offset = parameters.bind(query.limit + 1), parameters.bind(query.offset)
+    limit = parameters.bind(query.limit + 1)
+    offset = parameters.bind(query.offset)
     sql = f"{' UNION ALL '.join(selects)} ORDER BY {', '.join([*order, 'k'])} LIMIT {limit} OFFSET {offset}"
     return DocumentQueryPlan(sql, parameters.values, index)
 
@@ -256,7 +257,8 @@ class _Chooser:
 
     def _by_order(self) -> tuple[Index, Sequence[_DocumentSource]] | None:
         """Return an index that has the documents in the order of the query."""
-        query, bind = self.query, self.parameters.bind
+        query = self.query
+        bind = self.parameters.bind
         if not query.order:
             index = self.view.find(None, IDS)
             if index is None or query.collection is None:
@@ -299,7 +301,8 @@ def _entries(test: Test, parameters: Parameters) -> str:
     return " OR ".join(_members(test.members, parameters)) if isinstance(test, OneOf) else ""
 
 
-_FIRST_TEXT, _AFTER_TEXTS = "''", "x''"
+_FIRST_TEXT = "''"
+_AFTER_TEXTS = "x''"
 
 
 def _members(members: Sequence[object], parameters: Parameters) -> Iterable[str]:

@@ -122,7 +122,9 @@ class DocumentAnswer:
         Raises:
             DocumentQueryTimeoutError: the query takes too long. What was sent before has no end, so clients notice it.
         """
-        texts, is_first, is_last = self.texts(), True, False
+        texts = self.texts()
+        is_first = True
+        is_last = False
         while not is_last:
             with self._lock:  # `close` waits for it
                 parts, is_last = _some(texts)
@@ -189,7 +191,8 @@ class DocumentAnswer:
         if found.index is not None and self._indexes is not None:
             self._indexes.note_use(found.index)
         last: tuple[object, ...] = ()
-        started_s, searched_s = time.monotonic(), 0.0
+        started_s = time.monotonic()
+        searched_s = 0.0
         try:
             rows = self._connection.execute(found.sql, found.values)  # this finds the first document, or sorts all
             for number in range(query.limit + 1):
@@ -218,7 +221,8 @@ class DocumentAnswer:
 
     def _count_conflicted(self) -> int:
         """Return the number of documents with an open conflict."""
-        sql, values = "SELECT count(*) FROM documents WHERE state=? AND body IS NULL", [CONFLICTED]
+        sql = "SELECT count(*) FROM documents WHERE state=? AND body IS NULL"
+        values = [CONFLICTED]
         if self._query.collection is not None:
             return int(
                 self._connection.execute(f"{sql} AND collection=?", [*values, self._query.collection]).fetchone()[0]
@@ -233,7 +237,8 @@ async def in_query_thread(read: Callable[P, T], *args: P.args, **kwargs: P.kwarg
 
 def _some(texts: Iterator[str]) -> tuple[list[str], bool]:
     """Return the next texts, until they are large enough for one piece, and whether they are the last ones."""
-    parts, size = list[str](), 0
+    parts = list[str]()
+    size = 0
     for text in texts:
         parts.append(text)
         size += len(text)
@@ -255,7 +260,8 @@ def _read_cursor(query: DocumentQuery) -> Sequence[object]:
         text = base64.urlsafe_b64decode(query.cursor + "=" * (-len(query.cursor) % 4))
         fingerprint, *position = json.loads(text)
     except (ValueError, TypeError):
-        fingerprint, position = "", []
+        fingerprint = ""
+        position = []
     is_position = all(value is None or isinstance(value, str | float) for value in position)
     terms = len(query.order) or (query.search is not None)
     if fingerprint != _fingerprint(query) or len(position) != 2 * terms + 1 or not is_position:

@@ -128,7 +128,8 @@ def json_path(steps: Sequence[str], *, start: str = "$") -> str:
 
 
 def _condition(condition: FieldCondition, parameters: Parameters) -> str:
-    field, test = condition.field, condition.test
+    field = condition.field
+    test = condition.test
     is_negative = isinstance(test, NoneOf)
     wanted: Test = OneOf(test.members) if isinstance(test, NoneOf) else test
     if field.lists:
@@ -156,18 +157,25 @@ class Elements:
     @classmethod
     def of(cls, field: FieldPath, parameters: Parameters) -> Elements:
         """Return the SQL for a field within lists."""
-        document, steps = ("d.body", field.steps)
+        document = "d.body"
+        steps = field.steps
         if steps[0] == METADATA:
-            document, steps = "nullif(d.metadata, '')", steps[1:]
+            document = "nullif(d.metadata, '')"
+            steps = steps[1:]
         shift = len(field.steps) - len(steps)
-        begin, start, tables, conditions, numbers = 0, "$", [], [], []
+        begin = 0
+        start = "$"
+        tables = []
+        conditions = []
+        numbers = []
         for number, end in enumerate(sorted(position - shift for position in field.lists)):
             path = parameters.bind(json_path(steps[begin:end], start=start))
             tables.append(f"json_each({document}, {path}) e{number}")
             conditions.append(f"json_type({document}, {path}) = 'array'")
             numbers.append(f"e{number}.key")
             # The rest is read from the element: from the whole document, a long list would take quadratic time.
-            document, begin = f"iif(e{number}.type IN ('object', 'array'), e{number}.value, NULL)", end
+            document = f"iif(e{number}.type IN ('object', 'array'), e{number}.value, NULL)"
+            begin = end
         if begin < len(steps):
             value = Value.at(document, parameters.bind(json_path(steps[begin:])))
         else:
@@ -246,7 +254,8 @@ def around(number: int | Decimal) -> tuple[float, float]:
         middle = math.inf if number > 0 else -math.inf
     low = high = middle
     for _ in range(4):
-        low, high = math.nextafter(low, -math.inf), math.nextafter(high, math.inf)
+        low = math.nextafter(low, -math.inf)
+        high = math.nextafter(high, math.inf)
     return low, high
 
 

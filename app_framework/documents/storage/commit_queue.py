@@ -92,7 +92,8 @@ class CommitQueue:
         if not self._waiting:
             self._running = None
             return
-        jobs, self._waiting = self._waiting[:JOBS_MAX], self._waiting[JOBS_MAX:]
+        jobs = self._waiting[:JOBS_MAX]
+        self._waiting = self._waiting[JOBS_MAX:]
         running = asyncio.get_running_loop().run_in_executor(self._threads, self._write, jobs)
         running.add_done_callback(lambda _: self._ended(jobs, running.result()))
         self._running = running

@@ -407,7 +407,8 @@ class DatabaseFile:
     def _with_new_log(cls, path: Path, is_durable: bool) -> DatabaseFile:
         """Open a file of whose log nobody knows anything, so that it goes on without a gap."""
         file = cls(path, is_durable=is_durable)
-        file.unconfirmed, file._must_skip = None, False
+        file.unconfirmed = None
+        file._must_skip = False
         return file
 
     # -- writing -------------------------------------------------------------------------------------------------------
@@ -572,7 +573,8 @@ class DatabaseFile:
             self._keep_losers(key)
         self.end += 1
         new_vector = self._next_vector(vector)
-        text, new_collection = str(new_vector), change.collection or collection
+        text = str(new_vector)
+        new_collection = change.collection or collection
         batch.put((key, self.end, text, now_ms, new_collection, body, metadata), is_new=present is _ABSENT)
         self._count(collection if exists else "", new_collection if body is not None else "")
         if kept := self.revisions_kept(new_collection):
@@ -638,7 +640,8 @@ class DatabaseFile:
         ).fetchone()
         if found is None or found[0] is None:
             raise UnknownDocumentError(change.key)
-        body, size_before = str(found[0]), found[1]
+        body = str(found[0])
+        size_before = found[1]
         if change.patched_size_max and (size := len(body.encode())) > max(change.patched_size_max, size_before):
             raise DocumentTooLargeError(change.key, size, change.patched_size_max)
         return body
@@ -677,7 +680,8 @@ class DatabaseFile:
         """Take over a version that simply follows the present one. Returns False for everything that needs `merge`."""
         if len(item.versions) != 1 or known.covers(item.versions[0].vector):
             return False
-        version, present = item.versions[0], batch.find(item.key)
+        version = item.versions[0]
+        present = batch.find(item.key)
         vector, collection, state, exists, _ = present
         is_newer = vector != str(version.vector) and version.vector.covers(ChangeVector.parse(vector))
         if state != SINGLE or not is_newer:
@@ -728,7 +732,8 @@ class DatabaseFile:
         self._put_row(key, shown, _state_of(found), is_news=is_news)
 
     def _put_row(self, key: str, version: Version, state: int, *, is_news: bool) -> None:
-        vector, modified = str(version.vector), version.modified_ms
+        vector = str(version.vector)
+        modified = version.modified_ms
         row = (vector, modified, version.collection, version.body, version.metadata, state, is_news)
         self._writer.execute(_UPSERT, (PARTITION, key, self.end, *row))
         self._writer.execute("INSERT INTO log VALUES(?, ?, ?)", (PARTITION, self.end, key))
@@ -747,7 +752,8 @@ class DatabaseFile:
 
     def _put_revision(self, revision: Revision, sequence: int) -> None:
         version = revision.version
-        origin, content = str(revision.origin), (version.modified_ms, version.collection, version.body)
+        origin = str(revision.origin)
+        content = (version.modified_ms, version.collection, version.body)
         self._writer.execute(
             f"{_INSERT_REVISION} ON CONFLICT(key, modified, vector) "
             "DO UPDATE SET sequence=excluded.sequence, origin=excluded.origin, reason=excluded.reason "
@@ -822,7 +828,8 @@ class DatabaseFile:
             "ORDER BY sequence LIMIT ?",
             (SINGLE, before_ms, LOG_ROWS_AT_ONCE),
         ).fetchall()
-        purged, gone = ChangeVector.parse(self._meta["purged"]), []
+        purged = ChangeVector.parse(self._meta["purged"])
+        gone = []
         for key, vector, sequence in rows:
             trace = ChangeVector.parse(vector).advance(self.log, sequence)
             if all(seen.covers(trace) for seen in others):
@@ -950,12 +957,14 @@ class DatabaseFile:
         meta = dict(connection.execute("SELECT name, value FROM meta"))
         if not self.can_continue(seen, meta):
             raise OutdatedReplicaError
-        after, end = cursors.get(self.log, 0), int(meta["end"])
+        after = cursors.get(self.log, 0)
+        end = int(meta["end"])
         base, _, base_seen = meta["base"].partition(" ")
         if after < int(base) and seen.covers(ChangeVector.parse(base_seen)):
             after = int(base)  # this file began as a copy, and the follower knows everything in it
         known = ChangeVector.parse(meta["seen"]).advance(self.log, end)
-        ours, theirs = Restarts.parse(meta.get("restarts", "")), Restarts.of_reader(cursors)
+        ours = Restarts.parse(meta.get("restarts", ""))
+        theirs = Restarts.of_reader(cursors)
         # Replicas rename lost changes themselves. Another reader would skip the new ones that have the same numbers.
         read_here = self.log if cursors.get(self.log, 0) >= seen[self.log] else ""
         if theirs is not None and (ours.forks(theirs, seen, own=read_here) or theirs.forks(ours, known, own=self.log)):
@@ -1194,7 +1203,8 @@ def _parts(items: Iterable[Item]) -> Iterator[list[Item]]:
         chars += sum(len(version.body or "") for version in versions)
         if len(part) >= ITEMS_AT_ONCE or chars >= CHARS_AT_ONCE:
             yield part
-            part, chars = [], 0
+            part = []
+            chars = 0
     if part:
         yield part
 

@@ -32,8 +32,10 @@ NAME_CHARS_MAX = 1_000
 URLS_MAX = 10
 URL_CHARS_MAX = 2_000
 HEADERS_MAX = 20
-SIZE, SIZE_MAX = 100, 1_000
-ATTEMPTS, ATTEMPTS_MAX = 10, 1_000
+SIZE = 100
+SIZE_MAX = 1_000
+ATTEMPTS = 10
+ATTEMPTS_MAX = 1_000
 _HEADER = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]{1,100}\Z")
 _OWN_HEADERS = frozenset({"content-type", "content-length", "host", "idempotency-key", "transfer-encoding"})
 
@@ -135,7 +137,8 @@ class TaskDefinition:
             )
         if len(repr(document)) > CHARS_MAX:
             raise TaskChangeError("where", f"the definition of a task has at most {CHARS_MAX:,} characters")
-        content, node = document[kinds[0]], document.get("node", "")
+        content = document[kinds[0]]
+        node = document.get("node", "")
         if not isinstance(content, Mapping):
             raise TaskChangeError(kinds[0], f"{kinds[0]} is an object")
         if not isinstance(node, str) or len(node) > 200:
@@ -229,7 +232,8 @@ def _webhook(content: Mapping[str, Any]) -> WebhookTarget:
         if not _HEADER.match(name) or name.lower() in _OWN_HEADERS:
             raise TaskChangeError("webhook.headers", f"{name!r} cannot be a header of a webhook")
         _check_secret(f"webhook.headers.{name}", value)
-    size, attempts = content.get("size", SIZE), content.get("attempts", ATTEMPTS)
+    size = content.get("size", SIZE)
+    attempts = content.get("attempts", ATTEMPTS)
     for name, number, most in (("size", size, SIZE_MAX), ("attempts", attempts, ATTEMPTS_MAX)):
         if not 1 <= number <= most:
             raise TaskChangeError(f"webhook.{name}", f"webhook.{name} is a number from 1 to {most:,}")
@@ -238,7 +242,9 @@ def _webhook(content: Mapping[str, Any]) -> WebhookTarget:
 
 def _table(content: Mapping[str, Any]) -> TableTarget:
     _check_fields("table", content, {"name": str, "fields": Mapping, "rows": str})
-    name, fields, rows = content.get("name", ""), content.get("fields", {}), content.get("rows", "")
+    name = content.get("name", "")
+    fields = content.get("fields", {})
+    rows = content.get("rows", "")
     if not name or len(name) > NAME_CHARS_MAX:
         raise TaskChangeError("table.name", "table.name is the name of a table of the analytic database")
     for column, path in fields.items():

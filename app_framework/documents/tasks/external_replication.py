@@ -211,7 +211,9 @@ def read_for_replica(
     # Revisions and open conflicts may have content that does not fulfil the conditions.
     is_selective = bool(query.where or query.any)
     items: list[Item] = []
-    count, chars, last = 0, 0, None
+    count = 0
+    chars = 0
+    last = None
     with file.snapshot() as connection:
         wanted: Wanted = "deletions" if is_selective else "conflicts"
         reader = NewDocuments(connection, file.log, query, wanted=wanted, known=known_there)
@@ -221,18 +223,16 @@ def read_for_replica(
             count += 1
             items.append(ChangedDocument(id_, versions))
             chars += sum(len(each.body or "") for each in versions)
-            for revision in (
-                file.revisions(id_, limit=REVISIONS_MAX, chars_max=CHARS_MAX, connection=connection)
-                if has_revisions
-                else ()
-            ):
-                if not progress.covers(id_, revision.origin) and not known_there.covers(revision.origin):
-                    items.append(revision)
-                    chars += len(revision.version.body or "")
+            if has_revisions:
+                for revision in file.revisions(id_, limit=REVISIONS_MAX, chars_max=CHARS_MAX, connection=connection):
+                    if not progress.covers(id_, revision.origin) and not known_there.covers(revision.origin):
+                        items.append(revision)
+                        chars += len(revision.version.body or "")
             if count >= DOCUMENTS_MAX or chars >= CHARS_MAX:
                 last = id_
                 break
-        after, restarts = progress.after(last, reader.known), file.restarts_in(connection)
+        after = progress.after(last, reader.known)
+        restarts = file.restarts_in(connection)
     seen = after.known if query == DocumentQuery() else EMPTY
     content = b"".join(page_chunks(Page(file.log, 0, seen, items)))
     return ReplicationBatch(content, count, after, is_last=last is None, restarts=restarts, seen=reader.known)

@@ -84,7 +84,8 @@ class OutgoingHttp:
         """
         import httpx
 
-        received, limit = bytearray(), asyncio.timeout(TIMEOUT_S)
+        received = bytearray()
+        limit = asyncio.timeout(TIMEOUT_S)
         sent = content if isinstance(content, bytes) else _extending(limit, content)
         try:
             async with limit, self._client(url).stream(method, url, content=sent, headers=headers, auth=auth) as answer:

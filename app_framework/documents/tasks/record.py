@@ -65,7 +65,8 @@ class TaskRecord(ProgressRecord):
             document: the definition.
             id_: the new id if it does.
         """
-        former, new = self.definition, TaskDefinition.parse(document)
+        former = self.definition
+        new = TaskDefinition.parse(document)
         is_same_query = former.query == new.query and is_equal(asdict(former.query), asdict(new.query))
         if former.target.place == new.target.place and is_same_query:
             return replace(self, document=document, trouble="")

@@ -69,7 +69,8 @@ def read_batch(
         wanted: whether deletions belong to it, too. A deleted document is an object with only `@metadata`, in which
             `@deleted` is true.
     """
-    until_s, unconfirmed = time.monotonic() + time_s, file.unconfirmed
+    until_s = time.monotonic() + time_s
+    unconfirmed = file.unconfirmed
     with file.snapshot() as connection:
         reader = NewDocuments(connection, file.log, query, wanted=wanted)
         restarts = file.restarts_in(connection)
@@ -92,7 +93,8 @@ def count_new(
     Among many changes, it also counts those that came from other nodes and are processed. This reads the file, so call
     it in a thread. See `read_batch`.
     """
-    until_s, unconfirmed = time.monotonic() + time_s, file.unconfirmed
+    until_s = time.monotonic() + time_s
+    unconfirmed = file.unconfirmed
     with file.snapshot() as connection:
         progress = _rewind(progress, file.log, unconfirmed, file.restarts_in(connection))
         connection.set_progress_handler(lambda: time.monotonic() > until_s, STEPS_AT_ONCE)
@@ -143,7 +145,8 @@ class NewDocuments:
         meta = dict(connection.execute("SELECT name, value FROM meta"))
         self.known = ChangeVector.parse(meta["seen"]).advance(log, int(meta["end"]))
         base, _, base_known = meta["base"].partition(" ")
-        self._base, self._base_known = int(base), ChangeVector.parse(base_known)
+        self._base = int(base)
+        self._base_known = ChangeVector.parse(base_known)
         self._gaps = NumberGaps.parse(meta.get("gaps", ""))
         self._connection = connection
         self._log = log
@@ -168,9 +171,11 @@ class NewDocuments:
 
     def count(self, progress: ReadDocuments) -> int:
         """Return the number of new documents, see `count_new`."""
-        count, first = 0, ""
+        count = 0
+        first = ""
         for span in progress.spans:
-            last, after = _AFTER_ALL_IDS if span.last is None else span.last, self._after(span)
+            last = _AFTER_ALL_IDS if span.last is None else span.last
+            after = self._after(span)
             if self._is_in_log(after):
                 count += sum(1 for _ in self._new_rows(span, first, last, after))
             else:
@@ -207,7 +212,8 @@ class NewDocuments:
         """Yield the id and the row of each new document, and ids without a row up to which there is none."""
         first = ""
         for span in progress.spans:
-            last, after = _AFTER_ALL_IDS if span.last is None else span.last, self._after(span)
+            last = _AFTER_ALL_IDS if span.last is None else span.last
+            after = self._after(span)
             for start, end in self._ranges(first, last, after):
                 yield from self._new_rows(span, start, end, after)
                 if end != _AFTER_ALL_IDS:

@@ -53,7 +53,9 @@ BATCH = 100
 BATCH_MAX = 10_000
 BATCH_CHARS_MAX = 8 << 20
 """The size of its documents after which a batch ends. It always has one document."""
-SILENCE_S, SILENCE_MIN_S, SILENCE_MAX_S = 15.0, 1.0, 3_600.0
+SILENCE_S = 15.0
+SILENCE_MIN_S = 1.0
+SILENCE_MAX_S = 3_600.0
 COUNTING_S = 2.0
 """The time after which the documents that wait are not counted any further."""
 READING_S = 2.0
@@ -212,12 +214,15 @@ class Subscriptions(TaskSource):
         """
         if not 1 <= size <= BATCH_MAX:
             raise SubscriptionChangeError("size", f"size is a number from 1 to {BATCH_MAX:,}")
-        found, end_s = self._databases[database], loop_time_s() + wait_s
+        found = self._databases[database]
+        end_s = loop_time_s() + wait_s
         record = await self._take(database, name, worker, acknowledge, end_s)
         if record is None:
             return DeliveredBatch(state="waiting")
-        query, progress = DocumentQuery.parse(record.query), record.progress
-        changed, checked_s = asyncio.Event(), loop_time_s()
+        query = DocumentQuery.parse(record.query)
+        progress = record.progress
+        changed = asyncio.Event()
+        checked_s = loop_time_s()
         stop_listening = found.listen(changed.set)
         try:
             while True:
@@ -229,7 +234,8 @@ class Subscriptions(TaskSource):
                 progress = batch.progress
                 now_s = loop_time_s()
                 if now_s - checked_s > record.silence_s / 3:  # another worker may wait, or have taken over
-                    record, checked_s = await self.keep(database, name, worker), now_s
+                    record = await self.keep(database, name, worker)
+                    checked_s = now_s
                 if batch.documents:
                     token = record.token(progress, len(batch.documents))
                     return DeliveredBatch(batch.documents, token, silence_ms=record.silence_ms)
@@ -289,7 +295,8 @@ class Subscriptions(TaskSource):
 
     def _is_gone(self, database: str, record: SubscriptionState) -> bool:
         """Return whether the worker has not answered for its whole time, on the clock of this node."""
-        key, now_s = self._records.key(database, record.name), loop_time_s()
+        key = self._records.key(database, record.name)
+        now_s = loop_time_s()
         asked, since_s = self._asked.get(key, ("", 0.0))
         if asked != record.asked:
             self._asked[key] = record.asked, now_s
@@ -337,7 +344,8 @@ async def answer_worker(
     if request is None:
         return (await subscriptions.get(database, name)).as_answer()
     if operation == "batch":
-        wait_s, size = float(request["wait"].removesuffix("s")), request["size"]
+        wait_s = float(request["wait"].removesuffix("s"))
+        size = request["size"]
         batch = await subscriptions.next_batch(
             database, name, request["worker"], acknowledge=request["acknowledge"], size=size, wait_s=wait_s
         )

@@ -283,7 +283,9 @@ class DocumentTableFeed(FieldTableFeed):
 
     def _begin_again(self) -> None:
         """Copy everything again. The table keeps its rows until the new ones begin to replace them."""
-        self._cursors, self._seen, self._awaited = {}, EMPTY, {}
+        self._cursors = {}
+        self._seen = EMPTY
+        self._awaited = {}
 
     async def _take_page(self) -> bool:
         """Commit all changes since the position. Returns whether there were any."""
@@ -301,7 +303,8 @@ class DocumentTableFeed(FieldTableFeed):
         """Commit a page. The first copy may be large, so it is committed in pieces, and the last one completes it."""
         is_first = not len(self._seen)
         conflicts = set() if is_first else set(self._conflicts)
-        items, size = iter(page.items), PIECE if is_first else None
+        items = iter(page.items)
+        size = PIECE if is_first else None
         if is_first:
             self._refuse_reads()
         replaced: Sequence[str] | None = None

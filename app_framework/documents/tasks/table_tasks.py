@@ -89,10 +89,11 @@ class TableTasks(TaskSource):
         if self._database is None or self._file is None:
             return
         tables = {*await asyncio.to_thread(self._read_tables)}
-        for entry in self._databases.store.known(PREFIX) if self._databases.records else ():  # as after a restore
-            record = TaskRecord.from_bytes(entry.value, entry.revision)
-            if record.fills_table and record.trouble != PAUSED:
-                tables.add(record.document["table"]["name"])
+        if self._databases.records:  # as after a restore
+            for entry in self._databases.store.known(PREFIX):
+                record = TaskRecord.from_bytes(entry.value, entry.revision)
+                if record.fills_table and record.trouble != PAUSED:
+                    tables.add(record.document["table"]["name"])
         if not tables:
             return
         self._refused = tables & self._database.tables.keys()
@@ -105,7 +106,9 @@ class TableTasks(TaskSource):
 
     async def run(self) -> None:
         """Fill the tables of this node, and answer the requests of other nodes, until cancelled."""
-        services, node, is_current = [], self._databases.node, False
+        services = []
+        node = self._databases.node
+        is_current = False
         listed: tuple[Entry, ...] | None = None
         if self._messenger is not None:
             services.append(await self._messenger.serve(subject_of(node, "tables"), self._answer_tasks))
@@ -219,7 +222,8 @@ class TableTasks(TaskSource):
         """Return why the table of this node cannot follow documents; empty if it can, and None if there is none."""
         if self._database is None or target.table not in self._database.tables:
             return None
-        schema, name = self._database.tables[target.table], f"table {target.table!r}"
+        schema = self._database.tables[target.table]
+        name = f"table {target.table!r}"
         present = self._followed.get(key)
         is_ours = present is not None and present.feed.table == target.table
         if not is_ours and (followed := self._tables().get(target.table)):
@@ -263,7 +267,8 @@ class TableTasks(TaskSource):
         return [self._as_task(each) for each in every if each.feed.source.database == database]
 
     def _as_task(self, followed: FollowedTable) -> OngoingTask:
-        state, lag = followed.feed.state, followed.feed.lag
+        state = followed.feed.state
+        lag = followed.feed.lag
         reason = state.trouble
         if not reason and state.rejected:
             rows = "1 row" if state.rejected == 1 else f"{state.rejected:,} rows"

@@ -161,7 +161,9 @@ class ClusterTransactions:
                 try:
                     committed = await self._attempt(found, exchanges, changes, operation)
                 except UnknownOutcomeError as error:
-                    unclear, committed = error, None  # the next attempt finds the operation in the log
+                    # the next attempt finds the operation in the log
+                    unclear = error
+                    committed = None
                 except NoQuorumError:
                     if unclear is None:
                         raise
@@ -180,7 +182,8 @@ class ClusterTransactions:
         more: frozenset[int] = frozenset(),
     ) -> CommitAnswer | None:
         """Try once. Returns None if another node was quicker. Values may also get a place in the buckets `more`."""
-        id_, store = database.record.id, self._databases.store
+        id_ = database.record.id
+        store = self._databases.store
         if self._recovered_us is None:
             self._recovered_us = int(entry.value) if (entry := await store.get(RECOVERED)) else 0
         numbers = {bucket_of(exchange.key) for exchange in exchanges} | more
@@ -295,7 +298,8 @@ class ClusterTransactions:
             return transaction
         chain, former = log.chain
         if not chain or database.file.known[chain] > former:  # the consensus store was recovered from an older copy
-            chain, former = new_log_id(TAG), 0
+            chain = new_log_id(TAG)
+            former = 0
         documents = tuple(_written(database, change, chain, number) for change in changes)
         return replace(transaction, log=chain, former=former, documents=documents)
 
@@ -319,7 +323,8 @@ class ClusterTransactions:
         Raises:
             DatabaseUnavailableError: another replica has the transactions that this one lacks, or may have them.
         """
-        known, changed = database.file.known, log
+        known = database.file.known
+        changed = log
         for former, number in log.required.items():
             if known[former] < number:
                 if any(seen[former] > known[former] for seen in await self._databases.known_elsewhere(database)):

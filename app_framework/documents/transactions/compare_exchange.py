@@ -155,7 +155,8 @@ class TransactionLog:
             log: the new one.
             after: the last transaction of the former log that a replica has.
         """
-        transactions, last = [], 0
+        transactions = []
+        last = 0
         for each in self.transactions:
             vectors = [ChangeVector.parse(document.vector) for document in each.documents]
             documents = tuple(
@@ -213,7 +214,8 @@ class ValueBucket:
         """
         if transaction is None or transaction.number <= self.applied or number not in transaction.touched:
             return self
-        values, also = dict(self.values), {*self.also}
+        values = dict(self.values)
+        also = {*self.also}
         for key in (*transaction.values, *transaction.deleted):
             place = transaction.places.get(key, [bucket_of(key)])[0]
             if place != number or key in transaction.deleted:
@@ -260,7 +262,8 @@ def placed(transaction: CountedTransaction, buckets: Mapping[int, ValueBucket]) 
     left = {number: VALUE_BYTES_MAX - len(bucket.as_bytes()) - SPARE_BYTES for number, bucket in measured}
     places: dict[str, Sequence[int]] = {}
     for key in (*transaction.deleted, *transaction.values):
-        own, former = bucket_of(key), place_of(key, buckets)
+        own = bucket_of(key)
+        former = place_of(key, buckets)
         place = own
         if key in transaction.values:
             size = _size(key, transaction.number, transaction.values[key])

@@ -156,7 +156,8 @@ def _refuse_hidden_listeners(context: ApplicationContext) -> None:
         cls = type(context.store.get(name))
         if cls not in declared and name not in context.overridden:
             known = dict(marked_attributes(context.definitions[name].provided_class, MessageMark))
-            mistake, cure = f"is hidden by the return type of the bean {name!r}", f"Declare it as `-> {cls.__name__}`"
+            mistake = f"is hidden by the return type of the bean {name!r}"
+            cure = f"Declare it as `-> {cls.__name__}`"
             hidden = (method for method, _ in marked_attributes(cls, MessageMark) if method not in known)
             problems += [describe_mistake(cls, method, mistake, cure) for method in hidden]
     if problems:

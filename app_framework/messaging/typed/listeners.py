@@ -49,9 +49,12 @@ class Listener:
     """A marked method, bound to the components that it needs."""
 
     def __init__(self, declaration: Declaration, context: ApplicationContext) -> None:
-        self.name, self.kind, self.options = declaration.name, declaration.kind, declaration.options
+        self.name = declaration.name
+        self.kind = declaration.kind
+        self.options = declaration.options
         self.answer = declaration.answer
-        component, self._method = declaration.component, declaration.method
+        component = declaration.component
+        self._method = declaration.method
         cls = component.provided_class
         self.function = getattr(cls, self._method)
         self._owner = Binding(Parameter("self", cls), (component.name,))
@@ -98,7 +101,9 @@ class Listeners(Lifecycle):
     ) -> None:
         self.observers: list[Callable[[Exception], None]] = []  # tests learn of failures here
         self._declarations = [each for each in declarations if not each.options.durable]
-        self._context, self._messages, self._messenger = context, messages, messenger
+        self._context = context
+        self._messages = messages
+        self._messenger = messenger
         self._drain_timeout_s = drain_timeout_s
         self._heard = itertools.count(1)
         self._subscriptions: list[Any] = []

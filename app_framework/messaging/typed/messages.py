@@ -41,7 +41,9 @@ class Messages:
     def __init__(
         self, messenger: Messenger | None, events: Events, store: EventStore | None, heard: Collection[str]
     ) -> None:
-        self._messenger, self._events, self._store = messenger, events, store
+        self._messenger = messenger
+        self._events = events
+        self._store = store
         self._heard = heard  # the subjects of the application's listeners that are not durable
         self._loop = asyncio.get_running_loop()
         self._held: list[Envelope] | None = None  # messages of components that start before the listeners

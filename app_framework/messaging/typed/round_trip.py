@@ -44,7 +44,8 @@ class RoundTrip:
             if type(sent) is not type(read) and _find_origin(sent) is not _find_origin(read):
                 return []
             excluded = self._excluded.get(type(read), ())
-            before, after = _read_fields(sent), _read_fields(read)
+            before = _read_fields(sent)
+            after = _read_fields(read)
             pairs = [(name, value, after.get(name, ...)) for name, value in before.items() if name not in excluded]
         elif isinstance(sent, Mapping) and isinstance(read, Mapping):
             if (sent.keys() ^ read.keys()) - self._excluded[dict]:
@@ -97,7 +98,8 @@ def read_field_types(cls: type) -> dict[str, Any]:
 
 def contains_secret(hint: Any, seen: set[int]) -> bool:
     """Return whether a type has a secret at any depth. `seen` collects the ids of the classes and aliases."""
-    origin, inner = get_origin(hint) or hint, list(get_args(hint))
+    origin = get_origin(hint) or hint
+    inner = list(get_args(hint))
     if isinstance(origin, type) and issubclass(origin, _SECRETS):
         return True
     if id(origin) not in seen:

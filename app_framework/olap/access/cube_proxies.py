@@ -28,7 +28,8 @@ class _CallerCube(CubeProxy):
     __slots__ = ("_af_manager", "_af_name")
 
     def __init__(self, manager: Manager, name: str) -> None:
-        self._af_manager, self._af_name = manager, name
+        self._af_manager = manager
+        self._af_name = name
 
     def _af_find(self) -> Queryable:
         return self._af_manager._for_caller().cube(self._af_name)
@@ -59,7 +60,8 @@ class BranchGuard(CubeProxy):
     __slots__ = ("_af_closed", "_af_cube")
 
     def __init__(self, cube: Queryable, closed: ClosedBranches) -> None:
-        self._af_cube, self._af_closed = cube, closed
+        self._af_cube = cube
+        self._af_closed = closed
 
     def _af_find(self) -> Queryable:
         return self._af_cube
@@ -74,7 +76,8 @@ class BranchGuard(CubeProxy):
         return await self._af_await(write(*args, **kwargs))
 
     def _af_read(self, method: str, /, *args: Any, **kwargs: Any) -> Any:
-        closed, request = self._af_closed, find_request(method, args, kwargs)
+        closed = self._af_closed
+        request = find_request(method, args, kwargs)
         query = request.query if request is not None and READS[method] == "drillthrough" else request
         branch = kwargs.get("branch", MASTER) if query is None else query.branch
         if refusal := find_branch_refusal(closed, branch):

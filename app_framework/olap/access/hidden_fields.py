@@ -105,7 +105,8 @@ def revealing(model: CubeModel, parts: Set[str], measures: Set[str]) -> dict[str
         hidden = measures | reasons.keys()
         found = {}
         for definition in model.definition.measures:
-            name, measure = definition.name, model.measures[definition.name]
+            name = definition.name
+            measure = model.measures[definition.name]
             used = [f"uses measure {each!r}" for each in sorted(_named(measure) & hidden)]
             used += [f"uses {kind} {each}" for kind, each in _members_used(model, measure, definition) if each in parts]
             used += [f"has the values of measure {same[value]!r}" for value in [_computed(measure)] if value in same]

@@ -73,7 +73,8 @@ def rule_problems(
                 except ModelError as error:
                     problems += error.problems
             elif cube not in others:
-                text, near = f"there is no cube {cube!r}.", near_matches(cube, by_name)
+                text = f"there is no cube {cube!r}."
+                near = near_matches(cube, by_name)
                 problems.append(ModelProblem((*rule.path, "cube"), "UNKNOWN_CUBE", text, near, word=cube))
         if cube in by_name and rules.restricts(cube):
             problems += unruled_cubes(by_name[cube], hidden, unruled, origins or {})
@@ -253,7 +254,8 @@ class _PartReader:
 
     def _refuse_computable(self, name: str, concealed: Concealed) -> None:
         """Refuse to hide a measure that queries can compute from what stays visible."""
-        model, measure = self._model, self._model.measures.get(name_parts(name)[0]) or self._model.measures[name]
+        model = self._model
+        measure = self._model.measures.get(name_parts(name)[0]) or self._model.measures[name]
         if isinstance(measure, FormulaMeasure) and not measure.names & concealed.measures:
             sources = " and ".join(map(repr, sorted(measure.names)))
             text = f"{name!r} can be computed from {sources}, which stay visible. Hide one of them as well."

@@ -41,7 +41,8 @@ class AggregateShape:
     @staticmethod
     def of(levels: Iterable[Level], measures: Iterable[AggregateMeasure]) -> AggregateShape:
         """Return the shape of an aggregate for some levels and measures. Measures that it cannot store are left out."""
-        levels, measures = tuple(levels), tuple(measures)
+        levels = tuple(levels)
+        measures = tuple(measures)
         parts: dict[str, tuple[StatePart, str]] = {ROWS.sql: (ROWS, "#rows")}
         joins = {path for level in levels for path in level.joins | level.order.joins}
         answers = {measure.name for measure in measures if member_level(levels, measure) is not None}
@@ -273,7 +274,8 @@ def groups_of_groups(shape: AggregateShape, source: str, of: AggregateShape | No
     order = [sort_key(level.full_name) for level in shape.levels if level.order.key]
     keys += [f"min({KEPT}.{quote(name)}) AS {quote(name)}" for name in order]
     groups = f"SELECT {', '.join([*keys, *parts])} FROM {source} AS {KEPT} GROUP BY {', '.join(kept)}"
-    levels, stored = list_level_columns(shape), (of or shape)._arrays
+    levels = list_level_columns(shape)
+    stored = (of or shape)._arrays
     entries = {each.name: stored[sql].write_group_entries(levels, source) for sql, each in shape._arrays.items()}
     return join_entries(groups, levels, entries)
 

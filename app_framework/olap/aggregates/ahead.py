@@ -60,7 +60,8 @@ class AheadBuilder:
     def note_query(self, miss: Miss | None, run: Run) -> None:
         """Record a query, with its kind if it reads rows that an aggregate could save."""
         if miss is not None:
-            rows, rows_then = self._adviser.count_rows(run), self._unfit.get(miss)
+            rows = self._adviser.count_rows(run)
+            rows_then = self._unfit.get(miss)
             is_unfit = rows_then is not None and rows_then / 2 <= rows <= rows_then * 2
             if is_unfit or not self._adviser.may_be_large(run):
                 miss = None
@@ -79,7 +80,8 @@ class AheadBuilder:
         self._misses.discard(self._is_answered)
         if (miss := self._misses.find_next()) is None:
             return
-        rows, stays = 0, False
+        rows = 0
+        stays = False
         try:
             rows = self._adviser.count_rows(cursor.rows)
             stays = self._build(cursor, miss, rows, guard)
@@ -99,7 +101,8 @@ class AheadBuilder:
 
     def _build(self, cursor: Cursor, miss: Miss, rows: int, guard: Guard) -> bool:
         """Build an aggregate if one fits. Return whether it was refused, so that a narrower one may follow."""
-        adviser, run = self._adviser, cursor.rows
+        adviser = self._adviser
+        run = cursor.rows
         declared = [kept.aggregate for kept in self._list_kept() if not kept.chosen]
         with guard():
             if rows * adviser.estimate_width(run) < adviser.limits.rows_min:

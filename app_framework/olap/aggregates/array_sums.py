@@ -100,7 +100,8 @@ def join_entries(groups: str, keys: Sequence[str], entries: Mapping[str, str]) -
     """
     if not entries:
         return groups
-    columns, joins = ["g.*"], []
+    columns = ["g.*"]
+    joins = []
     for n, (name, sql) in enumerate(entries.items()):
         lists = ", ".join([*_name_keys(len(keys)), "list(entry ORDER BY place) AS entries"])
         same = " AND ".join(f"a{n}.k{i} IS NOT DISTINCT FROM g.{key}" for i, key in enumerate(keys)) or "true"

@@ -61,7 +61,8 @@ class JoinedChanges:
         joins = [join for join in self._joins if changed.may_differ(join.table.name)]
         if not joins:
             return True
-        changes, branch = changed.database.changes, changed.view._branch
+        changes = changed.database.changes
+        branch = changed.view._branch
         version = branch.state.base if branch else changed.view.version
         lasts = tuple(min(changes(join.table.name).last, version) for join in self._joins)
         own = branch and (branch.state._changed if branch.state.follows and version >= changed.since else branch.state)
@@ -84,7 +85,8 @@ class JoinedChanges:
         assert join.reference is not None
         if self._has_only_unused_keys(join, changed, run):
             return False
-        name, parent = join.table.name, self._tree.joins[join.path[:-1]]
+        name = join.table.name
+        parent = self._tree.joins[join.path[:-1]]
         earlier = self._tree.at({table: changed.write_earlier(table) for table in self.tables})
         rows = " UNION ALL ".join(self._write_changes(join, changed, run))
         if join.flat is not None:  # a node also changes the rows of its relatives
@@ -104,7 +106,8 @@ class JoinedChanges:
     def _has_only_unused_keys(self, join: Join, changed: ChangedRows, run: Run) -> bool:
         """Return whether it is certain, without reading the facts again, that they use none of the changed rows."""
         assert join.reference is not None
-        reference, parent = join.reference, self._tree.joins[join.path[:-1]].table
+        reference = join.reference
+        parent = self._tree.joins[join.path[:-1]].table
         pairs = zip(reference.source_columns, reference.target_columns, strict=True)
         types = [(parent.columns[source].type, join.table.columns[target].type) for source, target in pairs]
         added, removed = self._write_changes(join, changed, run)
@@ -121,7 +124,9 @@ class JoinedChanges:
     def _read_unmatched(self, join: Join, changed: ChangedRows, run: Run) -> frozenset[object] | None:
         """Return the hashes of the keys that had no match in the earlier version, None if there are too many."""
         assert join.reference is not None
-        known, name, columns = self._unmatched.get(join.path), join.table.name, join.reference.source_columns
+        known = self._unmatched.get(join.path)
+        name = join.table.name
+        columns = join.reference.source_columns
         if known and (known.version == changed.since or known.hashes is None):
             return known.hashes
         if known and not changed.database.changes(name).removed <= known.version < changed.since:

@@ -90,17 +90,21 @@ class AggregateMaker:
         return [each for each in measures if isinstance(each, AggregateMeasure) and each.name in shape.answers]
 
     def _make_table(self, cursor: Cursor, build: Build, attempt: Attempt) -> KeptAggregate:
-        shape, tree, database = build.shape, self.model.joins, self.database
+        shape = build.shape
+        tree = self.model.joins
+        database = self.database
         columns = find_used_columns(shape, tree)
         joined = build.old.joined if build.old else JoinedChanges(tree, shape.joins, columns)
         hold = core_of(database).snapshots.holds.add(joined.tables, database.version)
-        changes, elements = count_changes(database, joined), 0
+        changes = count_changes(database, joined)
+        elements = 0
         with database.scratch(cursor) as table, build.guard():
             if shape._arrays:
                 bare = replace(shape, _arrays={})
                 groups = self._write_from_kept(cursor, bare, table.version, build.old) or groups_of_rows(bare, tree)
                 elements = _count_elements(cursor, shape, groups)
-            sql, array_bits = self._write_from_kept(cursor, shape, table.version, build.old), 0
+            sql = self._write_from_kept(cursor, shape, table.version, build.old)
+            array_bits = 0
             if sql is None:
                 sql, array_bits = self._write_from_rows(cursor, shape, table.version, attempt)
             cursor.use_group_arrays(array_bits)

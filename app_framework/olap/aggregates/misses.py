@@ -66,7 +66,8 @@ class Misses:
     def find_next(self) -> Miss | None:
         """Return the miss whose aggregate would have answered most of them, None if nothing may be built now."""
         with self._lock:
-            counts, due = dict(self._counts), self._list_due()
+            counts = dict(self._counts)
+            due = self._list_due()
         return max(
             due, key=lambda miss: sum(n for other, n in counts.items() if other.levels <= miss.levels), default=None
         )

@@ -40,13 +40,14 @@ def list_ways(model: CubeModel) -> dict[str, Level]:
 
 
 def _list_doubtful_calendars(model: CubeModel) -> Iterator[str]:
-    for path, doubt in model._roles.doubts.items() if model._roles else ():
-        table = model.joins.joins[path].table.name
-        if measure := next((name for name, way in list_ways(model).items() if path in way.joins), None):
-            yield (
-                f"measure {measure!r}: table {table!r} {doubt}. Write `calendars: [{table}]` in the cube if it is a"
-                " calendar, or `calendars: []` if it is not."
-            )
+    if model._roles:
+        for path, doubt in model._roles.doubts.items():
+            table = model.joins.joins[path].table.name
+            if measure := next((name for name, way in list_ways(model).items() if path in way.joins), None):
+                yield (
+                    f"measure {measure!r}: table {table!r} {doubt}. Write `calendars: [{table}]` in the cube if it is a"
+                    " calendar, or `calendars: []` if it is not."
+                )
 
 
 def _find_share(model: CubeModel, name: str, way: Level) -> str:
@@ -54,7 +55,8 @@ def _find_share(model: CubeModel, name: str, way: Level) -> str:
 
     Shares of one whole add up to 100 %, as in a Pareto chart.
     """
-    left, seen = [(name, False)], set[tuple[str, bool]]()
+    left = [(name, False)]
+    seen = set[tuple[str, bool]]()
     while left:
         name, is_divided = left.pop()
         measure = model.measures[name]

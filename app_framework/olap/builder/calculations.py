@@ -124,7 +124,8 @@ class CalculationBuilder:
         return Rank(of.name, hierarchy, ascending, self._ignored(definition)), BIGINT
 
     def _siblings(self, definition: MeasureDefinition, of: Measure) -> Built | None:
-        hierarchy, aggregated = self._hierarchy(definition), self._aggregated(definition, of, OVER_CELLS)
+        hierarchy = self._hierarchy(definition)
+        aggregated = self._aggregated(definition, of, OVER_CELLS)
         if hierarchy is None or aggregated is None:
             return None
         aggregation, kind = aggregated
@@ -136,7 +137,8 @@ class CalculationBuilder:
         return Siblings(of.name, hierarchy, aggregation, exclude_self, window), kind
 
     def _ancestor(self, definition: MeasureDefinition, of: Measure) -> Built | None:
-        parent, share = definition.kind.startswith("parent"), definition.kind.endswith("share")
+        parent = definition.kind.startswith("parent")
+        share = definition.kind.endswith("share")
         named = definition.options.get("hierarchy")
         # Without a name, all hierarchies are rolled up whose members may be added up.
         found = [each for each in self._outline.hierarchies if not each.slicing]
@@ -156,13 +158,15 @@ class CalculationBuilder:
             text = f"{definition.kind} needs numbers; {of.name} is {of.type.name}."
             self._refuse(definition, definition.kind, "TYPE_MISMATCH", text)
             return None
-        ignored, in_order = self._ignored(definition), parent and not isinstance(named, str)
+        ignored = self._ignored(definition)
+        in_order = parent and not isinstance(named, str)
         ancestor = Ancestor(of.name, tuple(dict.fromkeys(found)), parent, share, ignored, in_order=in_order)
         return ancestor, DOUBLE if share else of.type
 
     def _shift(self, definition: MeasureDefinition, of: Measure) -> Built | None:
         options = definition.options
-        offset, strict = cast("int", options.get("offset", 1)), bool(options.get("strict", False))
+        offset = cast("int", options.get("offset", 1))
+        strict = bool(options.get("strict", False))
         if "hierarchy" in options:
             hierarchy = self._hierarchy(definition)
             if excess := next((key for key in ("level", "partition") if key in options), ""):
@@ -171,7 +175,8 @@ class CalculationBuilder:
                 return None
             if hierarchy is None or not hierarchy.levels:  # its levels have mistakes
                 return None
-            level, ignored = hierarchy.levels[-1], self._ignored(definition)
+            level = hierarchy.levels[-1]
+            ignored = self._ignored(definition)
             return Shift(of.name, level, offset, strict, ignored=ignored, hierarchy=hierarchy), of.type
         walk = self._walk(definition)
         measured = "so its members depend on the query"
@@ -181,7 +186,8 @@ class CalculationBuilder:
 
     def _cumulative(self, definition: MeasureDefinition, of: Measure) -> Built | None:
         merged = "aggregate" not in definition.options and self._is_merged(of)
-        walk, aggregated = self._walk(definition), None
+        walk = self._walk(definition)
+        aggregated = None
         if merged and not of.type.numeric:
             aggregated = self._aggregations["sum"], of.type
         else:
@@ -198,15 +204,19 @@ class CalculationBuilder:
             return None
         window = TimeWindow.read(definition.options.get("window"))
         above = self._above(level) if window else ()
-        dated, path = level, (*self._coarser(level), level)
+        dated = level
+        path = (*self._coarser(level), level)
         if window and level.day is not None and not level.timed and is_placed(path) and not tells_time(path):
-            dated, above = level.day, path[:-1][:1]  # the calendar knows when such a period begins
+            # the calendar knows when such a period begins
+            dated = level.day
+            above = path[:-1][:1]
         if window and all(_is_number_of_members(level, each) for each in window.periods):
             above = path[:-1]
         elif window and self._refuses_times(definition, "window", dated, window.periods, above):
             return None
         first, last = cast("Sequence[int | None]", (window is None and definition.options.get("window")) or (None, 0))
-        ignored, coarser = self._ignored(definition), self._coarser(level)
+        ignored = self._ignored(definition)
+        coarser = self._coarser(level)
         if kept is not None:  # December has a year, too
             coarser = tuple(dict.fromkeys((*self._coarser(kept), kept, *coarser)))
         return Cumulative(
@@ -237,7 +247,8 @@ class CalculationBuilder:
         if level is None:
             return None
         levels = [self._level(definition, "per", str(name), (i,)) for i, name in enumerate(_names(definition, "per"))]
-        per, kind = tuple(each for each in levels if each is not None), of.type
+        per = tuple(each for each in levels if each is not None)
+        kind = of.type
         if len(per) < len(levels):
             return None
         # The balances of accounts with signs cannot simply be added up.
@@ -249,14 +260,17 @@ class CalculationBuilder:
                 self._refuse(definition, definition.kind, "TYPE_MISMATCH", text)
                 return None
             kind = added
-        coarser, ignored, before = self._coarser(level), self._ignored(definition), definition.kind == "opening"
+        coarser = self._coarser(level)
+        ignored = self._ignored(definition)
+        before = definition.kind == "opening"
         return Closing(of.name, level, coarser, ignored, per, merged=merged, before=before), kind
 
     def _coarser(self, level: Level) -> tuple[Level, ...]:
         """Return the levels above one that tell its members apart. A date needs none."""
         if level.type.family in TIMES:
             return ()
-        above, part = self._above(level), "" if level.part is None else level.part[0]
+        above = self._above(level)
+        part = "" if level.part is None else level.part[0]
         if part in ABOVE and len(above) == len(ABOVE[part]):
             return above
         return self._list_above(level)
@@ -267,7 +281,8 @@ class CalculationBuilder:
         return tuple(each for each in above if each.date or not level.date)
 
     def _date_shift(self, definition: MeasureDefinition, of: Measure) -> Built | None:
-        level, by = self._level(definition), definition.options["by"]
+        level = self._level(definition)
+        by = definition.options["by"]
         if level is not None and isinstance(by, Mapping):
             return self._shift_by_members(definition, of, level, *next(iter(by.items())))
         period = Period.parse(str(by))
@@ -393,7 +408,8 @@ class CalculationBuilder:
         return level.measured is not None
 
     def _filter(self, definition: MeasureDefinition, of: Measure) -> Built | None:
-        options, path = definition.options, definition.path[:-1]
+        options = definition.options
+        path = definition.path[:-1]
         where = self._conditions((*path, "where"), cast("Mapping[object, object]", options.get("where", {})))
         listed = cast("Sequence[Mapping[object, object]]", options.get("any", ()))
         alternatives = [self._conditions((*path, "any", i), each) for i, each in enumerate(listed)]

@@ -161,7 +161,8 @@ def with_computed(model: CubeModel, dimensions: Sequence[Dimension]) -> CubeMode
         model: the model of the cube.
         dimensions: the dimensions of the computed levels.
     """
-    measures, unavailable = dict(model.measures), dict(model.unavailable)
+    measures = dict(model.measures)
+    unavailable = dict(model.unavailable)
     for level in (level for dimension in dimensions for each in dimension.hierarchies for level in each.levels):
         for name, measure in measures.items():
             if not isinstance(measure, CalculatedMeasure):

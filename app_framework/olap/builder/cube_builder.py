@@ -138,14 +138,16 @@ class ModelBuilder:
 
     def _with_trees(self, cube: CubeDefinition, rows: RowReader) -> tuple[RowReader, Trees]:
         """Return the rows joined with the flattened trees of a cube, and the trees that could be built."""
-        joins, trees = rows.tree, {}
+        joins = rows.tree
+        trees = {}
         for dimension in cube.dimensions:
             for each in dimension.hierarchies:
                 if each.tree is not None and not each.tree.is_flat:
                     from app_framework.olap.builder.trees import TreeBuilder  # most cubes have none
 
                     if built := TreeBuilder(dimension.name, each, each.tree, joins, self._reader).build():
-                        joins, trees[dimension.name, each.name] = joins.plus(built.join), built
+                        joins = joins.plus(built.join)
+                        trees[dimension.name, each.name] = built
         return RowReader(self._reader, joins) if trees else rows, trees
 
     def _rows_of(self, base: TableSchema) -> RowReader:
@@ -270,7 +272,8 @@ class _CubeBuilder:
             from app_framework.olap.builder.calculations import CalculationBuilder  # many cubes have only aggregates
             from app_framework.olap.builder.formula import FormulaBuilder
 
-            cube, reader = self.cube, self.reader
+            cube = self.cube
+            reader = self.reader
             calculations = CalculationBuilder(cube, outline, measures, self.aggregations, reader, self.database)
             FormulaBuilder(cube, measures, reader, calculations).build_all()
         self._check_names()
@@ -516,7 +519,8 @@ class DimensionBuilder:
     def _one_key(self, level: str, members: RowValue, key: RowValue) -> ModelConstraint:
         """Return the constraint of a sort key: one per member, because several keys would give it several places."""
         joins = self._tree.needed(members.joins | key.joins)
-        tree, base = self._tree, self._tree.base.name
+        tree = self._tree
+        base = self._tree.base.name
 
         def write_pairs(rows: str = "") -> str:
             source = (tree.at({base: rows}) if rows else tree).from_clause(joins)

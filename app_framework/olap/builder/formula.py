@@ -109,8 +109,10 @@ class FormulaBuilder:
 
     def _array(self, definition: MeasureDefinition) -> FormulaMeasure | None:
         """Build a measure over an array as the formula that it stands for."""
-        kind, option = definition.kind, ARRAY_KINDS[definition.kind]
-        of, by = self._named(definition, (kind,), definition.argument), None
+        kind = definition.kind
+        option = ARRAY_KINDS[definition.kind]
+        of = self._named(definition, (kind,), definition.argument)
+        by = None
         if kind == "array_scale":
             by = self._named(definition, ("by",), str(definition.options["by"]))
         known = len(self._reader.problems)

@@ -58,7 +58,8 @@ class OriginFinder:
                     near = tuple(each.full_name for each in found)
                     text = f"level {name!r} is ambiguous: it may be {', '.join(near)}."
                 self.reader.add((*level.path, "per", i), "UNKNOWN_LEVEL", text, near, word=name)
-        path, measure = (*level.path, "of"), model.measures.get(level.of)
+        path = (*level.path, "of")
+        measure = model.measures.get(level.of)
         names = {each.name for each in self.cube.measures}
         if measure is not None and len(self.reader.problems) == before:
             text = f"measure {level.of!r} is computed by a Python function; a level cannot have its values."
@@ -74,7 +75,8 @@ class OriginFinder:
 
 def _origin(model: CubeModel, level: LevelDefinition) -> tuple[Measured, DataType] | None:
     """Return the origin of a level and the type of its members, None if the model lacks the measure or a level."""
-    measure, per = model.measures.get(level.of), [model.find_levels(name) for name in level.per]
+    measure = model.measures.get(level.of)
+    per = [model.find_levels(name) for name in level.per]
     if measure is None or any(len(found) != 1 or found[0].measured is not None for found in per):
         return None
     used = (each.calculation for each in built_on([level.of], model.measures) if isinstance(each, CalculatedMeasure))

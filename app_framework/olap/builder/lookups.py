@@ -92,7 +92,8 @@ class LookupBuilder:
     ) -> tuple[Level, Column] | None:
         path = (*definition.path[:-1], "by", name)
         column_name, latest = latest_column(written)
-        level, column = find(definition, name), self._column(table, column_name, path)
+        level = find(definition, name)
+        column = self._column(table, column_name, path)
         if level is None or column is None:
             return None
         if not (have_order(level.type, column.type) if latest else level.type.comparable_to(column.type)):
@@ -132,7 +133,8 @@ def _one_row(lookup: Lookup, table: TableSchema, columns: list[str], fixed: set[
             f"SELECT concat(count(*), ' rows') FROM {quote(table.name)} WHERE {found_by(lookup)} HAVING count(*) > 1",
             f"a lookup of {table.name}.{lookup.column} without `by` needs at most one row.",
         )
-    texts, start = ", ', ', ".join(map(quote, columns)), literal(f"({', '.join(columns)}) = (")
+    texts = ", ', ', ".join(map(quote, columns))
+    start = literal(f"({', '.join(columns)}) = (")
     by = names(columns)
     return ModelConstraint(
         frozenset({table.name}),

@@ -21,7 +21,8 @@ from app_framework.olap.model.expressions import ExpressionReader
 def build_function(definition: MeasureDefinition, reader: ExpressionReader) -> tuple[FunctionCall, DataType] | None:
     """Return the function of a measure and the type of its results. Problems are added to `reader`."""
     function = definition.function or _imported(definition, reader)
-    text, kind = str(definition.options["type"]), None
+    text = str(definition.options["type"])
+    kind = None
     try:
         kind = DataType.parse(text)
     except UnknownTypeError as error:

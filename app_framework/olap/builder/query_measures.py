@@ -132,9 +132,10 @@ class DefinedMeasures:
         hidden = find_hidden_columns(self.model)
         for name, part in calls.items():
             measure = extended.measures[name]
-            for _, column in sorted(measure.columns & hidden) if isinstance(measure, AggregateMeasure) else ():
-                text = f"column {column!r} belongs to a hidden field, so a formula cannot read it."
-                yield ModelProblem(("define", part.owner, "formula"), "HIDDEN_COLUMN", text)
+            if isinstance(measure, AggregateMeasure):
+                for _, column in sorted(measure.columns & hidden):
+                    text = f"column {column!r} belongs to a hidden field, so a formula cannot read it."
+                    yield ModelProblem(("define", part.owner, "formula"), "HIDDEN_COLUMN", text)
 
     def _over_applications(
         self,
@@ -143,7 +144,8 @@ class DefinedMeasures:
         definitions: Sequence[MeasureDefinition],
     ) -> tuple[CubeModel, list[ModelProblem]]:
         """Return the model of a query cube with the applications that can aggregate the new measures."""
-        measures, problems = dict(model.measures), []
+        measures = dict(model.measures)
+        problems = []
         for definition in definitions:
             own = (each for name, each in model.measures.items() if find_owner(name) == definition.name)
             if aggregates := [each for each in own if isinstance(each, AggregateMeasure)]:

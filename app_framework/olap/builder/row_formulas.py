@@ -63,7 +63,8 @@ def split_formulas(definitions: Mapping[str, Body]) -> dict[str, Part]:
     parts: dict[str, Part] = {}
     taken = {name.casefold() for name in definitions}
     for name, body in definitions.items():
-        text, shown = body.get(FORMULA), {key: value for key, value in body.items() if key != FORMULA}
+        text = body.get(FORMULA)
+        shown = {key: value for key, value in body.items() if key != FORMULA}
         if not isinstance(text, str) or shown.keys() - SHOWN or not (calls := [*_find_calls(text)]):
             parts[name] = Part(name, body)
             continue
@@ -71,7 +72,8 @@ def split_formulas(definitions: Mapping[str, Body]) -> dict[str, Part]:
         if text[calls[0].start : calls[0].end] == text.strip():
             parts |= _split_call(calls[0], name, Part(name, body), shown, free)
             continue
-        pieces, position = [], 0
+        pieces = []
+        position = 0
         for call, own in zip(calls, free, strict=False):
             parts |= _split_call(call, own, Part(name, {FORMULA: text[call.start : call.end]}), _HIDDEN, free)
             pieces += [text[position : call.start], quote(own)]
@@ -95,15 +97,19 @@ def _split_call(call: _Call, name: str, part: Part, shown: Body, free: Iterator[
 
 def _find_calls(text: str) -> Iterator[_Call]:
     """Yield the outermost calls of aggregations. The parser refuses those inside them, and those that do not end."""
-    opening, depth = None, 0
+    opening = None
+    depth = 0
     for token in _TOKEN.finditer(text):
         if opening is None:
-            opening, depth = token if token["kind"] else None, 1
+            opening = token if token["kind"] else None
+            depth = 1
             continue
         depth += bool(token["kind"] or token[0] == "(") - (token[0] == ")")
         if not depth:
-            kind, argument = opening["kind"].lower(), text[opening.end() : token.start()].strip()
+            kind = opening["kind"].lower()
+            argument = text[opening.end() : token.start()].strip()
             if kind == "count" and (distinct := _DISTINCT.match(argument)):
-                kind, argument = "count_distinct", argument[distinct.end() :]
+                kind = "count_distinct"
+                argument = argument[distinct.end() :]
             yield _Call(opening.start(), token.end(), "avg" if kind in ("average", "mean") else kind, argument)
             opening = None

@@ -67,8 +67,10 @@ class TreeBuilder:
         assert table.reference is not None, "only the base table has none"
         by = tree.order.by if tree.order else None
         key = self._read(table, column, ("tree",))
-        parent, name = self._read(table, tree.parent, ("parent",)), self._read(table, tree.name, ("name",))
-        order, sign = self._read(table, by, ("order", "by")), self._read(table, tree.sign, ("sign",))
+        parent = self._read(table, tree.parent, ("parent",))
+        name = self._read(table, tree.name, ("name",))
+        order = self._read(table, by, ("order", "by"))
+        sign = self._read(table, tree.sign, ("sign",))
         if (
             key is None
             or parent is None
@@ -108,7 +110,8 @@ class TreeBuilder:
         return BuiltTree(join, tuple(levels))
 
     def _make_level(self, depth: int, join: Join, kind: DataType, read: frozenset[object], order: LevelOrder) -> Level:
-        written, alias = self.hierarchy.levels[depth - 1], quote(join.alias)
+        written = self.hierarchy.levels[depth - 1]
+        alias = quote(join.alias)
         sql = f"{alias}.{quote(name_member(depth))}"
         return Level(
             written.name, self.dimension, self.hierarchy.name, depth - 1, kind, sql, frozenset({join.path}),
@@ -117,7 +120,8 @@ class TreeBuilder:
         )  # fmt: skip
 
     def _find_table(self) -> Join | None:
-        written, base = self.tree.reference, self.joins.base.name
+        written = self.tree.reference
+        base = self.joins.base.name
         steps = tuple(step.strip('"') for step in written.split("."))
         referenced = {path: join for path, join in self.joins.joins.items() if path and not join.flat}
         exact = referenced.get((written,)) or referenced.get(steps[1:] if steps[0] == base else steps)
@@ -142,7 +146,8 @@ class TreeBuilder:
 
     def _read(self, table: Join, text: str | None, place: ConfigurationPath) -> RowValue | None:
         """Return an expression over the table of the tree, None if there is none or it has a problem."""
-        columns, path = table.table.columns, (*self.hierarchy.path, *place)
+        columns = table.table.columns
+        path = (*self.hierarchy.path, *place)
 
         def resolve(parts: tuple[str, ...]) -> Name:
             *steps, name = parts
@@ -164,13 +169,15 @@ class TreeBuilder:
             self.reader.add(path, "TYPE_MISMATCH", f"a tree cannot use values of type {kind.name}; take a part of it.")
             return None
         if kind.sql.upper().startswith("ENUM"):
-            sql, kind = f"CAST({sql} AS VARCHAR)", VARCHAR
+            sql = f"CAST({sql} AS VARCHAR)"
+            kind = VARCHAR
         return RowValue(read, sql, kind, frozenset())
 
     def _find_key(self, join: Join) -> str | None:
         """Return the column to which parents refer: the key of the table, or the one by which rows refer to it."""
         assert join.reference is not None, "only the base table has none"
-        table, written = join.table, self.tree.key
+        table = join.table
+        written = self.tree.key
         unique = [table.key, *([] if join.reference.latest or not written else [join.reference.target_columns])]
         found = [name for (name, *more) in filter(None, unique) if not more and written in (None, name)]
         if found and table.columns[found[0]].type.family in KEY_FAMILIES:
@@ -184,7 +191,8 @@ class TreeBuilder:
 
 def _without_null(order: RowValue, *, descending: bool) -> tuple[str, DataType]:
     """Return a sort key and its type, with the last value instead of null, which is left for a parent's own rows."""
-    kind, sql = order.type, order.sql
+    kind = order.type
+    sql = order.sql
     if kind.family == "text":
         last = "''" if descending else "chr(1114111)"
         return f"coalesce({sql}, {last})", VARCHAR
@@ -207,7 +215,8 @@ def build_signed_sum(
         outline: the levels of the cube.
         reader: receives the problems.
     """
-    written, path = str(definition.options["signs"]), (*definition.path[:-1], "signs")
+    written = str(definition.options["signs"])
+    path = (*definition.path[:-1], "signs")
 
     def refuse(code: str, _: str, text: str, near: tuple[str, ...]) -> None:
         reader.add(path, code, text, near, word=written)
@@ -223,8 +232,10 @@ def build_signed_sum(
         return []
     (value,), joins, signs = plain.arguments, frozenset[tuple[str, ...]](), "CAST(0 AS BIGINT)"
     if hierarchy.tree.path:  # otherwise the data cubes of a query cube have applied the signs
-        alias, joins = quote(outline.joins.joins[hierarchy.tree.path].alias), frozenset({hierarchy.tree.path})
-        sign, signs = f"coalesce({alias}.{quote(SIGN)}, 1::TINYINT)", f"coalesce({alias}.{quote(SIGNS)}, 0)"
+        alias = quote(outline.joins.joins[hierarchy.tree.path].alias)
+        joins = frozenset({hierarchy.tree.path})
+        sign = f"coalesce({alias}.{quote(SIGN)}, 1::TINYINT)"
+        signs = f"coalesce({alias}.{quote(SIGNS)}, 0)"
         factor = sign if value.type.family in ("decimal", "float") else f"CAST({sign} AS BIGINT)"
         value = Argument(f"(({summand(value)}) * {factor})", value.type)
     net, bits = name_parts(definition.name)

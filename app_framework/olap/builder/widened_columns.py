@@ -26,7 +26,9 @@ def check_widened_columns(model: CubeModel, widenings: Iterable[Widening]) -> It
 
 
 def _list_uses(model: CubeModel, widening: Widening) -> Iterator[str]:
-    table, column, family = widening.table.name, widening.column, widening.old.family
+    table = widening.table.name
+    column = widening.column
+    family = widening.old.family
     keys = {(path, column) for path, join in model.joins.joins.items() if join.table.name == table}
     levels = [level for level in model.levels if keys & level.expression.names]
     steps = {name: each.calculation for name, each in model.measures.items() if isinstance(each, CalculatedMeasure)}

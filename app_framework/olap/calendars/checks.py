@@ -23,9 +23,11 @@ def write_day_checks(levels: Iterable[Level], column: Column, time: str) -> Iter
     """Yield the cases that refuse a day with two members of a level. Several rows may share a placeholder."""
     for level in levels:
         first, last = _write_extremes(column(level), time)
-        why, advice = "stands above the date", ", or move the level to a hierarchy of its own"
+        why = "stands above the date"
+        advice = ", or move the level to a hierarchy of its own"
         if level.role == "listed" or level.period.anchor:
-            why, advice = "comes from a calendar table", ', or give rows such as "unknown" the date 1900-01-01'
+            why = "comes from a calendar table"
+            advice = ', or give rows such as "unknown" the date 1900-01-01'
         start = literal(f"level {level.name!r} {why}, so each day needs one member of it, but ")
         message = f"concat({start}, {time}, ' has ', {first}, ' and ', {last}, '. Correct these rows{advice}.')"
         yield f"WHEN NOT {write_is_placeholder(time)} AND {first} <> {last} THEN error({message})"
@@ -33,7 +35,8 @@ def write_day_checks(levels: Iterable[Level], column: Column, time: str) -> Iter
 
 def write_period_checks(path: Sequence[Level], levels: Iterable[Level], column: Column, time: str) -> Iterator[str]:
     """Yield the cases that refuse a level which cuts the periods of a path, or does not, against what was found."""
-    way, period = path[-1], ", ".join(map(column, path))
+    way = path[-1]
+    period = ", ".join(map(column, path))
     for level in (each for each in levels if not is_date(way) and is_checked(each, way)):
         is_real = f"{write_is_placeholder(time)} IS NOT TRUE AND {write_is_period(path, column)}"
         first, last = _write_extremes(column(level), period, f"{is_real} AND {column(level)} IS NOT NULL")
@@ -43,7 +46,8 @@ def write_period_checks(path: Sequence[Level], levels: Iterable[Level], column: 
             message = f"concat({start}, {found}, ' and ', {last}, '. Correct these rows, or name the level in `keep`.')"
             yield f"WHEN {first} <> {last} THEN error({message})"
         elif is_placed(path) and not is_above(way, level):
-            member, rows = column(level), f"FILTER ({is_real} AND {column(level)} IS NOT NULL) OVER ()"
+            member = column(level)
+            rows = f"FILTER ({is_real} AND {column(level)} IS NOT NULL) OVER ()"
             is_one = f"count(DISTINCT ROW({period}, {member})) {rows} = count(DISTINCT ROW({period})) {rows}"
             start = literal(f"the calendar table of master is empty, so {level.name!r} is not known as a period: ")
             end = literal(f" alone. Fill it, put the level above {way.name!r}, or name it in `keep`.")

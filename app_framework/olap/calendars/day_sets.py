@@ -23,7 +23,9 @@ READ = quote("#read")
 """The column of a pair with the number of the day that is read."""
 PLACE = quote("#first")
 """The column with the number of the first day of a member, which stands for the member."""
-_LOW, _HIGH, _UNTIL = quote("#low"), quote("#high"), quote("#until")
+_LOW = quote("#low")
+_HIGH = quote("#high")
+_UNTIL = quote("#until")
 _MONTHS_DIFFER_MAX = 3
 """The most days by which a month is longer than another one."""
 _CYCLE_MAX = 366
@@ -43,15 +45,18 @@ def write_starts(calendar: Calendar, days: str, path: Sequence[Level], unit: str
     """Write the members of a path with the number of their first day, or with the day or month in which they begin."""
     members = [*map(calendar.column, path)]
     known = " AND ".join(f"{member} IS NOT NULL" for member in members)
-    source, names = f"{days} WHERE {known}", ", ".join(members)
+    source = f"{days} WHERE {known}"
+    names = ", ".join(members)
     if not unit:
         return f"SELECT {names}, min({NUMBER}) AS {PLACE} FROM {source} GROUP BY ALL"
     if months := path[-1].period.months:  # only the distances between the periods matter
         place = f"CAST(row_number() OVER (ORDER BY min({NUMBER})) AS INTEGER)"
-        start, real = f"TIMESTAMP '2000-01-01' + to_months({months} * {place})", write_is_period(path, calendar.column)
+        start = f"TIMESTAMP '2000-01-01' + to_months({months} * {place})"
+        real = write_is_period(path, calendar.column)
         return f"SELECT {names}, {start} AS {PLACE} FROM {source} AND {real} GROUP BY {names}"
     ends = f"date_trunc('{unit}', min({TIME})) AS {_LOW}, date_trunc('{unit}', max({TIME})) AS {_HIGH}"
-    wrong, why = f"{_LOW} <= lag({_HIGH}) OVER (ORDER BY {_LOW})", f"are not whole {unit}s that follow each other"
+    wrong = f"{_LOW} <= lag({_HIGH}) OVER (ORDER BY {_LOW})"
+    why = f"are not whole {unit}s that follow each other"
     if any(level.role == "stored" for level in path):  # days without rows may belong to a member, too
         wrong += f" OR bool_or({_LOW} < {_HIGH}) OVER ()"
         why = "are not single months, and only a calendar table would tell when they begin"
@@ -110,7 +115,8 @@ def write_pairs(
     """
     days, reach = tables
     if move.period is None:
-        days, same = f"({_write_positions(calendar, move, days)})", _match_positions(calendar, move, is_single)
+        days = f"({_write_positions(calendar, move, days)})"
+        same = _match_positions(calendar, move, is_single)
         same += ["t.since_midnight = s.since_midnight"] if calendar.has_times else []
     elif is_single:
         same = [f"s.{TIME} = {calendar.write_move(f't.{TIME}', move.period, back=True)}"]
@@ -126,7 +132,8 @@ def write_pairs(
 
 def write_shifted_times(calendar: Calendar, move: DateShift, days: str) -> str:
     """Write the single times of a calendar, and the same times on the days to which a shift by members leads."""
-    placed, same = _write_positions(calendar, move, days), _match_positions(calendar, move, is_single=False)
+    placed = _write_positions(calendar, move, days)
+    same = _match_positions(calendar, move, is_single=False)
     time = f"CAST(CAST(t.{TIME} AS DATE) + s.since_midnight AS {calendar.clock[-1].type.sql})"
     targets = f"SELECT DISTINCT ON ({DATE}) * FROM ({placed})"
     return f"SELECT {TIME} FROM {days} UNION SELECT {time} FROM ({targets}) AS t JOIN ({placed}) AS s ON {_all(same)}"
@@ -159,7 +166,8 @@ def _write_positions(calendar: Calendar, move: DateShift, days: str) -> str:
     """
     assert move.members is not None
     above = [level for level in move.path if level.ordinal <= move.members[0].ordinal]
-    between, order = _list_between(move), f"OVER (ORDER BY {NUMBER})"
+    between = _list_between(move)
+    order = f"OVER (ORDER BY {NUMBER})"
     known = " AND ".join(f"{calendar.column(level)} IS NOT NULL" for level in move.path)
     first, last = (f"{end}({NUMBER}) FILTER ({HAS_FACTS}) OVER ()" for end in ("min", "max"))
     facts = f"{NUMBER} BETWEEN {first} AND {last}"
@@ -175,7 +183,8 @@ def _write_positions(calendar: Calendar, move: DateShift, days: str) -> str:
         sql = f"SELECT *, {member} IS DISTINCT FROM lag({member}) {order} AS begins{depth} FROM ({sql})"
         sql = f"SELECT *, count(*) FILTER (begins{depth}) {order} AS run{depth} FROM ({sql})"
     for depth, level in enumerate(between):
-        column, parents = calendar.column(level), f"max(run{depth}) OVER ()"
+        column = calendar.column(level)
+        parents = f"max(run{depth}) OVER ()"
         sql = f"SELECT *, count(DISTINCT run{depth}) OVER (PARTITION BY {column}) AS again{depth} FROM ({sql})"
         repeats = f"max(again{depth}) OVER () > greatest(1, {parents} / 2)"
         if level.type.family == "integer" and not calendar.clock and not (is_table and above[1:]):

@@ -108,7 +108,8 @@ def list_from_day(path: Sequence[Level]) -> Sequence[Level]:
 
 def is_placed(path: Sequence[Level]) -> bool:
     """Return whether each member of a path is one period of a calendar. A month is not without its year."""
-    top, way = path[0], path[-1]
+    top = path[0]
+    way = path[-1]
     if not way.date or tells_time(path) or list_from_day(path):
         return bool(way.date)
     comes_again = top.part is not None and top.part[0] not in ("year", "isoyear")
@@ -133,7 +134,8 @@ def decides(path: Sequence[Level], level: Level) -> bool:
     dates = [each for each in path if is_date(each)]
     if dates or len(find_civil_parts(path)) > len(ABOVE["day"]):
         return not level.timed or any(each.timed for each in dates)
-    parts, name = {each.part[0] for each in path if each.part is not None}, level.part[0] if level.part else ""
+    parts = {each.part[0] for each in path if each.part is not None}
+    name = level.part[0] if level.part else ""
     return name in parts or (name in ("quarter", "monthname") and "month" in parts)
 
 

@@ -93,7 +93,8 @@ class CalendarFinder:
 
     def _survey_tables(self, computed: Mapping[str, Level], run: Run) -> CalendarRoles:
         """Return the roles of levels that know everything but what the rows show."""
-        levels, version = dict(computed), self.database.version
+        levels = dict(computed)
+        version = self.database.version
         self._days = Survey(run, self.tree, declared=self.declared or ())
         for name in [*levels]:
             if is_date(levels[name]):
@@ -204,7 +205,8 @@ class CalendarFinder:
 
     def _compute_from_date(self, level: Level, date: str, kind: DataType) -> Level:
         """Return a level that reads only a date, with its expression over the days of the calendar."""
-        text, expressions = self._text_of(level), self.database.expressions
+        text = self._text_of(level)
+        expressions = self.database.expressions
         if self._is_plain(level):
             of_day = f"CAST({DAY} AS {level.type.sql})"
             return replace(level, date=date, role="date", of_day=of_day, timed=kind.family != "date")
@@ -216,7 +218,8 @@ class CalendarFinder:
 
     def _list_in_table(self, date: Level, levels: Sequence[Level]) -> dict[str, Level]:
         """Return the levels that read only the calendar table of a date, if it has one."""
-        table, found = self._find_table(date, levels), {}
+        table = self._find_table(date, levels)
+        found = {}
         # The dates of a calendar table that is joined by date are the same as those of the facts.
         same = {date.date, "" if table is None else self._name_joined_date(date, table)} - {""}
         told = {each.full_name for each in levels if self.definitions[each.full_name].calendar == date.full_name}
@@ -236,7 +239,8 @@ class CalendarFinder:
             return found | self._store_in_table(date, levels)
         survey = self._tables[date.date] = self._survey(date, self.tree.joins[table])
         own = [level for level in found.values() if reads_only(level, table)]
-        is_joined, is_named = len(same) > 1, survey.is_named or all(names_time(level.name) for level in own)
+        is_joined = len(same) > 1
+        is_named = survey.is_named or all(names_time(level.name) for level in own)
         is_regular = is_named and (survey.dates.is_regular or (survey.is_named and survey.is_empty))
         traits = {
             "is_public": is_joined or is_regular or survey.is_declared or survey.dates.is_numbered,
@@ -342,7 +346,8 @@ def list_calendars(levels: Sequence[Level]) -> dict[str, str]:
 
 def list_traits(levels: Sequence[Level]) -> dict[str, PeriodTraits]:
     """Return what a query cube cannot find out about some levels without their tables. It names no other levels."""
-    names, joined = {level.full_name for level in levels}, {level.date for level in levels if any(level.joins)}
+    names = {level.full_name for level in levels}
+    joined = {level.date for level in levels if any(level.joins)}
     firsts = {level.date: level.full_name for level in reversed(levels)}
     found = {}
     for level in (each for each in levels if each.date in joined and each.period != PeriodTraits()):

@@ -50,19 +50,20 @@ def list_periods(days: Survey, join: Join, levels: Sequence[Level]) -> list[Leve
     """
     assert join.reference is not None
     own = [each for each in levels if reads_only(each, join.path) and not each.date and not each.slicing]
-    for column in _list_date_columns(join) if own else ():
-        survey = replace(days, join=join, day=column and f"{quote(join.alias)}.{quote(column)}")
-        is_joined = join.reference.target_columns == (column,)
-        names = {".".join((*join.path, column))}
-        names |= {".".join((*join.path[:-1], *join.reference.source_columns))} if is_joined else set()
-        computed = [each for each in levels if each.date in names]
-        if any(map(is_date, computed)):
-            return []
-        times = [*computed, *own]
-        paths = [_list_path(e, times) for e in times if e.date or survey.is_declared or names_time(_spell(e))]
-        paths = [path for path in paths if not path[0].ordinal]
-        if paths and (is_joined or _is_calendar(survey, paths)):
-            return _enlist(survey, paths, times, computed[0].date if computed else min(names))
+    if own:
+        for column in _list_date_columns(join):
+            survey = replace(days, join=join, day=column and f"{quote(join.alias)}.{quote(column)}")
+            is_joined = join.reference.target_columns == (column,)
+            names = {".".join((*join.path, column))}
+            names |= {".".join((*join.path[:-1], *join.reference.source_columns))} if is_joined else set()
+            computed = [each for each in levels if each.date in names]
+            if any(map(is_date, computed)):
+                return []
+            times = [*computed, *own]
+            paths = [_list_path(e, times) for e in times if e.date or survey.is_declared or names_time(_spell(e))]
+            paths = [path for path in paths if not path[0].ordinal]
+            if paths and (is_joined or _is_calendar(survey, paths)):
+                return _enlist(survey, paths, times, computed[0].date if computed else min(names))
     return []
 
 
@@ -95,7 +96,8 @@ def _enlist(survey: Survey, paths: Sequence[Sequence[Level]], levels: Sequence[L
     finest = [path for path in paths if path[-1] in steps]
     steps |= {*others} if survey.is_empty else {e for path in finest for e in survey.list_following(path, others)}
     anchor = next((each for each in levels if each.date), longest[0]).full_name
-    is_public, found = survey.is_named or survey.dates.is_numbered, [each for each in levels if each.date == date]
+    is_public = survey.is_named or survey.dates.is_numbered
+    found = [each for each in levels if each.date == date]
     for level in (each for each in levels if each in steps and not each.date):
         traits = {"anchor": anchor, "is_listed": True, "is_public": is_public, "is_doubtful": survey.is_empty}
         found.append(add_traits(replace(level, date=date, role="listed"), **traits))

@@ -115,7 +115,8 @@ def _divide(
     for cell, bit, (low, high) in runs:
         for each in readers[places[low] : places[high]]:
             each[cell] = each.get(cell, 0) | bit
-    spans, of_days = dict[_Readers, int](), list[int | None]([None] * len(has_facts))
+    spans = dict[_Readers, int]()
+    of_days = list[int | None]([None] * len(has_facts))
     for each, (low, high) in zip(readers, pairwise(borders), strict=False):
         if each and any(has_facts[low:high]):
             of_days[low:high] = [spans.setdefault(tuple(each.items()), len(spans) + 1)] * (high - low)
@@ -150,7 +151,8 @@ class _DayReader:
         """Return the days of each cell with facts. Without levels there is always one cell."""
         if not levels:
             return [[*chosen]]
-        members, cells = self._list_members(levels), dict[tuple[str | None, ...], list[int]]()
+        members = self._list_members(levels)
+        cells = dict[tuple[str | None, ...], list[int]]()
         for day in chosen:
             # A day without facts is in no cell if one of its members is unknown.
             if self.has_facts[day] or None not in members[day]:
@@ -184,11 +186,14 @@ class _DayReader:
 
     def _list_window(self, running: Cumulative, last: int) -> Iterator[Run]:
         """Yield the days of the window around the last day of a cell, within its partition."""
-        low, high, window = 0, last + 1, running.window
+        low = 0
+        high = last + 1
+        window = running.window
         if isinstance(window, TimeWindow) and last == len(self.dates):
             low = last
         elif isinstance(window, TimeWindow):
-            time, find = self.dates[last], bisect_right if window.after_first else bisect_left
+            time = self.dates[last]
+            find = bisect_right if window.after_first else bisect_left
             low = find(self.dates, _subtract(window.first.reversed, time)) if window.first else 0
             high = bisect_right(self.dates, _subtract(window.last.reversed, time) if window.last else date.max)
         for first, end in self._list_partitions(running.coarser)[last]:

@@ -115,7 +115,8 @@ class Survey:
 
     def has_row_per_period(self, path: Sequence[Level]) -> bool:
         """Return whether the members of a path tell the rows apart, and each member of its first level has several."""
-        members, first = ", ".join(map(self._read, path)), self._read(path[0])
+        members = ", ".join(map(self._read, path))
+        first = self._read(path[0])
         several = f" AND count(DISTINCT {first}) < count(*)" if len(path) > 1 else ""
         is_unique = f"count(DISTINCT ROW({members})) > {MOST} * count(*){several}"
         return any(self._ask(f"SELECT {is_unique} FROM {self._write_periods(path)}"))
@@ -162,7 +163,8 @@ class Survey:
         if not self.day and not ("year" in parts and parts.keys() <= {"year", "quarter", "month"}):
             return 0
         day = DAY if self.day else f"TRY({write_first_day(parts)})"
-        month, members = f"12 * year({day}) + month({day})", ", ".join(map(self._read, path))
+        month = f"12 * year({day}) + month({day})"
+        members = ", ".join(map(self._read, path))
         periods = (
             f"SELECT min({month}) AS low, max({month}) AS high FROM {self._write_periods(path)} GROUP BY {members}"
         )

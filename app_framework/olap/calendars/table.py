@@ -51,7 +51,8 @@ COUNTS = quote("#counts")
 _YEARS_AHEAD = 5
 """The years after the facts, and after any year that filters name, in which their period is looked for."""
 _YEAR = re.compile(r"(?<!\d)(?:19|2[01])\d\d")
-_END, _PASSES = quote("#end"), quote("#passes")
+_END = quote("#end")
+_PASSES = quote("#passes")
 _MARGIN_DAYS = 371
 """The days that complete the first and the last period, which is at most a year of 53 weeks."""
 
@@ -227,10 +228,11 @@ def write_calendar(
     elif calendar.asked is not None and (months := find_named_months(calendar.levels)):
         days += f"\nUNION ALL BY NAME\n({_write_months_without_facts(calendar, months)})"
     order = [TIME] if calendar.clock else []
-    for level in () if calendar.is_exact else calendar.levels:
-        own = order_in_time(level, calendar.levels)
-        reverse = calendar.forward and own.descending
-        order += own.terms(calendar.column(level), calendar.sort_column(level), reverse=reverse)
+    if not calendar.is_exact:
+        for level in calendar.levels:
+            own = order_in_time(level, calendar.levels)
+            reverse = calendar.forward and own.descending
+            order += own.terms(calendar.column(level), calendar.sort_column(level), reverse=reverse)
     undated = _write_is_undated(calendar)
     number = f"row_number() OVER (ORDER BY {', '.join(order)}) + CASE WHEN {undated} THEN {UNDATED} ELSE 0 END"
     # The names are those of this subquery alone, and it reads no table of the database.

@@ -250,7 +250,8 @@ class ContinuousQueries:
 
     async def close(self) -> None:
         """Stop all queries. Followers receive no more messages."""
-        sources, self._sources = list(self._sources.values()), {}
+        sources = list(self._sources.values())
+        self._sources = {}
         for source in sources:
             source.listener.close()
         queries = [followed for source in sources for followed in source.queries.values()]
@@ -291,11 +292,12 @@ class ContinuousQueries:
             while news := await listener.wait():
                 by_branch = {each.branch: each for each in news}
                 source = self._sources.get(cube)
-                for followed in tuple(source.queries.values()) if source else ():
-                    if uses_branch_level(followed.query):
-                        self._repeat(followed)
-                    elif (commits := by_branch.get(followed.query.branch)) is not None:
-                        self._happened(followed, Committed(commits))
+                if source:
+                    for followed in tuple(source.queries.values()):
+                        if uses_branch_level(followed.query):
+                            self._repeat(followed)
+                        elif (commits := by_branch.get(followed.query.branch)) is not None:
+                            self._happened(followed, Committed(commits))
             source = self._sources.get(cube)
             if source is None or source.listener is not listener:
                 return
@@ -324,8 +326,9 @@ class ContinuousQueries:
     def _run_again(self, cubes: Iterable[str]) -> None:
         for name in cubes:
             source = self._sources.get(name)
-            for followed in tuple(source.queries.values()) if source else ():
-                self._repeat(followed)
+            if source:
+                for followed in tuple(source.queries.values()):
+                    self._repeat(followed)
 
     def _repeat(self, followed: _FollowedQuery) -> None:
         self._happened(followed, Committed(CommitNews(followed.query.branch, followed.watch.version, None)))
@@ -395,7 +398,8 @@ class ContinuousQueries:
         tables = await run_aside(lambda: cube.tables(query), if_long=is_long(query))
         version = max(cells.versions.values(), default=0)
         if followed.watch.answer is not None:
-            earlier, latest = followed.watch.answer, cells
+            earlier = followed.watch.answer
+            latest = cells
             is_small = max(len(earlier), len(latest)) < ROWS_FEW
             cells = settled(earlier, latest) if is_small else await asyncio.to_thread(settled, earlier, latest)
             # If the rows are the same, this is the previous answer.

@@ -222,7 +222,8 @@ def apply_function(cells: ArrowTable, function: Callable[..., object], kind: Dat
     import pyarrow as pa
     import pyarrow.compute as pc
 
-    table, wanted = cast("pa.Table", cells), arrow_type(kind.name)
+    table = cast("pa.Table", cells)
+    wanted = arrow_type(kind.name)
     pieces = [pa.table({"row": pa.array([], pa.int64()), "value": pa.array([], wanted)})]
     for grouping in pc.unique(table.column(1)):
         part = table.filter(pc.equal(table.column(1), grouping))
@@ -326,7 +327,8 @@ class ArrowRows:
         try:
             table = cast("pa.Table", read_table(data))
             metadata = {key.decode(): value.decode() for key, value in (table.schema.metadata or {}).items()}
-            types, versions = json.loads(metadata["types"]), json.loads(metadata["versions"])
+            types = json.loads(metadata["types"])
+            versions = json.loads(metadata["versions"])
             columns = [RowSetColumn(name, str(kind)) for name, kind in zip(table.column_names, types, strict=True)]
             return ArrowRows(columns, int(metadata["count"]), versions, table.replace_schema_metadata(None))
         except (pa.ArrowException, OSError, KeyError) as error:

@@ -50,7 +50,8 @@ class MemberReader:
 
     def correct(self, known: DatedMembers, changed: ChangedRows) -> DatedMembers | None:
         """Return the groups after some commits, None if all rows have to be read."""
-        plan, base = self._plan, self._plan.tree.base.name
+        plan = self._plan
+        base = self._plan.tree.base.name
         joined = {join.table.name for join in plan.joins} | (plan.tree.base_tables - {base})
         if any(map(changed.may_differ, joined)):
             return None
@@ -83,7 +84,8 @@ class MemberReader:
 
     def _read_groups(self, plan: QueryPlan, among: Collection[Texts] = ()) -> DatedMembers:
         facts = plan.facts_of(Cuboid(plan.keys))
-        where, keys = ConditionWriter(facts), key_expressions(plan.keys, facts)
+        where = ConditionWriter(facts)
+        keys = key_expressions(plan.keys, facts)
         values = [replace(each, name=f"#value {i}") for i, each in enumerate(plan.aggregates)]
         columns = [f"{sql} AS {quote(key.name)}" for key, sql in zip(plan.keys, keys, strict=True)]
         columns += sort_key_columns([(key.name, key.level) for key in plan.keys], keys, facts, grouped=False)

@@ -57,7 +57,8 @@ def delete_where(table: TableSchema, where: Mapping[str, object]) -> Delete:
                 listed[name] = predicate.filter
     if problems:
         raise QueryError.of(problems)
-    sql, parameters = " AND ".join(parts) or "true", tuple(writer.parameters)
+    sql = " AND ".join(parts) or "true"
+    parameters = tuple(writer.parameters)
     keys = _list_keys(table, listed)
     if keys is None:
         return Delete(table.name, Condition(sql, parameters))
@@ -79,7 +80,8 @@ def _list_keys(table: TableSchema, listed: Mapping[str, In]) -> list[tuple[objec
 
 
 def _predicate(table: TableSchema, name: str, body: object, problems: list[QueryProblem]) -> Predicate | None:
-    field, column = f"where.{name}", table.columns.get(name)
+    field = f"where.{name}"
+    column = table.columns.get(name)
     try:
         filter_ = read_filter(body)
     except FilterShapeError as error:

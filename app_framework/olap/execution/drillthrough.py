@@ -289,7 +289,8 @@ def _list_sort_keys(model: CubeModel, orders: Sequence[Order], problems: list[Qu
 
 def _expand_order(column: RowColumn, *, reverse: bool) -> Iterator[SortKey]:
     """Yield the keys for the order of `LevelOrder.terms`, as values that engines compute and nodes can send."""
-    own, descending = column.order, column.order.descending != reverse
+    own = column.order
+    descending = column.order.descending != reverse
     if own.key:
         assert own.type is not None, "a key has a type"
         yield SortKey(RowColumn(column.name, column.joins | own.joins, own.row_key(column.sql), own.type), descending)

@@ -47,7 +47,9 @@ if TYPE_CHECKING:
 
 CALENDARS_MAX = 16
 SPANS_MAX = 64
-_FACTS, _LISTED, _DAYS = quote("#facts"), quote("#listed"), quote("#days")
+_FACTS = quote("#facts")
+_LISTED = quote("#listed")
+_DAYS = quote("#days")
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,7 +122,8 @@ class CalendarReader:
 
     def _find_spans(self, plan: QueryPlan, steps: SpanPlan) -> DaySpans | None:
         valued = tuple({each.base.name: each.base for each in steps.measures.values() if each.route.end}.values())
-        shown, routes = tuple(dict.fromkeys(steps.shown.values())), steps.routes
+        shown = tuple(dict.fromkeys(steps.shown.values()))
+        routes = steps.routes
         key = self._name_days(plan, steps.source, valued), steps.filters, shown, routes
         if (found := self.kept.spans.get(key)) is None:
             days = self._find_days(plan, steps.source, valued)
@@ -137,7 +140,8 @@ class CalendarReader:
     def _pair(self, days: DayTable, move: DateShift, is_single: bool) -> Pairs:
         """Return the days that a shift reads for each day. They are counted from the first one with facts."""
         if (found := days.pairs.get((move, is_single))) is None:
-            where, calendar = ConditionWriter(CalendarRows(days.calendar, {})), days.calendar
+            where = ConditionWriter(CalendarRows(days.calendar, {}))
+            calendar = days.calendar
             reach = f"({write_reach(calendar, move.path, _DAYS, '', ())})"
             pairs = write_pairs(calendar, move, (_DAYS, reach), (), is_single=is_single)
             sql = (
@@ -164,7 +168,8 @@ class CalendarReader:
 
     def _selects_later_days(self, days: DayTable, filters: Sequence[Condition]) -> bool:
         """Return whether filters select no day from the first to the last one with facts."""
-        numbers, counts = days.columns[NUMBER], days.columns[COUNTS]
+        numbers = days.columns[NUMBER]
+        counts = days.columns[COUNTS]
         chosen = self._filter_days(days, filters)
         if any(counts[day] == TRUE for day in chosen):
             return False
@@ -193,8 +198,11 @@ class CalendarReader:
         self, plan: QueryPlan, source: CalendarSource, valued: Sequence[AggregateMeasure]
     ) -> DayTable | None:
         rows = _plan_groups(plan, Cuboid(()).plus(source.calendar.levels), source.facts.held(plan.conditions), valued)
-        reader, database = MemberReader(self.cursor, rows, self.choose), self.kept.database
-        name, members, days = _name_calendar(plan, source, valued), None, None
+        reader = MemberReader(self.cursor, rows, self.choose)
+        database = self.kept.database
+        name = _name_calendar(plan, source, valued)
+        members = None
+        days = None
         is_newest = self.branch == MASTER and not self.view.sources
         if (is_newest or self.view._branch) and (known := self.kept.members.get(name)):
             changed = ChangedRows(database, known.hold.version, self.view)
@@ -212,7 +220,8 @@ class CalendarReader:
     def _compute_days(
         self, rows: QueryPlan, source: CalendarSource, write_facts: Callable[[Bind], str]
     ) -> DayTable | None:
-        where, names = ConditionWriter(BaseRows(rows.tree)), tuple(measure.name for measure in rows.aggregates)
+        where = ConditionWriter(BaseRows(rows.tree))
+        names = tuple(measure.name for measure in rows.aggregates)
         found = self.cursor.rows(_write_days(rows, source, write_facts(where.bind), where), where.parameters)
         if len(found) > DAYS_MAX:
             return None
@@ -243,8 +252,10 @@ def _plan_groups(
 
 def _write_days(rows: QueryPlan, source: CalendarSource, facts: str, where: ConditionWriter) -> str:
     """Write the query for the columns of a calendar as texts, given the plan and the query of its facts' members."""
-    calendar, values = source.calendar, [*map(valued_column, range(len(rows.aggregates)))]
-    tables, listed = [f"{_FACTS} AS MATERIALIZED ({facts})"], None
+    calendar = source.calendar
+    values = [*map(valued_column, range(len(rows.aggregates)))]
+    tables = [f"{_FACTS} AS MATERIALIZED ({facts})"]
+    listed = None
     if source.listed and (members := with_rowless_members("", source.listed.keys, rows.tree, (), where, alone=True)):
         tables.append(f"{_LISTED} AS ({members})")
         listed = _LISTED, read_columns(source.listed)

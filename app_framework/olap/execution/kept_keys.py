@@ -110,13 +110,16 @@ class KeyReader:
     @contextmanager
     def prepare(self, plan: QueryPlan) -> Iterator[QueryPlan]:
         """Yield the plan over one key per combination of members, or the same plan if there are too many."""
-        tree, levels, columns = plan.tree, _list_levels(plan), list_key_columns(plan)
+        tree = plan.tree
+        levels = _list_levels(plan)
+        columns = list_key_columns(plan)
         base = quote(tree.joins[()].alias)
         distinct = f"SELECT DISTINCT {names(each.name for each in columns)} FROM {tree.from_clause(())}"
         values = [*(level.sql for level in levels), *filter(None, (key.level.order.key for key in plan.keys))]
         chosen = f"SELECT DISTINCT ON ({', '.join(values)}) {base}.* FROM "
         name = chosen + _over(tree, f"({distinct})").from_clause(plan.joins), plan.time_zone
-        used_name, tables = (distinct, plan.time_zone), plan.tables
+        used_name = (distinct, plan.time_zone)
+        tables = plan.tables
         keys = self._get(name, tables)
         if keys is None:
             used = self._get(used_name, tree.base_tables) or self._read(used_name, tree.base_tables, distinct, columns)
@@ -151,7 +154,8 @@ class KeyReader:
 
     def _find_state(self, tables: frozenset[str]) -> Hashable:
         """Return a value that is the same as long as the rows of some tables are."""
-        changed, view = self.kept.last_change(tables), self.view
+        changed = self.kept.last_change(tables)
+        view = self.view
         is_present = self.branch == MASTER and not view.sources and changed <= view.version
         return changed if is_present else (self.branch, view.version)
 
@@ -177,7 +181,8 @@ def list_key_columns(plan: QueryPlan) -> list[Column]:
     # The engine could test an expression of the user on joined rows that no readable row refers to.
     if plan.has_derived and plan.tree.rule is not None:
         return []
-    levels, base = _list_levels(plan), plan.tree.joins[()]
+    levels = _list_levels(plan)
+    base = plan.tree.joins[()]
     reads_base = re.compile(rf'(?<!\w){re.escape(quote(base.alias)[1:-1])}"?\.', re.IGNORECASE)
     if not levels or any(not level.joins or reads_base.search(f"{level.sql} {level.order.key}") for level in levels):
         return []

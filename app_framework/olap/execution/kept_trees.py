@@ -74,7 +74,8 @@ class TreeReader:
             yield plan
 
     def _find(self, plan: QueryPlan, join: Join) -> KeptTable | None:
-        table, name = join.table.name, (join.path, plan.time_zone)
+        table = join.table.name
+        name = (join.path, plan.time_zone)
         changed = self.kept.database.changes(table).last
         if join.flat is None or table in plan.tree.sources or changed > self.version:
             return None

@@ -59,7 +59,9 @@ class LocalReader(CubeReader):
     def check_state(self, query: CubeQuery) -> list[QueryProblem]:
         self._database.require_complete(join.table.name for join in self._cube.model.joins.joins.values())
         problems: list[QueryProblem] = []
-        own, kept, branches = self._cube.node, self._database.versions, self._database.branches
+        own = self._cube.node
+        kept = self._database.versions
+        branches = self._database.branches
         self._require_version(query, max([kept[-1], *(each.version for each in branches.values())]))
         if query.branch in branches:
             kept = tuple(branches[query.branch]._list_states(kept))
@@ -151,7 +153,8 @@ class LocalReader(CubeReader):
             return plain, caches
 
         attempt.has_rewritten = True  # the statements that choose a rewrite may fail, too
-        plan, applies = plain, self.optimizer.rewrites.applies
+        plan = plain
+        applies = self.optimizer.rewrites.applies
         is_large = partial(self.optimizer.statistics.is_large, cursor.rows)
         if list_key_columns(plan) and applies("kept-keys", pays=has_few_keys(plan) and is_large()):
             plan = use(KeyReader(self.keys, cursor, view, branch), plan)

@@ -44,8 +44,9 @@ KEPT_NODES_MAX = 100
 def list_node_filters(plan: QueryPlan) -> dict[Subtrees, str]:
     """Return the filters of a plan that name nodes, each with its place in the query."""
     found = {each: each.place for each in _list_subtrees(plan.conditions)}
-    for context in plan.calculations.contexts if plan.calculations else ():
-        found |= {each: "measures" for each in _list_subtrees(context) if each not in found}
+    if plan.calculations:
+        for context in plan.calculations.contexts:
+            found |= {each: "measures" for each in _list_subtrees(context) if each not in found}
     for _, members in plan.measured:
         found = list_node_filters(members) | found
     return found
@@ -97,7 +98,8 @@ def refuse_missing(
     if not missing or (is_part and field == "measures"):
         return
     known = [member_text(name) for name in islice(names, COMPARED_MAX) if name is not None]
-    tree, whose = filter_.levels[0].hierarchy, " with rows that you may read" if is_part else ""
+    tree = filter_.levels[0].hierarchy
+    whose = " with rows that you may read" if is_part else ""
     problems = []
     for node in missing:
         text = f"tree {tree!r} has no node {repr(node) if isinstance(node, str) else member_text(node)}{whose}."
@@ -164,7 +166,8 @@ def _list_names(members: str, run: Run) -> Iterator[object]:
 
 def _write_members(filter_: Subtrees, tree: JoinTree, aggregate: AggregateRows | None = None) -> str:
     """Return a table with the members of all levels, `m`, and the `depth` of their level."""
-    levels, (path,) = {f"m{i}": level.sql for i, level in enumerate(filter_.levels)}, filter_.levels[0].joins
+    levels = {f"m{i}": level.sql for i, level in enumerate(filter_.levels)}
+    (path,) = filter_.levels[0].joins
     columns = ", ".join(f"{sql} AS {name}" for name, sql in levels.items())
     rows = f"SELECT DISTINCT {columns} FROM {tree.from_referenced(path, tree.needed([path]))}"
     paths = f"SELECT [{', '.join(levels)}] AS path FROM ({aggregate(rows, ()) if aggregate else rows})"

@@ -21,7 +21,8 @@ BATCH_ROWS_MAX = 65_536
 WIDTHS = {"BOOLEAN": 1, "INT32": 4, "INT64": 8, "INT96": 12, "FLOAT": 4, "DOUBLE": 8}
 """The size of a value in bytes, by Parquet's name of its type. For other types, the stated size is used."""
 
-RECORD_BATCH, DICTIONARY_BATCH = 3, 2
+RECORD_BATCH = 3
+DICTIONARY_BATCH = 2
 NOT_COMPRESSED = -1
 
 
@@ -180,7 +181,8 @@ def _lengths(texts: pa.Array) -> pa.Array:
     # Arrow has no function for this. In this layout, each text takes 16 bytes that begin with its length.
     views = texts.buffers()[1]
     words = memoryview(views).cast("i") if views is not None else []
-    begin, end = 4 * texts.offset, 4 * (texts.offset + len(texts))
+    begin = 4 * texts.offset
+    end = 4 * (texts.offset + len(texts))
     lengths = pa.array(words[begin:end:4], pa.int64())
     return pc.if_else(texts.is_valid(), lengths, 0)
 
@@ -190,7 +192,8 @@ def _buffer_sizes(metadata: bytes, body: pa.Buffer | None) -> Iterator[int]:
     if body is None or not body.size:
         return
     message = _UnpackedTable(metadata, struct.unpack_from("<I", metadata)[0])
-    kind, header = message.number(1), message.table(2)
+    kind = message.number(1)
+    header = message.table(2)
     if kind == DICTIONARY_BATCH and header is not None:
         header = header.table(1)
     if kind not in (RECORD_BATCH, DICTIONARY_BATCH) or header is None:
@@ -209,7 +212,8 @@ class _WithoutContent(io.RawIOBase):
     """A file that only has a size."""
 
     def __init__(self, size: int) -> None:
-        self._size, self._position = size, 0
+        self._size = size
+        self._position = 0
 
     def readable(self) -> bool:
         return True

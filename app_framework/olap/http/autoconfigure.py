@@ -125,10 +125,11 @@ class OlapHttpAutoConfiguration:
     def column_access(self, app: WebApp, managers: list[Manager]) -> ColumnAccess:
         """Apply the access rules for tables to all managers, also to those that the application defines."""
         access = ColumnAccess(app)
-        for manager in managers if app.settings.access_rules else ():
-            manager._find_closed_tables = lru_cache(USERS_MAX)(access.find_closed_tables)
-            manager._find_closed_branches = lru_cache(USERS_MAX)(access.find_closed_branches)
-            manager._may = access.may
+        if app.settings.access_rules:
+            for manager in managers:
+                manager._find_closed_tables = lru_cache(USERS_MAX)(access.find_closed_tables)
+                manager._find_closed_branches = lru_cache(USERS_MAX)(access.find_closed_branches)
+                manager._may = access.may
         return access
 
     @bean

@@ -60,7 +60,8 @@ def add_branches(router: APIRouter) -> None:
 
 
 async def _change_branch(request: Request, manager: Manager, cube: str, change: BranchChange) -> Response:
-    access, (method, path) = access_of(request), change.route
+    access = access_of(request)
+    (method, path) = change.route
     access.check_route(method, path)
     access.check_branch(change.name, method)
     if forwarder := manager._find_forwarder(cube):

@@ -17,7 +17,8 @@ from app_framework.web.content.http_headers import ARROW, tag_headers
 
 def restamp_answer(answer: EncodedAnswer, versions: Mapping[str, int], tag: str) -> EncodedAnswer:
     """Return an answer in JSON, CSV or Arrow with other versions, and with their entity tag."""
-    body, headers = answer.body, {**answer.headers, **tag_headers(tag)}
+    body = answer.body
+    headers = {**answer.headers, **tag_headers(tag)}
     stamps = {node: versions[node] for node in answer.versions}
     if answer.media_type.startswith(JSON):
         # Members cannot be mistaken for the field: they come before it, and their quotes are escaped.

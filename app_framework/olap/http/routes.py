@@ -240,7 +240,8 @@ async def query_directly(request: Request, cube: str) -> Response:
     return await _answer_query(cube, request, await _MANAGER(request), await _CACHE(request))
 
 
-_MANAGER, _CACHE = Resolver(Manager), Resolver(AnswerCache)
+_MANAGER = Resolver(Manager)
+_CACHE = Resolver(AnswerCache)
 
 
 @router.websocket("/cubes/{cube}/stream")
@@ -507,9 +508,11 @@ def _mark_headers(missing: Sequence[Mapping[str, object]]) -> dict[str, str]:
     """Return the headers of a partial answer. Marks that are too long lose their members, and then the last ones go."""
     if not missing:
         return {}
-    text, bare = json.dumps(missing, default=str), [{**each, "members": {}} for each in missing]
+    text = json.dumps(missing, default=str)
+    bare = [{**each, "members": {}} for each in missing]
     while len(text) > MISSING_CHARS_MAX:
-        text, bare = json.dumps(bare), bare[:-1]
+        text = json.dumps(bare)
+        bare = bare[:-1]
     return {"X-Partial": "true", "X-Missing": text}
 
 
@@ -527,7 +530,8 @@ async def _compute(parsed: ParsedQuery) -> EncodedAnswer:
     cells = await parsed.cube.query(parsed.query)
     # If the data cubes of a query cube changed during the query, the answer belongs to no known state.
     tag = None if not is_repeatable(cells) or read_state(parsed.cube) != model else parsed.tag_at(cells.versions)
-    media_type, series = parsed.media_type, parsed.series()
+    media_type = parsed.media_type
+    series = parsed.series()
     headers = {
         **(_headers(cells) if media_type in (CSV, SPREADSHEET_CSV, XLSX) else {}),
         **(tag_headers(tag) if tag else {}),

@@ -118,9 +118,11 @@ def _data_cubes(cube: Mapping[str, Any]) -> Iterator[str]:
         for each in application["data_cubes"]:
             version = f", version {each['version']}" if each.get("version") is not None else ""
             refused = f", {each['refused']}" if each.get("refused") else ""
-            name, state = f"{each['node']}/{each['cube']}", each["state"]
+            name = f"{each['node']}/{each['cube']}"
+            state = each["state"]
             if not each["cube"]:
-                name, state = each["node"], "not joined yet"
+                name = each["node"]
+                state = "not joined yet"
             yield f"{name}: {state}{version}{refused}"
     yield from cube.get("differences", ())
 

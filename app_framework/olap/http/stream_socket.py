@@ -195,7 +195,9 @@ class StreamSocket:
 
         follow = self.queries._follow_checked(self.cube, query, receive, self.manager)
         self._end(registration)
-        registration.revision, registration.follow, registration.held = revision, follow, None
+        registration.revision = revision
+        registration.follow = follow
+        registration.held = None
         registration.read = access_of(self.websocket).check_query(self.cube, query)
         if registration.paused:
             registration.follow.pause()
@@ -336,7 +338,8 @@ def read_message(text: str) -> ClientMessage:
         raise MessageError(f"the message is not JSON: {error}", "", None) from None
     if not isinstance(document, dict):
         raise MessageError('a message is an object: {"type": "register", "id": …, "query": …}', "", None)
-    id_, kind = document.get("id"), document.get("type")
+    id_ = document.get("id")
+    kind = document.get("type")
     if not isinstance(id_, str) or not 0 < len(id_) <= ID_MAX:
         raise MessageError(f"`id` is a text of up to {ID_MAX} characters: what you call the query", "id", None)
     if kind not in TYPES:

@@ -505,7 +505,8 @@ def _at_extreme_state(extreme: str) -> State:
 
 def _distinct_state(arguments: Sequence[Argument], _: Sequence[float]) -> PartialState:
     # ENUM members are compared as text, because their numbers may differ between nodes.
-    term, kind = _comparable(arguments[0]), arguments[0].type
+    term = _comparable(arguments[0])
+    kind = arguments[0].type
     values = f"list(DISTINCT {term}) FILTER (WHERE {term} IS NOT NULL)"
     part = StatePart("values", values, MERGED_VALUES, f"{sent_type(kind)}[]", received(kind, "{0}", "[]"))
     return PartialState((part,), COUNTED_VALUES, stored=False)
@@ -516,7 +517,8 @@ def _discrete_quantile(arguments: Sequence[Argument], fractions: Sequence[float]
 
 
 def _discrete_quantile_state(arguments: Sequence[Argument], fractions: Sequence[float]) -> PartialState:
-    term, kind = _comparable(arguments[0]), arguments[0].type
+    term = _comparable(arguments[0])
+    kind = arguments[0].type
     values = f"list({term}) FILTER (WHERE {term} IS NOT NULL)"
     part = StatePart("all", values, MERGED_VALUES, f"{sent_type(kind)}[]", received(kind, "{0}", "[]"))
     return PartialState(
@@ -698,12 +700,15 @@ def element_wise(function: str, array: str, kind: DataType) -> str:
         array: the SQL of the array over a row.
         kind: the type of the result.
     """
-    rows, row, place = quote("#rows"), quote("#row"), quote("#place")
+    rows = quote("#rows")
+    row = quote("#row")
+    place = quote("#place")
     at_place = f"{function}(list_transform({rows}, lambda {row}: {row}[{place}]))"
     places = f"list_transform(range(1, len({rows}[1]) + 1), lambda {place}: {at_place})"
     # An aggregate is not allowed inside a lambda, so it is passed in as the only element of a list.
     sql = f"list_transform([list({array}) FILTER (WHERE {array} IS NOT NULL)], lambda {rows}: {places})[1]"
-    least, most = f"min(len({array}))", f"max(len({array}))"
+    least = f"min(len({array}))"
+    most = f"max(len({array}))"
     message = f"concat('arrays of ', {least}, ' and ', {most}, ' elements cannot be put together.')"
     return f"CASE WHEN {least} <> {most} THEN error({message}) ELSE CAST({sql} AS {kind.sql}) END"
 

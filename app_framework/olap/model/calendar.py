@@ -100,7 +100,8 @@ def read_date(text: str) -> str:
     >>> read_date("day"), read_date('CAST("at" AS DATE)'), read_date('month("at")'), read_date("day + 1")
     ('day', 'at', 'at', '')
     """
-    part, cast = read_part(text), _AS_DATE.fullmatch(text.strip())
+    part = read_part(text)
+    cast = _AS_DATE.fullmatch(text.strip())
     name = part[1] if part else cast[1] if cast else text.strip()
     return name.replace('"', "") if re.fullmatch(r'[\w."]+', name) else ""
 

@@ -264,7 +264,9 @@ class NameReader:
 
     def _between(self, field: str, bounds: Between, level: Level) -> In | NotIn | Between:
         """Return a filter that keeps the members between two members, in the order of their level."""
-        order, low, high = level.order, bounds.low, bounds.high
+        order = level.order
+        low = bounds.low
+        high = bounds.high
         if order.key and level.type.family == "text":
             text = (
                 f"level {level.name!r} is ordered by {order.text}, not by its texts; list the members, or filter that."

@@ -639,6 +639,7 @@ def _listed(condition: Condition) -> set[object] | None:
     if isinstance(condition.filter, In):
         return set(condition.filter.members)
     if isinstance(condition.filter, Between):
-        low, high = condition.filter.low, condition.filter.high
+        low = condition.filter.low
+        high = condition.filter.high
         return {low} if low is not None and low == high else None
     return None

@@ -187,10 +187,13 @@ PERIOD = ValueKind(
 
 
 def _forms() -> dict[str, Form]:
-    hierarchy, level = Option("hierarchy", HIERARCHY, True), Option("level", LEVEL, True)
+    hierarchy = Option("hierarchy", HIERARCHY, True)
+    level = Option("level", LEVEL, True)
     hierarchies = Option("hierarchy", HIERARCHIES)
-    aggregate, partition = Option("aggregate", AGGREGATE, True), Option("partition", LEVEL)
-    ignore, keep = Option("ignore", IGNORED), Option("keep", LEVELS)
+    aggregate = Option("aggregate", AGGREGATE, True)
+    partition = Option("partition", LEVEL)
+    ignore = Option("ignore", IGNORED)
+    keep = Option("keep", LEVELS)
     options: dict[str, tuple[Option, ...]] = {
         "filter": (Option("where", FILTERS, True, unless="any"), Option("any", ALTERNATIVES)),
         "at": (Option("members", MEMBERS, True),),

@@ -433,7 +433,8 @@ class DimensionReader(ShapeReader):
     def _measured(self, name: str, body: object, path: ConfigurationPath) -> LevelDefinition | None:
         """Read a level whose members are the values of a measure."""
         entries = self.mapping(body, path, "a level from a measure", ("per", "of", "order", *_SHOWN))
-        of, per = self.text(entries, "of", path), entries.get("per")
+        of = self.text(entries, "of", path)
+        per = entries.get("per")
         levels = [per] if isinstance(per, str) else per
         if not of or not isinstance(levels, list | tuple) or not levels or not all(isinstance(n, str) for n in levels):
             text = f"level {name!r} from a measure needs both: `{{per: [customer], of: orders}}`."

@@ -85,7 +85,8 @@ class FlatTree:
     def write_shape(self, source: str) -> str:
         """Return the query for the `member`, `key`, `parent`, `sign` and `depth` of each node, the roots first."""
         own = ["n.id", "n.member", f"{'n.sign' if self.sign else 'NULL::INTEGER'} AS sign"]
-        root, child = ["CASE WHEN false THEN n.member END AS parent", "1 AS depth"], ["w.member", "w.depth + 1"]
+        root = ["CASE WHEN false THEN n.member END AS parent", "1 AS depth"]
+        child = ["w.member", "w.depth + 1"]
         columns = 'member, CAST(id AS VARCHAR) AS "key", parent, sign, depth'
         return (
             f'{self._write_walk(source, own + root, own + child)} SELECT {columns} FROM "#walk" ORDER BY depth, member'
@@ -102,7 +103,8 @@ class FlatTree:
         )
 
     def _write_nodes(self, source: str) -> str:
-        key, member = self.key, self.key
+        key = self.key
+        member = self.key
         if self.name:
             text = f"CAST({self.name} AS VARCHAR)"
             name = f"CASE WHEN trim({text}) <> '' THEN {text} ELSE CAST({key} AS VARCHAR) END"
@@ -177,7 +179,8 @@ def name_order(depth: int) -> str:
     return f"#order {depth}"
 
 
-_NET, _PATH = "#net ", "#signs "
+_NET = "#net "
+_PATH = "#signs "
 
 
 def name_parts(measure: str) -> tuple[str, str]:

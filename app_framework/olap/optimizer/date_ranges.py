@@ -39,7 +39,8 @@ class DateRanges:
     @property
     def sql(self) -> str:
         """The test whether the column is in one of the ranges. The engine plans literals faster than bound values."""
-        column, family = self.column.sql, self.column.type.family
+        column = self.column.sql
+        family = self.column.type.family
         bound = {"date": "DATE '{}'", "timestamp": "TIMESTAMP '{}'", "zoned": "TIMESTAMPTZ '{} 00:00+00'"}[family]
         tests = [f"{column} >= {bound.format(first)} AND {column} < {bound.format(end)}" for first, end in self.ranges]
         return f"({' OR '.join(tests)})" if tests else "false"
@@ -51,7 +52,8 @@ class DateRanges:
 
 def find_date_column(level: Level, tree: JoinTree) -> Level | None:
     """Return the column that a level is, or of which it is the year, quarter, month, day or date, as a level."""
-    names, text = level.expression.names, level.expression.text
+    names = level.expression.names
+    text = level.expression.text
     part = (read_part(text) or ("",))[0]
     if level.derived or len(names) != 1 or not read_date(text) or part != _name_part(level):
         return None

@@ -89,7 +89,8 @@ class GroupedRows(MergedRows):
         return source, [where.write(one) for one in conditions if one in grouping.tested_after]
 
     def _write_groups(self, conditions: Sequence[Condition], where: ConditionWriter) -> str:
-        grouping, rows = self._grouping, self._rows
+        grouping = self._grouping
+        rows = self._rows
         columns = [f"{self._alias}.{quote(name)}" for name in grouping.columns]
         columns += [
             f"{self._codes.get(level) or rows.level(level)} AS {_name_member(i)}" for level, i in self._levels.items()

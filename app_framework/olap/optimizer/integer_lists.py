@@ -22,7 +22,8 @@ def write_integer_list(level: Level, sql: str, members: Sequence[object]) -> str
     numbers = {member for member in members if isinstance(member, int)}
     if level.type.family != "integer" or len(numbers) < 2:
         return ""
-    low, high = min(numbers), max(numbers)
+    low = min(numbers)
+    high = max(numbers)
     if max(-low, high) >= 2**62:
         return ""
     within = f"{sql} BETWEEN {low} AND {high}"

@@ -41,7 +41,8 @@ def find_look_back(plan: QueryPlan) -> DateRanges | None:
     if (span := find_year_span(steps.top.cuboid.held(plan.conditions), column, plan.tree)) is None:
         return None
     years = [_count_years(shift) for shift in shifts]
-    first, last = span[0] - max(0, *years), span[1] - min(0, *years)
+    first = span[0] - max(0, *years)
+    last = span[1] - min(0, *years)
     if first not in YEARS or last not in YEARS:
         return None
     return DateRanges(column, ((date(first, 1, 1), date(last + 1, 1, 1)),), ())
@@ -52,7 +53,8 @@ def _list_shifts(
 ) -> list[DateShift] | None:
     """Return the shifts by a period in some measures. None if one is inside another, or other cells are read."""
     found = []
-    left, seen = [*measures], {measure.name for measure in measures}
+    left = [*measures]
+    seen = {measure.name for measure in measures}
     while left:
         measure = left.pop()
         step = measure.calculation if isinstance(measure, CalculatedMeasure) else None

@@ -46,7 +46,8 @@ class TextColumn:
         read = next(iter(level.expression.names), None)
         if level.type.sql != "VARCHAR" or level.derived or not isinstance(read, tuple):
             return None
-        join, name = tree.joins[read[0]], read[1]
+        join = tree.joins[read[0]]
+        name = read[1]
         is_plain = join.flat is None and level.sql == f"{quote(join.alias)}.{quote(name)}"
         return TextColumn(join, name) if is_plain else None
 
@@ -70,7 +71,8 @@ class ColumnTexts:
 
     def find(self, run: Run, view: DataView, column: TextColumn) -> frozenset[str] | None:
         """Return all texts of a column in a view, and perhaps others. Return None if that is not certain."""
-        table, branch = column.join.table.name, view._branch
+        table = column.join.table.name
+        branch = view._branch
         version = branch.state.base if branch else view.version
         if version < core_of(self._database).snapshots.opened:  # nothing is known about changes before that
             return None
@@ -89,7 +91,8 @@ class ColumnTexts:
     def _prove(self, run: Run, view: DataView, table: str, column: str) -> _Proof:
         """Return a proof whose newest version of the table is at least that of the view, or one without texts."""
         version = view._branch.newest if view._branch else view.version
-        known, texts = self._proofs.get((table, column)), None
+        known = self._proofs.get((table, column))
+        texts = None
         if known is not None and known.texts is None:
             known.stale_uses += self._database.changes(table).removed > known.newest
             if known.stale_uses <= STALE_USES_MAX:

@@ -119,10 +119,11 @@ class ScanRewriter:
 
     def _choose_inner_joins(self, scan: Scan) -> frozenset[Path]:
         inner: set[Path] = {()}
-        for join in scan.tree.needed(scan.paths) if self._allows("inner-joins") else ():
-            if join.path[:-1] in inner and self.optimizer.statistics.is_complete(self.run, self.view, join):
-                inner.add(join.path)
-                self._record("inner-joins", f"every row has a match in {'.'.join(join.path)}")
+        if self._allows("inner-joins"):
+            for join in scan.tree.needed(scan.paths):
+                if join.path[:-1] in inner and self.optimizer.statistics.is_complete(self.run, self.view, join):
+                    inner.add(join.path)
+                    self._record("inner-joins", f"every row has a match in {'.'.join(join.path)}")
         return frozenset(inner - {()})
 
     def _choose_ranges(self, scan: Scan) -> list[DateRanges]:
@@ -209,7 +210,8 @@ class ScanRewriter:
     ) -> dict[Level, TextColumn]:
         if len(grouping.columns) + len(grouping.levels) < 2:  # the engine groups by one dictionary without help
             return {}
-        rows, statistics = estimates.count_rows(grouping), self.optimizer.statistics
+        rows = estimates.count_rows(grouping)
+        statistics = self.optimizer.statistics
         if rows < CODED_ROWS_MIN:
             return {}
 
@@ -268,7 +270,8 @@ class ScanRewriter:
 
 def _find_scan(plan: QueryPlan, cuboid: Cuboid, within: DateRanges | None) -> Scan | None:
     """Return the scan of a cuboid, None if the statement may not read its rows at all."""
-    keys, conditions = tuple(key.level for key in cuboid.keys), cuboid.held(plan.conditions)
+    keys = tuple(key.level for key in cuboid.keys)
+    conditions = cuboid.held(plan.conditions)
     if plan.spans is not None:
         return Scan(plan.tree, keys, plan.spans.conditions, plan.aggregates, needs_rows=True)
     if plan.calculations is None:

@@ -45,7 +45,14 @@ FLAGS_MAX = 6
 """The most filters in which the queries of one scan differ. Each may double the number of groups."""
 
 # The time per row of the steps of a scan, measured in relation to each other.
-_SCAN, _FILTER, _JOIN, _SET, _LEVEL, _JOINED_LEVEL, _KEY, _PART = 1, 3, 8, 1, 3, 8, 4, 1
+_SCAN = 1
+_FILTER = 3
+_JOIN = 8
+_SET = 1
+_LEVEL = 3
+_JOINED_LEVEL = 8
+_KEY = 4
+_PART = 1
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -71,11 +78,12 @@ class ScanNeed:
         if any(level.derived for frame in plan.frames for level in plan.levels_read(frame)):
             return None
         measures = [*plan.aggregates]
-        for needs in calculations.cuboids.values() if calculations is not None else ():
-            # The first member is that of all rows, which the groups do not have.
-            if any(isinstance(one, FirstMember | Slice) for context, _ in needs.aggregates for one in context):
-                return None
-            measures += needs.aggregates.values()
+        if calculations is not None:
+            for needs in calculations.cuboids.values():
+                # The first member is that of all rows, which the groups do not have.
+                if any(isinstance(one, FirstMember | Slice) for context, _ in needs.aggregates for one in context):
+                    return None
+                measures += needs.aggregates.values()
         parts: dict[str, StatePart] = {}
         for measure in measures:
             if (state := measure.stored_state) is None:
@@ -216,10 +224,12 @@ class SharedScan:
         ]
         parts = [facts.part(part) if isinstance(facts, MergedRows) else part.sql for part in self.parts]
         columns += [f"{sql} AS p{i}" for i, sql in enumerate(parts or [ROWS.sql])]
-        where, flags = ConditionWriter(facts), [quote(f"#passes {i}") for i in range(len(self.flags))]
+        where = ConditionWriter(facts)
+        flags = [quote(f"#passes {i}") for i in range(len(self.flags))]
         columns += [f"({where.write(one)}) IS TRUE AS {name}" for one, name in zip(self.flags, flags, strict=True)]
         sets = [", ".join([*flags, *(sql for level, sql in keys.items() if level in each)]) for each in self.sets]
-        bits, group_by = "0", sets[0]
+        bits = "0"
+        group_by = sets[0]
         if len(sets) > 1:
             bits = f"GROUPING({', '.join(reversed(keys.values()))})"
             group_by = f"GROUPING SETS ({', '.join(f'({each})' for each in sets)})"

@@ -318,10 +318,13 @@ def union_sizes(windows: pa.Table) -> pa.Table:
     The union of 2^n cells is that of two halves. Two such runs, which may overlap, cover a window of up to 2^(n+1).
     """
     places, first, last = (column.fill_null(0).to_numpy() for column in windows.columns[:3])
-    begin, end = np.searchsorted(places, first), np.searchsorted(places, last, side="right")
+    begin = np.searchsorted(places, first)
+    end = np.searchsorted(places, last, side="right")
     matrix = matrix_of(windows.column("bitmap").combine_chunks())
     cells = np.pad(matrix, ((0, 0), (0, -matrix.shape[1] % 8))).view(np.uint64)
-    steps, sizes = np.frexp(end - begin)[1] - 1, np.zeros(len(cells), np.int64)  # -1 for an empty window
+    # -1 for an empty window
+    steps = np.frexp(end - begin)[1] - 1
+    sizes = np.zeros(len(cells), np.int64)
     width = CACHED_WORDS // max(1, len(cells)) + 1
     for column in range(0, cells.shape[1], width):
         runs = cells[:, column : column + width]
@@ -438,7 +441,8 @@ class OwnDictionaries:
             return column, field_
         with self._lock:
             own = self._own.setdefault(of, _OwnDictionary())
-            numbers, all_texts = own.numbers(texts), own.texts
+            numbers = own.numbers(texts)
+            all_texts = own.texts
         if numbers is None:
             return column, field_
         start = min(known.get(own.token, 0), len(all_texts))
@@ -546,7 +550,8 @@ def _token(field_: pa.Field) -> str:
 def _renumbered(column: pa.Array, numbers: Numbers) -> NumberSets:
     """Return a node's numbered column with the common numbers."""
     if pa.types.is_binary(column.type):
-        matrix, last = matrix_of(column), len(numbers) // 8
+        matrix = matrix_of(column)
+        last = len(numbers) // 8
         if np.unpackbits(matrix[:, last:], axis=1)[:, len(numbers) % 8 :].any():
             raise PartialAnswerError("its bitmaps have numbers beyond its dictionary")
         return Renumbered(matrix, numbers[: matrix.shape[1] * 8])

@@ -79,7 +79,9 @@ class MemberCounts:
             TooLargeError: a hierarchy has too many paths.
             OverloadedError, QueryTimeoutError, IncompleteTableError: the database cannot read them now.
         """
-        database, known, counts = self._database, self._counts, None
+        database = self._database
+        known = self._counts
+        counts = None
         database.require_complete(join.table.name for join in self._tree.joins.values())
         hold = core_of(database).snapshots.holds.add(self._joined.tables, database.version)
         if known is not None:
@@ -89,7 +91,8 @@ class MemberCounts:
                     lambda cursor: database.read(cursor, partial(self._correct, known, cursor)), self._timeout_s
                 ).wait()
         counts = counts or await self.count([*self._hierarchies])
-        self._counts, self._hold = counts, hold
+        self._counts = counts
+        self._hold = hold
         return counts.version, {name: each.paths for name, each in counts.hierarchies.items()}
 
     async def count(self, hierarchies: Sequence[str]) -> _Counts:
@@ -123,12 +126,14 @@ class MemberCounts:
 
     def _write_changes(self, changed: ChangedRows) -> str:
         """Write one statement for the number of rows that each path of each hierarchy has gained."""
-        columns, groupings = list[str](), []
+        columns = list[str]()
+        groupings = []
         for i, levels in enumerate(self._levels):
             values = [sql for e in levels for sql in (e.sql, e.order.key and e.order.row_key(e.sql)) if sql]
             columns += [f"{sql} AS k{i}_{j}" for j, sql in enumerate(values)]
             groupings.append(", ".join(f"k{i}_{j}" for j in range(len(values))))
-        base, joins = self._tree.base.name, self._tree.needed(self._joins)
+        base = self._tree.base.name
+        joins = self._tree.needed(self._joins)
         rows = " UNION ALL ".join(
             f"SELECT {', '.join(columns)}, {sign} AS sign FROM {self._tree.at({base: source}).from_clause(joins)}"
             for sign, source in ((1, changed.write_added(base)), (-1, changed.write_removed(base)))

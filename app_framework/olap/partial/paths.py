@@ -19,7 +19,8 @@ from app_framework.database.model.datatype import DataType
 from app_framework.olap.execution.arrow import arrow_type
 from app_framework.olap.planner.cells import sort_key
 
-CAME, LEFT = 1, -1
+CAME = 1
+LEFT = -1
 
 
 @dataclass(frozen=True, slots=True)
@@ -190,7 +191,8 @@ class CountedPaths:
         if not table.num_rows:
             return self
         levels = self.paths.levels
-        changes, finest = _fit_counts(table, levels), levels[-1].name
+        changes = _fit_counts(table, levels)
+        finest = levels[-1].name
         # Grouping all paths of a large hierarchy again would take much longer than finding the changed ones.
         is_touched = pc.is_in(self.counts[finest], changes[finest].combine_chunks())
         before = self.counts.filter(is_touched)

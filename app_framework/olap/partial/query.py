@@ -356,7 +356,8 @@ class PartialAnswer:
             for length in cast("list[int]", header["frames"]):
                 tables.append(_table(memoryview(data)[start : start + length]))
                 start += length
-            version, elapsed_ms = int(str(header["version"])), float(str(header["elapsed_ms"]))
+            version = int(str(header["version"]))
+            elapsed_ms = float(str(header["elapsed_ms"]))
             lacking = cast("Mapping[str, Mapping[str, int]]", header.get("left_out", {}))
             conflicts = cast("Mapping[str, int]", header.get("conflicts", {}))
             left_out = tuple(

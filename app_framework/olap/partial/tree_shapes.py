@@ -113,7 +113,8 @@ class TreeShape:
         A node that only one of them has is no difference, as when each company has some accounts of its own.
         """
         for member, node in self.nodes.items():
-            name, there = _show(member), other.nodes.get(member)
+            name = _show(member)
+            there = other.nodes.get(member)
             if there is None and (renamed := other.members.get(node.key)) is not None:
                 return f"node {node.key} is called {name} on '{own_id}' and {_show(renamed)} on '{other_id}'"
             if there is not None and there.parent != node.parent:

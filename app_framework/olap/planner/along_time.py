@@ -100,7 +100,8 @@ class TimePlanner:
             facts = replace(facts, applications=frozenset().union(*(move.applications for move in calendar.moves)))
         elif is_complete and facts.applications:  # `all-members` shows the periods of all applications
             facts = facts.of(facts.applications | self._list_applications(facts))
-        in_table, listed = Cuboid((), without=self.filters, members=True, only_listed=True), calendar.listed
+        in_table = Cuboid((), without=self.filters, members=True, only_listed=True)
+        listed = calendar.listed
         return CalendarSource(calendar, facts, in_table.plus(listed) if listed else None)
 
     def _list_applications(self, cuboid: Cuboid) -> frozenset[str]:
@@ -201,9 +202,15 @@ class TimePlanner:
             return f"level {move.level.name!r} does not tell the date; add the date itself as a level"
         read = [*(key.level for key in cuboid.keys), *(e for one in cuboid.held(self.filters) for e in read_by(one))]
         # Such members would stay where they are while the date moves.
-        for level in read if calendar.clock else ():
-            if not level.date and not level.slicing and is_along(level, move.level) and not is_above(move.level, level):
-                return f"level {level.name!r} is not part of the calendar; put it above the date in a hierarchy"
+        if calendar.clock:
+            for level in read:
+                if (
+                    not level.date
+                    and not level.slicing
+                    and is_along(level, move.level)
+                    and not is_above(move.level, level)
+                ):
+                    return f"level {level.name!r} is not part of the calendar; put it above the date in a hierarchy"
         return ""
 
 
@@ -214,7 +221,8 @@ def use_own_calendars(names: Iterable[str], known: Mapping[str, Measure]) -> Map
         if not isinstance(measure, CalculatedMeasure):
             continue
         if isinstance(walk := measure.calculation, Shift | Cumulative | Closing | DateShift):
-            own, day = applications_of(walk.of, known), walk.level.day
+            own = applications_of(walk.of, known)
+            day = walk.level.day
             aggregates = (each for each in known.values() if isinstance(each, AggregateMeasure))
             if day and any(each.applications <= own and day.full_name in each.lacks for each in aggregates):
                 walk = replace(walk, level=replace(walk.level, day=None))
@@ -270,7 +278,8 @@ def list_decided(cuboid: Cuboid, last: LastMember) -> list[Key]:
 
 def _find_asked_days(filters: Iterable[Condition], way: Level) -> tuple[date | None, date | None]:
     """Return the first and the last day that filters on the dates or years of a calendar name."""
-    firsts, lasts = list[date](), list[date]()
+    firsts = list[date]()
+    lasts = list[date]()
     for one in filters:
         if not isinstance(one, Predicate) or one.level.date != way.date:
             continue

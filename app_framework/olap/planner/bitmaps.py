@@ -128,7 +128,8 @@ class DistinctBitmaps:
 
     def _look(self, tree: JoinTree, wanted: Sequence[_Statistic], cursor: Cursor, view: DataView) -> _Values:
         """Return some statistics of a view. Those that are known for master need only the added rows."""
-        base, values = tree.base.name, _Values()
+        base = tree.base.name
+        values = _Values()
         changes = (last := self._database.changes(base)).rows_added + last.rows_removed
         by_version: dict[int, _Values] = {}
         for each in wanted:
@@ -138,7 +139,8 @@ class DistinctBitmaps:
                 if changed.is_readable and not any(map(changed.may_differ, joined)):
                     by_version.setdefault(found.version, {})[each] = found.value
         for version, known in by_version.items():
-            changed, added = ChangedRows(self._database, version, view), _Values()
+            changed = ChangedRows(self._database, version, view)
+            added = _Values()
             if changed.may_differ(base):
                 added = _read(cursor, tree.at({**view.sources, base: changed.write_added(base)}), [*known])
             values |= {each: each.widen(value, added.get(each)) for each, value in known.items()}
@@ -189,7 +191,8 @@ def _numbered(measure: AggregateMeasure, plan: QueryPlan) -> AggregateMeasure:
 
     A window merges bitmaps several times as fast as lists, which is worth numbering the values in each statement.
     """
-    value, source = measure.arguments[0].sql, plan.tree.from_clause(plan.tree.needed(measure.joins))
+    value = measure.arguments[0].sql
+    source = plan.tree.from_clause(plan.tree.needed(measure.joins))
     values = f"SELECT DISTINCT {value} AS value FROM {source}"
     numbers = f"SELECT value, row_number() OVER (ORDER BY value) AS number FROM ({values})"
     number = f'(SELECT number FROM ({numbers}) AS "#numbers" WHERE "#numbers".value = {value})'

@@ -112,7 +112,8 @@ class RowSource(Protocol):
 
     def first(self, level: Level) -> str:
         """Return the SQL that tests whether a row has the first member of a level."""
-        order, sql = level.order, self.level(level)
+        order = level.order
+        sql = self.level(level)
         source = self.source(level.joins | order.joins).replace("\n", " ")
         if order == NATURAL:
             return f"{sql} IS NOT DISTINCT FROM (SELECT min({sql}) FROM {source})"
@@ -228,7 +229,8 @@ class ConditionWriter:
         return f"({' AND '.join(map(self.write, conditions))})"
 
     def _predicate(self, predicate: Predicate) -> str:
-        level, filter_ = predicate.level, predicate.filter
+        level = predicate.level
+        filter_ = predicate.filter
         if isinstance(filter_, In):
             return self._in(level, filter_.members)
         if isinstance(filter_, NotIn):
@@ -238,7 +240,8 @@ class ConditionWriter:
         return self._between(level, filter_)
 
     def _in(self, level: Level, members: Sequence[object]) -> str:
-        possible, sql = _possible(level.type, members), self._facts.level(level)
+        possible = _possible(level.type, members)
+        sql = self._facts.level(level)
         parts = []
         if len(possible) == 1:
             parts.append(f"{sql} = {self._bind_as(level.type, possible[0])}")
@@ -251,7 +254,8 @@ class ConditionWriter:
         return f"({' OR '.join(parts)})" if len(parts) == 2 else parts[0]
 
     def _not_in(self, level: Level, members: Sequence[object]) -> str:
-        possible, sql = _possible(level.type, members), self._facts.level(level)
+        possible = _possible(level.type, members)
+        sql = self._facts.level(level)
         if among := self._facts.among(level, possible):
             listed = f"NOT {among}"
         elif len(possible) == 1:  # unlike NOT IN, the engine tests this while it scans
@@ -277,7 +281,8 @@ class ConditionWriter:
 
     def _beyond(self, level: Level, sign: str, bound: object) -> str:
         """Compare with a bound. The engine would round one that the type cannot hold, or fail."""
-        kind, sql = level.type, self._facts.level(level)
+        kind = level.type
+        sql = self._facts.level(level)
         is_lower = sign in (">=", ">")
         near = _approach(kind, bound)
         if near is not bound and near != bound:
@@ -451,7 +456,9 @@ def in_level_order(name: str, level: Level, *, reverse: bool = False, table: str
     return level.order.terms(f"{table}{quote(name)}", f"{table}{quote(sort_key(name))}", reverse=reverse)
 
 
-ARRAY, ELEMENT, PLACE = quote("#array"), quote("#element"), quote("#place")
+ARRAY = quote("#array")
+ELEMENT = quote("#element")
+PLACE = quote("#place")
 
 
 def element_cells(
@@ -487,7 +494,8 @@ def element_cells(
 
 def _sum_arrays(arrays: str, names: Sequence[str], groupings: Sequence[int], *, is_small: bool) -> str:
     """Write sums for which only cells with several arrays are unnested. Totals add up the sums of their cells."""
-    keys, total = ", ".join(names), f"sum({ELEMENT})"
+    keys = ", ".join(names)
+    total = f"sum({ELEMENT})"
     same = " AND ".join(f"a.{name} IS NOT DISTINCT FROM s.{name}" for name in names)
     several = _aggregate_elements(f'FROM "#arrays" AS a ANTI JOIN "#single" AS s ON {same}', names, [0], total)
     single = f'SELECT {keys}, 0, {ARRAY} FROM "#arrays" AS a SEMI JOIN "#single" AS s ON {same}'
@@ -535,10 +543,13 @@ def join_arrays(cuboid: Cuboid, cells: str, arrays: Mapping[str, tuple[Aggregate
         cells: the table of the cells.
         arrays: the measure of each column, the table with its arrays, and a condition on the cells that need them.
     """
-    columns, joins = [], []
+    columns = []
+    joins = []
     for i, (column, (measure, table, needed)) in enumerate(arrays.items(), 1):
         name = quote(column)
-        least, most, kind = f"c.{name}[1]", f"c.{name}[2]", measure.type.sql
+        least = f"c.{name}[1]"
+        most = f"c.{name}[2]"
+        kind = measure.type.sql
         message = f"concat('arrays of ', {least}, ' and ', {most}, ' elements cannot be put together.')"
         columns.append(
             f"CASE WHEN {least} <> {most} AND {needed} THEN error({message})"

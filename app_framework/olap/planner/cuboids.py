@@ -137,10 +137,12 @@ def _calculations(
     name: str, known: Mapping[str, Measure], levels: tuple[Level, ...]
 ) -> Iterator[tuple[AnyCalculation, tuple[Level, ...]]]:
     """Yield the calculations that a measure is computed with, each with the levels of the cells that it reads."""
-    left, seen = [(name, levels)], {(name, levels)}
+    left = [(name, levels)]
+    seen = {(name, levels)}
     while left:
         one, shown = left.pop()
-        measure, within = known[one], shown
+        measure = known[one]
+        within = shown
         if isinstance(measure, CalculatedMeasure):
             yield measure.calculation, shown
             within = _levels_within(measure.calculation, shown)
@@ -245,7 +247,8 @@ class Cuboid:
         """Return the conditions of the query that apply to the rows."""
         if self.everything:
             return ()
-        left, found = dict(self.instead), []
+        left = dict(self.instead)
+        found = []
         for one in conditions:
             kept = one
             while kept in left and kept not in self.without:
@@ -296,7 +299,8 @@ class Cuboid:
     def plus(self, levels: Iterable[Level]) -> Cuboid:
         """Return the finer cuboid that also has these levels."""
         known = {key.level.full_name for key in self.keys}
-        names, more = {key.name.casefold() for key in self.keys}, []
+        names = {key.name.casefold() for key in self.keys}
+        more = []
         for level in levels:
             if level.full_name not in known:
                 name = f"#{level.full_name}"
@@ -409,7 +413,8 @@ def is_among(level: Level, names: frozenset[str]) -> bool:
 
 def _set_aside(key: Key) -> Key:
     """Return a key with the same members that is outside their hierarchy, so that a second key can have its level."""
-    level, name = key.level, f"#{key.shifts} {key.level.hierarchy}"
+    level = key.level
+    name = f"#{key.shifts} {key.level.hierarchy}"
     computed = level.computed or Computed(f"{quote(MEMBERS)}.{quote(level.full_name)}", (level,))
     copy = replace(level, hierarchy=name, order=NATURAL, part=None, role="computed", computed=computed)
     return replace(key, level=copy, stands_for=level)
@@ -445,7 +450,8 @@ class CuboidView:
         if isinstance(calculation, Unfiltered) and calculation.with_rows:
             return replace(self, cuboid=replace(self.cuboid, ends=None, reached=None, apart=self.cuboid.apart + 1))
         if isinstance(calculation, Unfiltered) and calculation.rivals:
-            cuboid, rivals = self.cuboid.of(calculation.applications), (self.cuboid, calculation.rivals)
+            cuboid = self.cuboid.of(calculation.applications)
+            rivals = (self.cuboid, calculation.rivals)
             return replace(self, cuboid=replace(cuboid, reached=rivals, ends=None, beside_of=None))
         if isinstance(calculation, Unfiltered) and (calculation.holding or calculation.applications):
             kept = [one for one in self.context if one not in calculation.holding]

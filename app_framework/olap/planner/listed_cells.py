@@ -48,7 +48,8 @@ def _has_all_rows(cuboid: Cuboid) -> bool:
 
 def write_listed(cuboid: Cuboid, groupings: Iterable[int], finer: Cuboid, cells: str) -> str:
     """Write the cells of a cuboid, given the table with those of a finer one. There is always a grand total."""
-    names, parts = {key.level: key.name for key in finer.keys}, []
+    names = {key.level: key.name for key in finer.keys}
+    parts = []
     for grouping in groupings:
         keys = [key for _, key in cuboid.shown(grouping)]
         columns = [f"f.{quote(names[key.level])} AS {quote(key.name)}" for key in keys]

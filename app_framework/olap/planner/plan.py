@@ -110,7 +110,8 @@ class MeasureCondition:
 
     def over(self, sql: str) -> Predicate:
         """Return the condition on a column or expression that has the values of the measure."""
-        name, expression = self.measure.name, Expression(self.measure.name, sql, sql, frozenset())
+        name = self.measure.name
+        expression = Expression(self.measure.name, sql, sql, frozenset())
         return Predicate(Level(name, "", "", 0, self.measure.type, sql, frozenset(), expression), self.filter)
 
 
@@ -680,15 +681,17 @@ class _Planner:
 
         They need this level if the query has a finer one.
         """
-        levels, known = tuple(key.level for key in keys), self._model.measures
+        levels = tuple(key.level for key in keys)
+        known = self._model.measures
         for field, name in self._named():
-            for first in combined_slices(name, known, levels) if name in known else ():
-                text = (
-                    f"measure {name!r} would combine members of level {first.name!r}, and hierarchy "
-                    f"{self._model.hierarchy_of(first).full_name} is slicing: its members are never added up. "
-                    f"Leave {first.name!r} out of `levels`."
-                )
-                self._add(INVALID_QUERY, field, text)
+            if name in known:
+                for first in combined_slices(name, known, levels):
+                    text = (
+                        f"measure {name!r} would combine members of level {first.name!r}, and hierarchy "
+                        f"{self._model.hierarchy_of(first).full_name} is slicing: its members are never added up. "
+                        f"Leave {first.name!r} out of `levels`."
+                    )
+                    self._add(INVALID_QUERY, field, text)
             missing = missing_levels(name, known, levels) if name in known else ()
             if missing:
                 names = ", ".join(level.full_name for level in missing)
@@ -779,10 +782,12 @@ def _typed(filter_: In | NotIn | Between | StartsWith, kind: DataType, zone: str
     if isinstance(filter_, StartsWith):
         return filter_
     if isinstance(filter_, Between):
-        low, high = filter_.low, filter_.high
+        low = filter_.low
+        high = filter_.high
         if kind.family == "integer":
             # Between whole numbers, more than 1.5 means 2 or more, and less than 1.5 means 1 or less.
-            low, above = _whole(low, up=not filter_.above), filter_.above
+            low = _whole(low, up=not filter_.above)
+            above = filter_.above
             return Between(_value(low, kind), _value(_whole(high, up=filter_.below), kind), above, filter_.below)
         return replace(filter_, low=_value(low, kind, zone), high=_value(high, kind, zone))
     members = filter_.members

@@ -84,7 +84,8 @@ def is_compared(step: AnyCalculation, level: Level) -> bool:
 
 def needs_no_rows(name: str, known: Measures, way: Level) -> bool:
     """Return whether a measure reads other days, also through words that stay in their period along a level."""
-    left, seen = [name], {name}
+    left = [name]
+    seen = {name}
     while left:
         measure = known[left.pop()]
         step = measure.calculation if isinstance(measure, CalculatedMeasure) else None
@@ -119,7 +120,8 @@ def mask_for_window(name: str, known: Measures, way: Level) -> tuple[FormulaMeas
     if not (parts := [part for part in _list_operands(name, known) if _reads_calendar(part, known, way)]):
         return None
     # A plain shift has values only where it moves rows to. All other measures are computed in every period.
-    reach, steps = find_reach(name, known), [s for part in parts for s in _list_calculations(part.name, known)]
+    reach = find_reach(name, known)
+    steps = [s for part in parts for s in _list_calculations(part.name, known)]
     is_sparse = all(isinstance(step, DateShift | Filtered | FunctionCall) for step in steps) and all(
         isinstance(step, DateShift) and step.level == way and not step.ignored for step in reach
     )
@@ -142,7 +144,8 @@ def _reads_calendar(measure: CalculatedMeasure, known: Measures, way: Level) -> 
 
 def _list_operands(name: str, known: Measures) -> Iterator[CalculatedMeasure]:
     """Yield a calculated measure itself, or those in a formula or a function."""
-    left, seen = [name], {name}
+    left = [name]
+    seen = {name}
     while left:
         part = known[left.pop()]
         if not isinstance(part, CalculatedMeasure) or isinstance(part.calculation, FunctionCall):

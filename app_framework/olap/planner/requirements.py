@@ -180,7 +180,8 @@ class CalculationPlan:
         return self._of(self._known, names, slices)
 
     def _of(self, known: Mapping[str, Measure], names: Iterable[str], slices: tuple[Condition, ...]) -> CalculationPlan:
-        keys, filters = self.top.cuboid.keys, self.filters
+        keys = self.top.cuboid.keys
+        filters = self.filters
         return CalculationPlan(known, keys, self.asked, names, slices, filters, self._complete)
 
     def completing(self, cuboid: Cuboid) -> tuple[Cuboid, ...]:
@@ -407,7 +408,8 @@ class CalculationPlan:
 
     def _require_rivals(self, view: CuboidView, name: str, measure: CalculatedMeasure) -> bool:
         """Require a comparison with the members that have a value but no rows. Return False if there are none."""
-        step, cuboid = measure.calculation, view.cuboid
+        step = measure.calculation
+        cuboid = view.cuboid
         if not isinstance(step, Rank | Siblings) or step.of in self._final:
             return False
         reach = find_reach(step.of, self._known, with_totals=True)
@@ -428,7 +430,8 @@ class CalculationPlan:
 
         Return False if these are the cells themselves.
         """
-        walk, cuboid = measure.calculation, view.cuboid
+        walk = measure.calculation
+        cuboid = view.cuboid
         if not isinstance(walk, Cumulative) or walk.merged or walk.with_empty or not walk.level.date:
             return False
         if self._unfiltered(cuboid, measure) is not None:
@@ -459,7 +462,8 @@ class CalculationPlan:
 
     def _require_read_members(self, view: CuboidView, name: str, measure: CalculatedMeasure) -> bool:
         """Require a lookup by the members of the days that cells read. Return False if these are their own."""
-        lookup, cuboid = measure.calculation, view.cuboid
+        lookup = measure.calculation
+        cuboid = view.cuboid
         if not isinstance(lookup, Lookup) or not (levels := cuboid.list_displaced(level for level, _ in lookup.by)):
             return False
         read = replace(measure, name=f"#read {name}", calculation=Per(name, tuple(levels), SINGLE_VALUE))
@@ -476,7 +480,8 @@ class CalculationPlan:
         January reads December, which has its rank in its own year. Cells that read no single period are compared with
         each other.
         """
-        cuboid, found = view.cuboid, dict[tuple[Level, ...], list[int]]()
+        cuboid = view.cuboid
+        found = dict[tuple[Level, ...], list[int]]()
         if not cuboid.windows or name in self._final:
             return False
         filters = tuple(one for one in cuboid.held(self.filters) if any(map(cuboid.count_shifts, read_by(one))))
@@ -490,7 +495,8 @@ class CalculationPlan:
                 found.setdefault(path, []).append(grouping)
         if not found:
             return False
-        names, cases = [f"#moved {name}"], []
+        names = [f"#moved {name}"]
+        cases = []
         self._derive(replace(measure, name=names[0]))
         self._final.add(names[0])
         self._require(view, names[0], self._required[view, name])
@@ -513,14 +519,17 @@ class CalculationPlan:
         self, view: CuboidView, name: str, measure: CalculatedMeasure, filters: Sequence[Condition]
     ) -> bool:
         """Require the total of all days for moved periods, which does not move. Return False for other measures."""
-        total, cuboid = measure.calculation, view.cuboid
+        total = measure.calculation
+        cuboid = view.cuboid
         if not isinstance(total, Ancestor) or total.parent or {*filters} - {*self._without(cuboid, total.ignored)}:
             return False
-        times, required = [key for key in cuboid.keys if cuboid.count_shifts(key.level)], self._required[view, name]
+        times = [key for key in cuboid.keys if cuboid.count_shifts(key.level)]
+        required = self._required[view, name]
         periods = {one for one in required if ~one & cuboid.bits(key.level for key in times if not key.shifts)}
         if not periods or not all(is_compared(total, key.stands_for or key.level) for key in times):
             return False
-        whole, moved = f"#all days {times[0].level.date} {name}", f"#moved {name}"
+        whole = f"#all days {times[0].level.date} {name}"
+        moved = f"#moved {name}"
         way = cuboid.moves_along(times[0].level)[0].level
         self._derive(replace(measure, name=whole, calculation=replace(total, unmoved=way)))
         self._derive(replace(measure, name=moved))
@@ -555,7 +564,8 @@ class CalculationPlan:
 
     def _rows_of(self, view: CuboidView, groupings: set[int]) -> tuple[CuboidView, set[int]]:
         """Return the view from which that of a window or of an earlier period is merged, and its groupings."""
-        rows, window = self.rows_of(view.cuboid), view.cuboid.windows[-1]
+        rows = self.rows_of(view.cuboid)
+        window = view.cuboid.windows[-1]
         if isinstance(window, DateShift):
             groupings = {self.time.group_moved(view.cuboid, one) for one in groupings}
             self._need_calendar(self.time.find_moved(view.cuboid)[0])
@@ -591,19 +601,22 @@ class CalculationPlan:
 
     def _require_earlier(self, view: CuboidView, name: str, measure: CalculatedMeasure) -> bool:
         """Require a measure over the moved days of each cell. Return False if all cells simply read one other cell."""
-        walk, cuboid = measure.calculation, view.cuboid
+        walk = measure.calculation
+        cuboid = view.cuboid
         if not isinstance(walk, DateShift):
             return False
         if any(is_along(level, walk.level) for one in view.chosen for level in read_by(one)):
             return False  # `at` reads only the rows of its member, and none of them comes from another period
-        left, empty = self._without(cuboid, walk.ignored), needs_no_rows(walk.of, self._known, walk.level)
+        left = self._without(cuboid, walk.ignored)
+        empty = needs_no_rows(walk.of, self._known, walk.level)
         why = self._why_apart(walk.of) or self.time.explain_fixed(
             replace(cuboid, without=(*cuboid.without, *left)), walk
         )
         finer = {level for one in cuboid.held(self.filters) for level in read_by(one)}
 
         def is_joined(grouping: int) -> bool:
-            path, own = cuboid.path(walk.level, grouping), {key.level for _, key in cuboid.shown(grouping)}
+            path = cuboid.path(walk.level, grouping)
+            own = {key.level for _, key in cuboid.shown(grouping)}
             if walk.period is None or not path or not tells_time([key.level for key in path]):
                 return False
             is_whole = not any(divides(each, walk.level) for each in finer | own)
@@ -673,12 +686,14 @@ class CalculationPlan:
         In cells of other applications, most aggregates are null and leave no trace. A count is 0 there, and a formula
         may have any value.
         """
-        own, of = self._own(cuboid, calculation.of), self.valued(calculation.of)
+        own = self._own(cuboid, calculation.of)
+        of = self.valued(calculation.of)
         if own and isinstance(calculation, Per | ExtremeMember):
             return replace(calculation, applications=own)
         if not own or (isinstance(of, AggregateMeasure) and of.kind not in COUNTS):
             return calculation
-        name, alone = f"#own {of.name}", Unfiltered(of.name, of.name, None, (), applications=own)
+        name = f"#own {of.name}"
+        alone = Unfiltered(of.name, of.name, None, (), applications=own)
         measure = CalculatedMeasure(name, of.kind, of.text, of.type, of.partial, calculation=alone)
         self._derive(measure)
         return replace(calculation, of=name)
@@ -690,7 +705,8 @@ class CalculationPlan:
         if not has_added or not any(isinstance(step, Rank | Siblings | Shift) for step in steps):
             return walk
         of = self.valued(walk.of)
-        name, alone = f"#with rows {of.name}", Unfiltered(of.name, of.name, None, (), with_rows=True)
+        name = f"#with rows {of.name}"
+        alone = Unfiltered(of.name, of.name, None, (), with_rows=True)
         self._derive(CalculatedMeasure(name, of.kind, of.text, of.type, of.partial, calculation=alone))
         return replace(walk, of=name)
 
@@ -704,7 +720,8 @@ class CalculationPlan:
 
         A calculation that moves along a level ignores the filters on its path.
         """
-        walk, name = measure.calculation, f"#filtered {measure.name}"
+        walk = measure.calculation
+        name = f"#filtered {measure.name}"
         if isinstance(walk, Rank):
             without = self._without(cuboid, walk.ignored)
             return Unfiltered(name, measure.name, walk.hierarchy, without) if without else None
@@ -726,14 +743,17 @@ class CalculationPlan:
 
         If filters select only days without rows, the total would otherwise end on the last day of other measures.
         """
-        walk, cuboid, required = measure.calculation, view.cuboid, self._required[view, name]
+        walk = measure.calculation
+        cuboid = view.cuboid
+        required = self._required[view, name]
         total = (1 << len(cuboid.keys)) - 1
         if not isinstance(walk, Cumulative) or name in self._beside_total or total not in required:
             return False
         own = self._own(cuboid, name)
         if not own or not any(filters_calendar(one, walk.level) for one in cuboid.held(self.filters)):
             return False
-        alone, cells = f"#own total {name}", f"#cells {name}"
+        alone = f"#own total {name}"
+        cells = f"#cells {name}"
         self._derive(replace(measure, name=cells))
         self._derive(replace(measure, name=alone, calculation=Unfiltered(cells, cells, None, (), applications=own)))
         self._beside_total.add(cells)
@@ -746,11 +766,14 @@ class CalculationPlan:
 
     def _require_ends(self, view: CuboidView, name: str, measure: CalculatedMeasure) -> bool:
         """Require a running measure at the last member of each cell. Return False if each cell is that member."""
-        walk, cuboid = measure.calculation, view.cuboid
+        walk = measure.calculation
+        cuboid = view.cuboid
         if not isinstance(walk, Cumulative | Closing):
             return False
-        required, moves = self._required[view, name], cuboid.moves_along(walk.level)
-        carried, merged = isinstance(walk, Closing), isinstance(walk, Closing) and walk.merged
+        required = self._required[view, name]
+        moves = cuboid.moves_along(walk.level)
+        carried = isinstance(walk, Closing)
+        merged = isinstance(walk, Closing) and walk.merged
         lacks_partition = walk.level.type.family in TIMES and cuboid.plus(walk.coarser) != cuboid
         shown = {one for one in required if not (carried or moves or lacks_partition) and cuboid.path(walk.level, one)}
         if shown == required and not carried:
@@ -758,10 +781,8 @@ class CalculationPlan:
         last = LastMember((*self._list_coarser(walk), walk.level), walk.of, empty=True)
         if isinstance(walk, Closing):
             parts = (each for each in built_on([walk.of], self._known) if isinstance(each, CalculatedMeasure))
-            alone, empty = (
-                all(isinstance(each.calculation, Filtered | Signed) for each in parts),
-                self._looks_along(walk.of),
-            )
+            alone = all(isinstance(each.calculation, Filtered | Signed) for each in parts)
+            empty = self._looks_along(walk.of)
             last = replace(last, carried=True, before=walk.before, alone=alone, own=walk.own, empty=empty)
         else:
             base, reach = self._find_windowed(cuboid, walk, last.path)
@@ -828,7 +849,8 @@ class CalculationPlan:
         self._need_calendar(source)
         if isinstance(base := self.measure(last.base), AggregateMeasure) and is_valued_by_day(source, last, base):
             self.calendars[source][base.name] = base
-        needs, key = self._need(valued, {0}), (valued.context, last.base)
+        needs = self._need(valued, {0})
+        key = (valued.context, last.base)
         is_new = key not in needs.answered
         self._require(valued, last.base, {0})
         if is_new and key in needs.answered and self.measure(last.base).kind == COUNT_DISTINCT.name:
@@ -878,7 +900,8 @@ class CalculationPlan:
         assert cuboid.reached is not None, "only the cells of `per` have members without rows"
         if cuboid.window_periods:
             return self.time.list_window_moves(cuboid), None
-        reach, plain = cuboid.reached[1].reach, replace(cuboid, reached=None)
+        reach = cuboid.reached[1].reach
+        plain = replace(cuboid, reached=None)
         shifts = [way for way in reach if isinstance(way, DateShift) and not self.time.explain_fixed(plain, way)]
         ways = list_ways(reach)
         keys = tuple(key for key in cuboid.keys if not any(is_along(key.level, way) for way in ways))
@@ -927,7 +950,8 @@ class CalculationPlan:
         return tuple(one for one in filters if all(level.full_name in ignored for level in read_by(one)))
 
     def _require_of(self, view: CuboidView, calculation: Calculation, groupings: set[int]) -> None:
-        inner, cuboid = view.of(calculation), view.cuboid
+        inner = view.of(calculation)
+        cuboid = view.cuboid
         read = {target(calculation, cuboid, grouping) for grouping in groupings}
         if isinstance(calculation, Ancestor):
             self._require(view, calculation.of, groupings)
@@ -952,7 +976,8 @@ def _find_compared_path(
     """
     keys = [key for _, key in cuboid.shown(grouping) if cuboid.count_shifts(key.level) and not key.shifts]
     path = tuple(sorted((key.level for key in keys), key=lambda level: level.ordinal))
-    places, divided = {*map(place_of, path)}, {place_of(key.level) for key in cuboid.keys if key.shifts}
+    places = {*map(place_of, path)}
+    divided = {place_of(key.level) for key in cuboid.keys if key.shifts}
     if len(places) != 1 or places & divided or not is_compared(step, path[-1]):
         return ()
     has_all = (isinstance(step, Ancestor) and not step.parent) or (isinstance(step, Rank) and step.hierarchy is None)

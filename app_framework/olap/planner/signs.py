@@ -36,7 +36,8 @@ def write_signed(
             depth = "NULL" if None in depths else max(each or 0 for each in depths)
             cases.append(f"WHEN {grouping} THEN {depth}")
     net = quote(signed.of)
-    sql, uses = net, (signed.of,)
+    sql = net
+    uses = (signed.of,)
     if not cases:
         return FormulaMeasure(measure.name, "sum", measure.text, measure.type, measure.partial, sql=sql, uses=uses)
     bit = f"({quote(signed.bits)} >> CASE {quote(GROUPING)} {' '.join(cases)} ELSE 0 END) & 1"

@@ -132,7 +132,9 @@ def _ignores_empty_cells(plan: CalculationPlan, measures: Mapping[str, RoutedMea
 
 def _find_routes(plan: CalculationPlan, names: Sequence[str]) -> dict[str, RoutedMeasure] | None:
     """Return the aggregates and measures along time from which measures are computed, None if one has no route."""
-    found, left, seen = {}, [*names], {*names}
+    found = {}
+    left = [*names]
+    seen = {*names}
     while left:
         measure = plan.measure(left.pop())
         calculation = measure.calculation if isinstance(measure, CalculatedMeasure) else None
@@ -149,7 +151,8 @@ def _find_routes(plan: CalculationPlan, names: Sequence[str]) -> dict[str, Route
 
 
 def _find_route(plan: CalculationPlan, name: str) -> RoutedMeasure | None:
-    route, measure = Route(), plan.measure(name)
+    route = Route()
+    measure = plan.measure(name)
     while isinstance(measure, CalculatedMeasure):
         step = measure.calculation
         if route.end or not isinstance(step, DateShift | Cumulative | Closing) or step.ignored:
@@ -244,7 +247,8 @@ class SpanCells:
 
     def _write_groups(self, facts: RowSource, where: ConditionWriter, parts: Mapping[str, str]) -> str:
         """Write the rows, grouped by span and by the levels that are not in the calendar."""
-        calendar, spans = self.plan.source.calendar, self.spans
+        calendar = self.plan.source.calendar
+        spans = self.spans
         keys = {key: facts.level(key.level) for key in self.plan.cuboid.keys if key.level not in calendar.levels}
         columns = [f"{sql} AS {quote(key.name)}" for key, sql in keys.items()]
         columns += [
@@ -253,14 +257,17 @@ class SpanCells:
             if key.level.order.key
         ]
         columns += [f"{sql} AS {name}" for sql, name in parts.items()]
-        source, day, first = facts.source(self.joins), facts.level(calendar.clock[0]), f"DATE '{spans.first}'"
+        source = facts.source(self.joins)
+        day = facts.level(calendar.clock[0])
+        first = f"DATE '{spans.first}'"
         of_days = write_list(where.bind(spans.of_days), "INTEGER")
         if facts.size is not None and facts.size <= LOOKED_UP_MAX:
             span = f"{of_days}[coalesce({day} - {first}, {spans.days}) + 1]"
         else:
             dates = f"CASE WHEN i < {spans.days} THEN {first} + CAST(i AS INTEGER) END AS {_DAY}"
             days = f"SELECT {dates}, {of_days}[i + 1] AS {_SPAN} FROM range({spans.days + 1}) AS days(i)"
-            span, same = f"{_DAYS}.{_SPAN}", "IS NOT DISTINCT FROM" if spans.has_undated else "="
+            span = f"{_DAYS}.{_SPAN}"
+            same = "IS NOT DISTINCT FROM" if spans.has_undated else "="
             source += f"\nJOIN ({days} WHERE {_SPAN} IS NOT NULL) AS {_DAYS} ON {_DAYS}.{_DAY} {same} {day}"
         conditions = [*map(where.over(facts).write, self.conditions)]
         by = ", ".join(str(position) for position in range(1, len(keys) + 2))
@@ -268,16 +275,20 @@ class SpanCells:
 
     def _write_grouping(self, grouping: int, times: tuple[Level, ...], measures: Sequence[str], bind: Bind) -> str:
         """Write the cells of one grouping. As with plain aggregates, a cell exists if it has rows of its own."""
-        calendar, links = self.plan.source.calendar, self.spans.links[times]
+        calendar = self.plan.source.calendar
+        links = self.spans.links[times]
         cell = f"{_LINK} >> {len(self.plan.routes)}"
 
         def look_up(column: str, kind: str) -> str:
             return f"{write_list(bind(links.members[column]), kind)}[{cell}]"
 
         keys = [key for _, key in self.plan.cuboid.shown(grouping)]
-        columns, by = [], [cell]
+        columns = []
+        by = [cell]
         for key in keys:
-            level, name, order = key.level, quote(key.name), quote(sort_key(key.name))
+            level = key.level
+            name = quote(key.name)
+            order = quote(sort_key(key.name))
             if level in times:
                 columns.append(f"{look_up(calendar.column(level), level.type.sql)} AS {name}")
                 if level.order.key and level.order.type is not None:
@@ -286,7 +297,8 @@ class SpanCells:
                 by.append(name)
                 columns += [name, *([f"min({order}) AS {order}"] if level.order.key else [])]
         linked = f"SELECT *, unnest(CAST({bind(links.readers)} AS BIGINT[][])[{_SPAN}]) AS {_LINK} FROM {_GROUPS}"
-        grouped, has_rows = f"\nGROUP BY {', '.join(by)}" if keys else "", f"bool_or({_LINK} & 1 <> 0)"
+        grouped = f"\nGROUP BY {', '.join(by)}" if keys else ""
+        has_rows = f"bool_or({_LINK} & 1 <> 0)"
         if self.plan.has_rivals:
             columns.append(f"{f'NOT {has_rows}' if keys else 'false'} AS {quote(EMPTY)}")
         elif keys:

@@ -228,7 +228,8 @@ class StageWriter:
     def write(self, readers: int) -> tuple[list[str], str]:
         """Return the tables, and the name of the table with the answer, which is read `readers` times."""
         name = self._end(self._plan.top)
-        asked, known = self._plan.asked, self._groupings(self._plan.top)
+        asked = self._plan.asked
+        known = self._groupings(self._plan.top)
         if set(known) != asked:
             kept = f"SELECT * FROM {self._read(name)} WHERE {quote(GROUPING)} IN ({_numbers(asked)})"
             name = self._table("answer", kept)
@@ -302,7 +303,8 @@ class StageWriter:
         if written or not arrays or cuboid.windows:
             return cells
         facts = self._facts(cuboid)
-        keys, tables = key_expressions(cuboid.keys, facts), {}
+        keys = key_expressions(cuboid.keys, facts)
+        tables = {}
         for (context, name), measure in arrays.items():
             # The aggregation "as it is" writes the array of a single row, and a filter turns it into null.
             value = self._aggregate(replace(measure, aggregation=AS_IT_IS), context, facts)
@@ -345,7 +347,8 @@ class StageWriter:
     def _group_rows(self, cuboid: Cuboid) -> str:
         needs = self._plan.cuboids[cuboid]
         facts = self._facts(cuboid)
-        ends, bound = self._only_ends(cuboid, facts), len(self._where.parameters)
+        ends = self._only_ends(cuboid, facts)
+        bound = len(self._where.parameters)
         keys = key_expressions(cuboid.keys, facts)
         sets = sorted(needs.groupings)
         details = sets == [0]
@@ -369,7 +372,8 @@ class StageWriter:
             conditions = [*conditions, ends]
         cells = select_cells(columns, source, conditions, group_by)
         if cuboid.members:
-            held, zero = self._conditions(cuboid), [f"0 AS {quote(GROUPING)}"]
+            held = self._conditions(cuboid)
+            zero = [f"0 AS {quote(GROUPING)}"]
             alone = cuboid.only_listed and bool(ReferencedRows.of(self._tree, (key.level for key in cuboid.keys)))
             if alone:  # such as the default of a slicing hierarchy
                 del self._where.parameters[bound:]
@@ -408,7 +412,8 @@ class StageWriter:
 
     def _add_cells(self, cuboid: Cuboid, other: Cuboid) -> None:
         """Add the cells that only another cuboid with the same keys has."""
-        own, shown = self._share(self._cells_of[cuboid]), self._share(self._with_arrays(other))
+        own = self._share(self._cells_of[cuboid])
+        shown = self._share(self._with_arrays(other))
         asked = f"(SELECT * FROM {shown} WHERE {quote(GROUPING)} IN ({_numbers(self._plan.needs(cuboid).groupings)}))"
         others = with_moved(cuboid, own, asked, self._list_counts(cuboid))
         self._cells_of[cuboid] = self._table("with_shown", f"SELECT * FROM {own}\nUNION ALL BY NAME\n({others})")
@@ -437,7 +442,8 @@ class StageWriter:
             column = self._column(context, name)
             found = facts.parts_within(measure, context)
             if found is None:
-                before, where = len(self._where.parameters), self._where.over(facts)
+                before = len(self._where.parameters)
+                where = self._where.over(facts)
                 condition = " AND ".join(where.write(condition) for condition in context)
                 bound = self._where.parameters[before:]
                 found = facts.parts(measure, condition)
@@ -449,8 +455,11 @@ class StageWriter:
 
     def _merged(self, cuboid: Cuboid) -> str:
         """Write the cells of a cuboid that have the rows of a window or of an earlier period."""
-        rows, needs, window = self._plan.rows_of(cuboid), self._plan.needs(cuboid), cuboid.windows[-1]
-        cells, groupings = self._with_arrays(rows), sorted(needs.groupings)
+        rows = self._plan.rows_of(cuboid)
+        needs = self._plan.needs(cuboid)
+        window = cuboid.windows[-1]
+        cells = self._with_arrays(rows)
+        groupings = sorted(needs.groupings)
         if isinstance(window, DateShift):
             columns = self._merged_columns(cuboid, rows, needs, lambda part, read: part.merged(read))
             return self._time.write_moved(cuboid, self._share(cells), columns)
@@ -487,7 +496,8 @@ class StageWriter:
         """
         cells = self._read(self._cells(rows))
         alone = (self._column(*key) for key in needs.aggregates.keys() - needs.merged)
-        functions, answers = self._run_functions, (COUNTED_VALUES, COUNTED_BITS if self._run_functions else "")
+        functions = self._run_functions
+        answers = (COUNTED_VALUES, COUNTED_BITS if self._run_functions else "")
         names = sorted(name for name in alone if self._states[rows, name].answer in answers)
         if not names:
             return cells, {}
@@ -504,7 +514,8 @@ class StageWriter:
             for name in map(quote, [GROUPING, *(key.name for key in rows.keys)])
         ]
         source = f"{self._read(cells)} AS c JOIN {self._read(placed)} AS p ON {' AND '.join(same)}"
-        reach, counts = "", {}
+        reach = ""
+        counts = {}
         for name in names:
             if functions is not None and self._states[rows, name].answer == COUNTED_BITS:
                 windows = bitmaps_around(source, self._read(around), values[name])
@@ -561,7 +572,8 @@ class StageWriter:
 
     def _with_vanished(self, cuboid: Cuboid, coarse: Cuboid, per: Per | ExtremeMember | Rivals) -> str:
         """Write the cells of a cuboid with those of members of which a measure reads only rows of other times."""
-        own, needs = self._cells_of[cuboid], self._plan.needs(cuboid)
+        own = self._cells_of[cuboid]
+        needs = self._plan.needs(cuboid)
         counts = self._list_counts(cuboid)
         moved, members = self._plan.vanished(cuboid)
         parts = [with_moved(cuboid, self._read(own), self._read(self._cells(each)), counts) for each in moved]
@@ -593,7 +605,8 @@ class StageWriter:
         return with_all(periods, cuboid, members, pairs, [*map(self._share, tables)], self._list_counts(cuboid))
 
     def _with_ends(self, cuboid: Cuboid, coarse: Cuboid, last: LastMember) -> str:
-        end, known = AtEnd("", "", last), self._plan.needs(cuboid).groupings
+        end = AtEnd("", "", last)
+        known = self._plan.needs(cuboid).groupings
         groupings = [one for one in sorted(self._plan.needs(coarse).groupings) if target(end, coarse, one) in known]
         names = self._share(self._cells_of[cuboid]), self._share(self._cells(coarse)), self._last_members(coarse, last)
         return write_empty_ends(last, coarse, groupings, cuboid, names)
@@ -632,7 +645,8 @@ class StageWriter:
             return facts.measure(measure)
         if (apart := facts.within(measure, context)) is not None:
             return apart
-        before, where = len(self._where.parameters), self._where.over(facts)
+        before = len(self._where.parameters)
+        where = self._where.over(facts)
         condition = " AND ".join(where.write(condition) for condition in context)
         bound = self._where.parameters[before:]
         sql, times = facts.filtered(measure, condition)
@@ -647,7 +661,9 @@ class StageWriter:
         """Return the SQL of a measure that reads only one table of its view, None if it needs other tables."""
         if isinstance(measure, FormulaMeasure):
             return measure.sql
-        calculation, cuboid, groupings = measure.calculation, view.cuboid, self._groupings(view)
+        calculation = measure.calculation
+        cuboid = view.cuboid
+        groupings = self._groupings(view)
         if isinstance(calculation, Lookup):
             has_keys = not calculation.by or keys_of(calculation, cuboid)
             return None if has_keys else f"CAST(NULL AS {measure.type.sql})"
@@ -697,7 +713,8 @@ class StageWriter:
 
     def _joined(self, view: CuboidView, measures: Sequence[CalculatedMeasure], name: str) -> str:
         """Write the table with the measures that join others."""
-        joins, columns = SharedJoins(self._read), ["c.*"]
+        joins = SharedJoins(self._read)
+        columns = ["c.*"]
         for measure in measures:
             if isinstance(measure.calculation, AtEnd):
                 columns += self._join_end(view, measure.calculation, measure, name, joins)
@@ -708,7 +725,9 @@ class StageWriter:
 
     def _join(self, view: CuboidView, measure: CalculatedMeasure, own: str, joins: SharedJoins) -> str:
         """Join the table that a measure reads, and return the value of the measure."""
-        calculation, cuboid, groupings = measure.calculation, view.cuboid, self._groupings(view)
+        calculation = measure.calculation
+        cuboid = view.cuboid
+        groupings = self._groupings(view)
         if isinstance(calculation, Lookup):
             table, columns = self._lookup(calculation)
             alias = joins.add(partial(lookup_join, calculation, table, cuboid), table)
@@ -739,7 +758,9 @@ class StageWriter:
 
     def _join_finer(self, view: CuboidView, calculation: Per | ExtremeMember, table: str, joins: SharedJoins) -> str:
         """Join the finer cells of a table, and return their aggregate."""
-        inner, of, there = view.of(calculation), self._plan.measure(calculation.of), ""
+        inner = view.of(calculation)
+        of = self._plan.measure(calculation.of)
+        there = ""
         is_open = isinstance(calculation, Per) and inner.cuboid.has_vanished
         if is_open and (looking := self._plan.along_time(inner, of.name)):
             known = (f"{quote(name)} IS NOT NULL" for name in looking)
@@ -751,7 +772,8 @@ class StageWriter:
 
     def _join_end(self, view: CuboidView, end: AtEnd, measure: Measure, own: str, joins: SharedJoins) -> list[str]:
         """Join the cell at the last member, and return the columns of the measure."""
-        inner, groupings = view.of(end), self._groupings(view)
+        inner = view.of(end)
+        groupings = self._groupings(view)
         table = own if inner == view else self._end(inner)
         tables = self._last_members(view.cuboid, end.last), table
         alias = joins.add(partial(join_last_cell, end.last, tables, view.cuboid, inner.cuboid, groupings), *tables)
@@ -783,7 +805,8 @@ class StageWriter:
         self, view: CuboidView, walk: Unfiltered, measure: CalculatedMeasure, alias: str, groupings: Sequence[int]
     ) -> str:
         """Write the value found without filters. Filters apply where the path of the level is rolled up."""
-        found, filtered = f"{alias}.{quote(walk.walk)}", f"CAST(NULL AS {measure.type.sql})"
+        found = f"{alias}.{quote(walk.walk)}"
+        filtered = f"CAST(NULL AS {measure.type.sql})"
         if walk.of in self._plan.views[view]:
             filtered = f"c.{quote(walk.of)}"
         return by_grouping(groupings, lambda one: found if is_unfiltered(walk, view.cuboid, one) else filtered, "c.")
@@ -803,7 +826,8 @@ class StageWriter:
         return sorted(self._plan.needs(view.cuboid).groupings)
 
     def _table(self, name: str, sql: str) -> str:
-        unique, number = name, 1
+        unique = name
+        number = 1
         while unique in self._tables or unique in self._taken:
             number += 1
             unique = f"{name}_{number}"

@@ -122,7 +122,8 @@ class _Writer:
         twice = self.grouped and (self._plan.bounded or self._plan.top is not None)
         once = " MATERIALIZED" if twice else ""
         if self._plan.calculations is None:
-            having, bound = self._plan.having, len(self.parameters)
+            having = self._plan.having
+            bound = len(self.parameters)
             cells = aggregated(self._cells(), self.parameters, bound, self._aggregate)
             tables = [*map(str, measured), f"cells AS{'' if having else once} (\n{indented(cells)}\n)"]
             tables += [f"{quote(KEPT)} AS{once} (\n{indented(self._having())}\n)"] if having else []
@@ -153,13 +154,16 @@ class _Writer:
 
         A subtotal is kept if any of its detail rows is, the grand total always.
         """
-        plan, source, where = self._plan, self._source, self._where.over(BaseRows(self._plan.tree))
+        plan = self._plan
+        source = self._source
+        where = self._where.over(BaseRows(self._plan.tree))
         self._source = quote(KEPT)
         conditions = [where.write(each.over(self._finite(each.measure))) for each in plan.having]
         passes = " AND ".join(conditions)
         if not self.grouped:
             return f"SELECT * FROM {source}\nWHERE {passes}"
-        every, bits = (1 << len(plan.keys)) - 1, quote(GROUPING)
+        every = (1 << len(plan.keys)) - 1
+        bits = quote(GROUPING)
         cases = [f"WHEN 0 THEN {quote(PASSES)}"]
         subtotals = sorted(asked_groupings(len(plan.keys), plan.totals) - {0, every})
         for grouping in subtotals:
@@ -188,7 +192,8 @@ class _Writer:
 
     def _source_of(self, cuboid: Cuboid) -> tuple[str, list[str]]:
         """Write the source of a cuboid, with only the tables that this cuboid reads."""
-        plan, facts = self._plan, self._plan.facts_of(cuboid)
+        plan = self._plan
+        facts = self._plan.facts_of(cuboid)
         paths = [join.path for join in plan.joins_of(cuboid)]
         return facts.select_rows(paths, cuboid.held(plan.conditions), self._where.over(facts))
 
@@ -210,7 +215,8 @@ class _Writer:
         select = f"SELECT{listed(columns or ['*'])}"
         if not plan.keys:
             return f"{select}\nFROM {self._source}"
-        order, limit = self._order(), self._limit(plan.limit, plan.offset)
+        order = self._order()
+        limit = self._limit(plan.limit, plan.offset)
         if not self.grouped:
             source = self._source if plan.top is None else f"(\n{indented(self._best(plan.top))}\n) AS best"
             return f"{select}\nFROM {source}\nORDER BY {order}{limit}"
@@ -323,7 +329,8 @@ def write_touched(plan: QueryPlan, rows: Mapping[str, str]) -> Statement:
         plan: the plan of the answer.
         rows: for each changed table, the SQL source of its added and removed rows.
     """
-    base, writer = plan.tree.base.name, ConditionWriter(BaseRows(plan.tree))
+    base = plan.tree.base.name
+    writer = ConditionWriter(BaseRows(plan.tree))
     touched = []
     for table in sorted(tables_read(plan) & rows.keys()):
         if table == base and _rows_decide(plan):

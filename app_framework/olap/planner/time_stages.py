@@ -83,7 +83,8 @@ class TimeStageWriter:
             if source in self.known:
                 return self.known[source].write_table(self.where.bind)
             tables = read(source.facts), read(source.listed) if source.listed else None
-            calendar, write_filter = source.calendar, self.where.over(CalendarRows(source.calendar, {})).write
+            calendar = source.calendar
+            write_filter = self.where.over(CalendarRows(source.calendar, {})).write
             days = write_calendar(calendar, *tables, write_filter)
             # Only a finished calendar tells where a shift by members leads.
             for move in (each for each in reversed(calendar.moves) if each.members and calendar.has_times):
@@ -95,8 +96,10 @@ class TimeStageWriter:
 
     def _write_reach(self, source: CalendarSource, path: tuple[Level, ...], apart: Sequence[Level]) -> str:
         """Write the first and the last day of the periods of a path, for each member of some slicing levels."""
-        calendar, days = source.calendar, self._write_calendar(source)
-        columns, counted = [_apart(i) for i in range(len(apart))], ""
+        calendar = source.calendar
+        days = self._write_calendar(source)
+        columns = [_apart(i) for i in range(len(apart))]
+        counted = ""
         if apart and calendar.asked is None:
             names = _name_keys(source.facts)
             members = [f"{quote(names[level])} AS {calendar.column(level)}" for level in calendar.levels]
@@ -109,7 +112,9 @@ class TimeStageWriter:
 
     def _write_pairs(self, source: CalendarSource, keys: Sequence[Key], apart: Sequence[Level]) -> str:
         """Write each day with those that it reads after all shifts, and the members of keys on the way there."""
-        calendar, days, pairs = source.calendar, self._write_calendar(source), ""
+        calendar = source.calendar
+        days = self._write_calendar(source)
+        pairs = ""
         columns = [_apart(i) for i in range(len(apart))]
         carried: list[str] = []
         for done, move in enumerate(calendar.moves):
@@ -136,7 +141,9 @@ class TimeStageWriter:
         """
         time = self.plan.time
         source, rows = time.find_moved(cuboid)
-        calendar, names, days = source.calendar, _name_keys(rows), self._write_calendar(source)
+        calendar = source.calendar
+        names = _name_keys(rows)
+        days = self._write_calendar(source)
         groupings = sorted(self.plan.needs(cuboid).groupings) if is_moved else [0]
         read = [f"s.{NUMBER} = p.{READ}"]
         read += [f"f.{quote(names[e])} IS NOT DISTINCT FROM {calendar.column(e, 's.')}" for e in list_grain(calendar)]
@@ -151,7 +158,8 @@ class TimeStageWriter:
                 f"{pairs} AS p JOIN {days} AS t ON t.{NUMBER} = p.{NUMBER} JOIN {days} AS s ON {read[0]}"
                 f"\nJOIN {cells} AS f ON {' AND '.join([*read[1:], *same])}"
             )
-        members, parts = CalendarRows(calendar, names), []
+        members = CalendarRows(calendar, names)
+        parts = []
         for grouping, join in joins.items():
             keys = [key for _, key in cuboid.shown(grouping)]
             values = [members.read_key(key) for key in keys]
@@ -177,7 +185,8 @@ class TimeStageWriter:
 
     def _find_last(self, cuboid: Cuboid, last: LastMember, groupings: Sequence[int]) -> str:
         source, view = self.plan.time.find_valued(cuboid, last)
-        calendar, days = source.calendar, self._write_calendar(source)
+        calendar = source.calendar
+        days = self._write_calendar(source)
         levels = [level for level in calendar.levels if last.decides(level)]
         places = f"({write_places(calendar, days, levels)})"
         valued = "" if last.whole else self.add("valued", self._write_valued(source, last, view, places))
@@ -217,10 +226,12 @@ class TimeStageWriter:
 
     def _write_valued(self, source: CalendarSource, last: LastMember, view: CuboidView, places: str) -> str:
         """Write the places of the members at which a measure has a value, for each account."""
-        known, base = self.known.get(source), self.plan.measure(last.base)
+        known = self.known.get(source)
+        base = self.plan.measure(last.base)
         if known and isinstance(base, AggregateMeasure) and is_valued_by_day(source, last, base):
             return f"SELECT DISTINCT {PLACE} FROM {places} WHERE {valued_column(known.valued.index(base.name))}"
-        calendar, names = source.calendar, _name_keys(view.cuboid)
+        calendar = source.calendar
+        names = _name_keys(view.cuboid)
         own = [f"v.{quote(names[level])} AS {quote(f'#own {i}')}" for i, level in enumerate(last.own)]
         same = [
             f"v.{quote(names[level])} IS NOT DISTINCT FROM {calendar.column(level, 'm.')}"
@@ -237,8 +248,10 @@ class TimeStageWriter:
         """Return the table with the members of a hierarchy and, if they are times, with those that have no rows."""
         if (source := self.plan.time.find_gaps(members)) is None:
             return cells
-        calendar, days = source.calendar, self._write_calendar(source)
-        levels, rows = [key.level for key in members.keys], CalendarRows(source.calendar, {})
+        calendar = source.calendar
+        days = self._write_calendar(source)
+        levels = [key.level for key in members.keys]
+        rows = CalendarRows(source.calendar, {})
         filters = [one for one in self.plan.filters if filters_calendar(one, calendar.levels[len(levels) - 1])]
         columns = [f"{rows.level(key.level)} AS {quote(key.name)}" for key in members.keys]
         ordered = [key for key in members.keys if key.level.order.key]
@@ -251,12 +264,15 @@ class TimeStageWriter:
 
     def write_empty_periods(self, cuboid: Cuboid, source: CalendarSource, cells: str, counts: Sequence[str]) -> str:
         """Write the cells that a table lacks for each of its members, such as a shop, to have all periods."""
-        calendar, days = source.calendar, self._write_calendar(source)
+        calendar = source.calendar
+        days = self._write_calendar(source)
         apart = [key for key in cuboid.keys if _is_apart(key.level, calendar)]
         reach = self._write_reach(source, calendar.path, [key.level for key in apart])
-        times, rows = [key for key in cuboid.keys if calendar.has(key.level)], CalendarRows(calendar, {})
+        times = [key for key in cuboid.keys if calendar.has(key.level)]
+        rows = CalendarRows(calendar, {})
         filters = [one for one in cuboid.held(self.plan.filters) if all(map(calendar.has, read_by(one)))]
-        groupings, parts = sorted(self.plan.needs(cuboid).groupings), []
+        groupings = sorted(self.plan.needs(cuboid).groupings)
+        parts = []
         coarse = Cuboid((*times, *apart))
         for grouping in sorted({cuboid.projected(one, coarse) for one in groupings}):
             shown = [key for _, key in coarse.shown(grouping) if key in times]
@@ -279,8 +295,10 @@ class TimeStageWriter:
 
     def write_order(self, cuboid: Cuboid, order: TimeOrder, cells: str) -> str:
         """Write cells with the place or the beginning that their member of a level has in the calendar."""
-        source, keys = self.plan.time.find_order(cuboid, order), cuboid.path(order.level)
-        calendar, days = source.calendar, self._write_calendar(source)
+        source = self.plan.time.find_order(cuboid, order)
+        keys = cuboid.path(order.level)
+        calendar = source.calendar
+        days = self._write_calendar(source)
         paths: dict[tuple[Key, ...], list[int]] = {keys: [0]}
         for grouping in sorted(self.plan.needs(cuboid).groupings - {0}):
             if needs_order(cuboid, order, grouping):
@@ -455,7 +473,8 @@ def write_cells_at_ends(
         columns: the merged measures.
         tables: the tables with the cells of each account and day, and with the last members.
     """
-    names, times = _name_keys(rows), _list_times(cuboid, last)
+    names = _name_keys(rows)
+    times = _list_times(cuboid, last)
     accounts = [key for key in cuboid.plus(last.own).keys if key.level in last.accounts]
     same = [f"f.{quote(names[level])} IS NOT DISTINCT FROM l.{_at(level)}" for level in last.path]
     parts = []

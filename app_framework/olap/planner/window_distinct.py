@@ -20,7 +20,8 @@ from app_framework.database.model.quoting import quote
 
 PLACE = quote("#place")
 """The column with the place of a cell."""
-_FROM, _TOTAL = quote("#from"), quote("#total")
+_FROM = quote("#from")
+_TOTAL = quote("#total")
 _NUMBER = quote("#number")
 _EVERYTHING = "ROWS BETWEEN UNBOUNDED PRECEDING AND UNBOUNDED FOLLOWING"
 _PLACES = 2**32

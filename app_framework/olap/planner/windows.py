@@ -138,7 +138,8 @@ def _around(calculation: Cumulative, cuboid: Cuboid, grouping: int, there: str) 
     A cell without a time is near only itself.
     """
     if isinstance(calculation.window, TimeWindow):
-        path, kept = cuboid.path(calculation.level, grouping), _within(calculation, cuboid, grouping)
+        path = cuboid.path(calculation.level, grouping)
+        kept = _within(calculation, cuboid, grouping)
         left = _left(calculation, cuboid, path, kept)
         is_listed = needs_order(cuboid, TimeOrder.of(calculation), grouping)
         start = TimeOrder.of(calculation).column if is_listed else ""
@@ -164,7 +165,8 @@ def has_value(measure: Measure) -> str:
 
 def shift(calculation: Shift, of: Measure, cuboid: Cuboid, groupings: Groupings) -> str:
     """Write a shift that is not strict. It skips cells without a value, and is null for them."""
-    value, there = quote(calculation.of), has_value(of)
+    value = quote(calculation.of)
+    there = has_value(of)
     if cuboid.reached is not None and cuboid.has_vanished and not isinstance(cuboid.reached[1], Per):
         there = f"({there} AND {quote(EMPTY)} IS NULL)"  # a rank compares the values that the query shows
     function = (
@@ -255,7 +257,8 @@ def time_of(path: Sequence[Key], table: str = "") -> str:
 
 
 def _along(calculation: Shift | Cumulative, cuboid: Cuboid, grouping: int, *more: str) -> str:
-    path, kept = cuboid.path(calculation.level, grouping), _within(calculation, cuboid, grouping)
+    path = cuboid.path(calculation.level, grouping)
+    kept = _within(calculation, cuboid, grouping)
     window = partition(cuboid, _left(calculation, cuboid, path, kept), *more, *_own_period(calculation, path, kept))
     is_placed = isinstance(calculation, Cumulative) and needs_order(cuboid, TimeOrder.of(calculation), grouping)
     first = f"{TimeOrder(calculation.level).column}, " if is_placed else ""
@@ -264,7 +267,8 @@ def _along(calculation: Shift | Cumulative, cuboid: Cuboid, grouping: int, *more
 
 def _own_period(calculation: Shift | Cumulative, path: Sequence[Key], kept: Sequence[Key]) -> tuple[str, ...]:
     """Write the month that a measure does not leave, if the cells show December without its year."""
-    within, part = calculation.partition, calculation.partition and calculation.partition.part
+    within = calculation.partition
+    part = calculation.partition and calculation.partition.part
     if not within or not part or not path or path[-1].level.type.family not in TIMES:
         return ()
     needed = ("isoyear",) if part[0] in WEEKS else ABOVE.get(part[0], ())
@@ -396,7 +400,8 @@ def members_before(calculation: Shift, members: Cuboid, cells: str) -> str:
     offset = calculation.offset
     columns = []
     for name in [*(key.name for key in path), ""]:
-        value, step = quote(name) if name else "true", f"{abs(offset)}"
+        value = quote(name) if name else "true"
+        step = f"{abs(offset)}"
         function = "lag" if offset >= 0 else "lead"
         columns.append(f"{function}({value}, {step}) OVER steps AS {quote(_before(name))}")
     kept = () if calculation.partition is None else members.path(calculation.partition)
@@ -447,7 +452,8 @@ def lookup_join(lookup: Lookup, table: str, cuboid: Cuboid, alias: str) -> str:
 
 def lookup_value(lookup: Lookup, kind: DataType, alias: str, position: int, cuboid: Cuboid) -> str:
     """Write the value at a position of the joined row. Several rows are an error."""
-    keys, columns = keys_of(lookup, cuboid), [column for _, column in lookup.by]
+    keys = keys_of(lookup, cuboid)
+    columns = [column for _, column in lookup.by]
     members = ", ', ', ".join(f"c.{quote(key.name)}" for key in keys)
     start = literal(f"table {lookup.table} has several rows with ({', '.join(c.name for c in columns)}) = (")
     only_one = literal(f"table {lookup.table} has several rows, and a lookup without `by` needs one.")

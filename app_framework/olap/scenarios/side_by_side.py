@@ -120,7 +120,8 @@ class SideBySide(BaseCube):
     async def query(self, query: CubeQuery) -> CellSet:
         """Answer a query."""
         query = self._with_timeout(query)
-        started, deadline_s = time.perf_counter(), loop_time_s() + query.timeout_s
+        started = time.perf_counter()
+        deadline_s = loop_time_s() + query.timeout_s
         ask = partial(self._ask, self.cube.query, query, deadline_s)
         template = await self._prepare(query)
         answers = await self._answer_together(query, ask, template)
@@ -199,7 +200,8 @@ class SideBySide(BaseCube):
         return as_base(self.cube)._run_from_thread(work)
 
     def _narrow_cell(self, cell: Drillthrough) -> Drillthrough:
-        query, coordinates = cell.query, dict(cell.coordinates)
+        query = cell.query
+        coordinates = dict(cell.coordinates)
         if BRANCH_LEVEL in coordinates:
             name = coordinates.pop(BRANCH_LEVEL)
             if name not in select_branches(query._copy_with(levels=(BRANCH_LEVEL,)), [str(name)]):
@@ -278,7 +280,8 @@ class SideBySide(BaseCube):
         # The view of a query cube changes only between two steps of the event loop. Databases commit in a thread.
         database = self.cube.database if isinstance(self.cube, Cube) else None
         while True:
-            before, found = database and database.version, list[tuple[CubeQuery, Mapping[str, int]]]()
+            before = database and database.version
+            found = list[tuple[CubeQuery, Mapping[str, int]]]()
             for part in self._split(query):
                 if found and not part.min_version:  # prefer the same replicas, because others may lag
                     part = part._copy_with(min_version=dict.fromkeys(found[0][1], 0))  # noqa: PLW2901

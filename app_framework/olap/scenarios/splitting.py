@@ -61,10 +61,12 @@ def narrow_query(query: CubeQuery, branch: str) -> CubeQuery:
     )
     if BRANCH_LEVEL not in query.levels:
         return part
-    top, limit = query.best and Top(query.best.count, _drop_level(query.best.per)), query.limit
+    top = query.best and Top(query.best.count, _drop_level(query.best.per))
+    limit = query.limit
     if top and not top.per:
         left = max(0, top.count - query.offset)
-        top, limit = None, left if limit is None else min(left, limit)
+        top = None
+        limit = left if limit is None else min(left, limit)
     return part._copy_with(
         levels=_drop_level(query.levels),
         all_members=_drop_level(query.all_members),
@@ -91,7 +93,8 @@ def locate_problem(problem: QueryProblem, query: CubeQuery) -> QueryProblem:
 
 def stack_answers(query: CubeQuery, answers: Mapping[str, CellSet], template: CellSet) -> CellSet:
     """Return the answers of branches one below the other. Columns and further marks are those of `template`."""
-    columns, parts = [*template.columns], [template, *answers.values()]
+    columns = [*template.columns]
+    parts = [template, *answers.values()]
     if BRANCH_LEVEL in query.levels:
         at = query.levels.index(BRANCH_LEVEL)
         columns.insert(at, CellColumn(BRANCH_LEVEL, "level", "string"))
@@ -99,7 +102,8 @@ def stack_answers(query: CubeQuery, answers: Mapping[str, CellSet], template: Ce
         before = (1 << at) - 1  # the bits of later levels move up, and that of the branch is never set
         grouping = [(bits & before) | (bits & ~before) << 1 for cells in answers.values() for bits in cells.grouping]
     else:
-        rows, grouping = parts[1].rows, parts[1].grouping
+        rows = parts[1].rows
+        grouping = parts[1].grouping
     stacked = CellSet(
         template.cube,
         columns,

@@ -45,7 +45,8 @@ class SqlReplicas(Replicas):
 
     def __init__(self, application: str, database: SqlDatabase, private: Sequence[PrivateState]) -> None:
         self.clock = DatabaseClock()
-        self._application, self._sessions = application, Sessions(database)
+        self._application = application
+        self._sessions = Sessions(database)
         self._heartbeat = Heartbeat(application, self._sessions, self.clock, private)
         self._open_runs = 0
         self._unregistered: Sequence[str] = ()

@@ -110,7 +110,8 @@ class MysqlQuery(DescribedQuery):
 
 
 def _describe_field(field: Any) -> QueryColumn:
-    kind, is_unsigned = field.type_code, bool(field.flags & _UNSIGNED_FLAG)
+    kind = field.type_code
+    is_unsigned = bool(field.flags & _UNSIGNED_FLAG)
     if kind == _Type.DECIMAL:  # its length counts the point and the sign
         return describe_decimal(field.length - (field.scale > 0) - (not is_unsigned), field.scale)
     if field.length == 1 and (kind == _Type.BIT or (kind == _Type.TINYINT and not is_unsigned)):
@@ -125,12 +126,16 @@ def _describe_field(field: Any) -> QueryColumn:
 
 def _select_column(table: TableSchema, name: str, description: Sequence[Any]) -> Selection:
     sql = f"`{name.replace('`', '``')}`"
-    kind, scale, family = description[1], description[5], table.columns[name].type.family
+    kind = description[1]
+    scale = description[5]
+    family = table.columns[name].type.family
     convert: Callable[[Any], object] | None = read_truth_value if family == "boolean" else None
     if kind in (_Type.BIT, _Type.YEAR):
         sql = f"CAST({sql} AS UNSIGNED)"
     elif kind == _Type.FLOAT and scale not in range(_NO_FIXED_SCALE):
-        sql, convert = f"{sql} + 0e0", _shorten_float  # the server would send only six digits
+        # the server would send only six digits
+        sql = f"{sql} + 0e0"
+        convert = _shorten_float
     elif kind == _Type.TIMESTAMP and family == "zoned":  # it would be in the time zone of the session
         sql = f"TIMESTAMP '1970-01-01 00:00:00' + INTERVAL NULLIF(UNIX_TIMESTAMP({sql}), 0) SECOND"
 

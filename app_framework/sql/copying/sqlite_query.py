@@ -31,7 +31,8 @@ class SqliteQuery(DescribedQuery):
 
     @override
     def columns(self, connection: Connection) -> Mapping[str, QueryColumn]:
-        columns, uuids = super().columns(connection), self._find_uuids(connection)
+        columns = super().columns(connection)
+        uuids = self._find_uuids(connection)
         return {name: _UUID if name in uuids and not each.is_refused else each for name, each in columns.items()}
 
     def _find_uuids(self, connection: Connection) -> set[str]:

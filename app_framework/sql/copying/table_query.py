@@ -320,7 +320,8 @@ def _column_of(kind: types.TypeEngine[Any]) -> QueryColumn:
 
 def describe_decimal(precision: int, scale: int) -> QueryColumn:
     """Return the column for all values with so many digits. Those of ``numeric(3,-2)`` end at 99900."""
-    width, scale = max(precision, scale, precision - scale), max(scale, 0)
+    width = max(precision, scale, precision - scale)
+    scale = max(scale, 0)
     if width > DECIMAL_DIGITS_MAX:
         return QueryColumn(None, f"has {width} digits, and tables keep {DECIMAL_DIGITS_MAX}. Set its type in `columns`")
     return QueryColumn(DataType.parse(f"decimal({width},{scale})"))

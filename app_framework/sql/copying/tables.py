@@ -89,7 +89,8 @@ class SqlTableQueries(TableQueries):
         return [self._feed(name, database, keep_s) for name in self._sources]
 
     def _feed(self, table: str, database: Database, keep_s: float) -> SqlTableFeed:
-        source, query = self._sources[table], self._query(table)
+        source = self._sources[table]
+        query = self._query(table)
         if not (source.follows and isinstance(query, PostgresQuery)):
             return SqlTableFeed(table, query, source.every_s, database)
         settings = FollowSettings(source.follows, keep_s, source.compare_every.total_seconds())
@@ -104,31 +105,33 @@ class SqlTableQueries(TableQueries):
         found: dict[str, Mapping[str, str]] = {}
         problems = [problem for table in tables for problem in self._database_problems(table)]
         outdated = {*self._migrated}
-        for table in tables if not problems else ():
-            query, source = self._query(table.name), self._sources[table.name]
-            try:
-                if source.follows and (source.database or MAIN) in outdated:
-                    outdated.remove(source.database or MAIN)
-                    with query.database.engine.connect() as connection:
-                        upgrade_triggers(connection)
-                with query.snapshot() as connection:
-                    columns = query.columns(connection)
+        if not problems:
+            for table in tables:
+                query = self._query(table.name)
+                source = self._sources[table.name]
+                try:
+                    if source.follows and (source.database or MAIN) in outdated:
+                        outdated.remove(source.database or MAIN)
+                        with query.database.engine.connect() as connection:
+                            upgrade_triggers(connection)
+                    with query.snapshot() as connection:
+                        columns = query.columns(connection)
+                        if source.follows:
+                            recording = read_recording(
+                                connection, quote_table(source.follows), source.follows, table.key[0]
+                            )
+                except OperationalError as error:
+                    _logger.warning("the columns of table %r are those of the last start: %s", table.name, error.orig)
+                except SourceUnavailableError as error:
+                    problems.append(_problem(table, "sql", f"the query cannot be used: {error}"))
+                else:
+                    problems += _column_problems(table, query, columns)
                     if source.follows:
-                        recording = read_recording(
-                            connection, quote_table(source.follows), source.follows, table.key[0]
-                        )
-            except OperationalError as error:
-                _logger.warning("the columns of table %r are those of the last start: %s", table.name, error.orig)
-            except SourceUnavailableError as error:
-                problems.append(_problem(table, "sql", f"the query cannot be used: {error}"))
-            else:
-                problems += _column_problems(table, query, columns)
-                if source.follows:
-                    problems += _follow_problems(table, source.follows, recording, columns)
-                found[table.name] = {
-                    name: table.columns.get(name, column.type.sql if column.type else "")
-                    for name, column in columns.items()
-                }
+                        problems += _follow_problems(table, source.follows, recording, columns)
+                    found[table.name] = {
+                        name: table.columns.get(name, column.type.sql if column.type else "")
+                        for name, column in columns.items()
+                    }
         if problems:
             raise ModelError(problems)
         return found
@@ -161,7 +164,8 @@ def _follow_problems(
     table: Table, followed: str, recording: Recording, columns: Mapping[str, QueryColumn]
 ) -> Iterator[ModelProblem]:
     """Yield a problem if the changes of a table are not recorded, or with the values of another column than its key."""
-    key, recorded = table.key[0], recording.key
+    key = table.key[0]
+    recorded = recording.key
     migration = f'Add a migration with `follow("{followed}", key="{key}")`'
     if recording.is_absent:
         yield _problem(table, "follows", recording.gap)

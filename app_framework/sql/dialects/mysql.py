@@ -70,7 +70,8 @@ def guard_transactions(engine: Engine, section: str) -> None:
 
     @event.listens_for(engine, "handle_error")
     def failed(context: ExceptionContext) -> None:
-        connection, error = context.connection, context.original_exception
+        connection = context.connection
+        error = context.original_exception
         if connection is None or connection.invalidated or context.is_disconnect or not connection.in_transaction():
             return
         if connection.get_execution_options().get("isolation_level") == "AUTOCOMMIT":
@@ -177,7 +178,8 @@ def _send(connection: Connection, statement: str) -> None:
 
 def _has_ended(connection: Connection, error: BaseException) -> bool:
     """Return whether a failed statement has ended its transaction. Most errors undo only the statement."""
-    number, driver = read_error_number(error), connection.connection.driver_connection
+    number = read_error_number(error)
+    driver = connection.connection.driver_connection
     if number in _ROLLS_BACK:
         return True
     was_open = getattr(driver, "server_status", 0) & _IN_TRANSACTION

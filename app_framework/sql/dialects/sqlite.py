@@ -167,7 +167,9 @@ class SqliteFile:
         for statement in ("BEGIN IMMEDIATE" if is_locked else "BEGIN", *use.savepoints):
             _execute(connection, statement)
         with self._mutex:
-            use.driver, use.is_locked, use.has_yielded = _driver_of(connection), is_locked, False
+            use.driver = _driver_of(connection)
+            use.is_locked = is_locked
+            use.has_yielded = False
             self._uses.add(use)
 
     def _take_from_related(self, use: _Use) -> bool:
@@ -179,7 +181,8 @@ class SqliteFile:
             for each in related:
                 if each.is_locked and each.driver is not None:
                     each.driver.rollback()
-                    each.is_locked, each.has_yielded = False, True
+                    each.is_locked = False
+                    each.has_yielded = True
             return True
 
     def _before_statement(
@@ -204,7 +207,8 @@ class SqliteFile:
             use.savepoints.append(statement)
 
     def _explain(self, context: ExceptionContext) -> BusyDatabaseError | None:
-        error, connection = context.original_exception, context.connection
+        error = context.original_exception
+        connection = context.connection
         if not isinstance(error, sqlite3.Error) or connection is None or connection.invalidated:
             return None
         use: _Use | None = connection.info.get(_USE)
@@ -235,7 +239,8 @@ class SqliteFile:
         use: _Use | None = None if connection.invalidated else connection.info.get(_USE)
         if use is not None:
             with self._mutex:
-                use.driver, use.savepoints = None, []
+                use.driver = None
+                use.savepoints = []
                 use.is_locked = use.has_written = use.has_yielded = False
 
     def _before_cut(self, _connection: object, entry: ConnectionPoolEntry, _error: object) -> None:

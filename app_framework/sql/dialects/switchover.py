@@ -38,7 +38,8 @@ _ROLE_QUERIES = {
     **dict.fromkeys(mysql.SYSTEMS, "SELECT @@global.read_only, @@global.innodb_read_only"),
 }
 _READ_ONLY_TRANSACTION = "25006"
-_MYSQL_FORBIDDEN_BY_OPTION, _MYSQL_READ_ONLY_MODE = 1290, 1836
+_MYSQL_FORBIDDEN_BY_OPTION = 1290
+_MYSQL_READ_ONLY_MODE = 1836
 _SOCKET_OPTIONS = {
     "TCP_KEEPIDLE": "keepalives_idle",
     "TCP_KEEPALIVE": "keepalives_idle",  # its name on macOS
@@ -64,7 +65,8 @@ class ServerRole:
 
     def __init__(self, section: str, url: URL) -> None:
         self.is_read_only = False
-        self._section, self._url = section, url
+        self._section = section
+        self._url = url
         self._wants_standby = url.query.get(SERVER_CHOICE) in ("standby", "prefer-standby", "read-only")
         self._was_writable = self._has_refused = False
         self._changed_s = self._doubted_s = -math.inf  # checks before the latter are outdated
@@ -118,10 +120,12 @@ class ServerRole:
         if not is_read_only:
             if self._has_refused:
                 _logger.info("the database of `%s` accepts writes again", self._section)
-            self._was_writable, self._has_refused = True, False
+            self._was_writable = True
+            self._has_refused = False
 
     def _recognize_refusal(self, context: ExceptionContext) -> ReadOnlyDatabaseError | None:
-        connection, error = context.connection, context.original_exception
+        connection = context.connection
+        error = context.original_exception
         if connection is None or connection.invalidated or connection.get_execution_options().get(READ_ONLY):
             return None
         if connection.dialect.name in mysql.SYSTEMS:

@@ -131,7 +131,8 @@ def read_recording(connection: Connection, table: str, shown: str = "", key: str
     marks = [each for each in triggers if each.tgrelid == root.oid and not each.is_for_rows]
     if len(marks) != len(EVENTS) or len({(each.source, each.key) for each in marks}) != 1:
         return Recording(gap=f"{unrecorded}. {migration}", is_absent=True)
-    source, recorded = marks[0].source, marks[0].key
+    source = marks[0].source
+    recorded = marks[0].key
     triggers = [each for each in triggers if (each.source, each.key) == (source, recorded)]
     if off := next((each for each in triggers if each.mode == "D"), None):
         name = next(each.name for each in tables if each.oid == off.tgrelid)

@@ -34,7 +34,8 @@ def write_checksums(sql: str, sent: Mapping[str, QueryColumn], table: TableSchem
     """
     if table.parts is not None:  # PostgreSQL does not know the parts, so the rows themselves are compared
         return None
-    there, here = [], []
+    there = []
+    here = []
     for name, column in table.columns.items():
         texts = _write_value(quote(name), sent[name].type, column.type) if name in sent else None
         if texts is None:

@@ -132,8 +132,12 @@ class FollowingFeed(SqlTableFeed):
 
         The changes and the comparison are read from one snapshot, so concurrent writers cause no difference.
         """
-        began, table = datetime.now(UTC), self._database.tables[self.table]
-        keys, changed, everything, checksums = None, None, None, None
+        began = datetime.now(UTC)
+        table = self._database.tables[self.table]
+        keys = None
+        changed = None
+        everything = None
+        checksums = None
         try:
             with ExitStack() as opened:
                 with self._query.snapshot() as connection:
@@ -157,7 +161,8 @@ class FollowingFeed(SqlTableFeed):
                     outdated = Delete(self.table, with_keys(table, [(key,) for key in keys]))
                     self._commit([[outdated, *changed.inserts()]], self._position(state, self.last_agreement or began))
                 if everything is not None:
-                    count, commits = everything.count, self._commits_for(everything)
+                    count = everything.count
+                    commits = self._commits_for(everything)
                     self._commit(commits, self._position(state, began), even_if_equal=keys is None)
                     if commits and keys is not None:
                         differed = "table %r differed from its source, which has %s rows, and was copied again"
@@ -172,7 +177,8 @@ class FollowingFeed(SqlTableFeed):
         self._adopt(state, recording)
         agrees = everything is not None or (checksums is not None and self._query_table(checksums.table) == expected)
         if agrees:
-            self.last_agreement, self._failed_comparison = began, ""
+            self.last_agreement = began
+            self._failed_comparison = ""
             self._next_comparison_s = time.monotonic() + self._settings.compare_every_s
         return agrees
 

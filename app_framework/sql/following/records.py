@@ -57,7 +57,8 @@ def add_running(connection: Connection, position: CopiedChanges, earlier: Copied
     Transactions may end while they are examined, so the position only holds for a snapshot that is taken afterwards.
     """
     oldest, end, _ = _parse(position.snapshot)
-    first, known = oldest, list[int]()
+    first = oldest
+    known = list[int]()
     if earlier is not None and position.continues(earlier):
         _, examined, known = _parse(earlier.snapshot)
         first = max(oldest, examined)
@@ -102,7 +103,8 @@ def _select_keys(source: str, position: CopiedChanges) -> str:
 
     A dump of another server brings transaction IDs that this one has not reached. They would be new at every look.
     """
-    seen, reached = f"{literal(position.snapshot)}::pg_snapshot", "pg_snapshot_xmax(pg_current_snapshot())"
+    seen = f"{literal(position.snapshot)}::pg_snapshot"
+    reached = "pg_snapshot_xmax(pg_current_snapshot())"
     return (
         f"SELECT key FROM app_framework.changes WHERE source = {literal(source)}"
         f" AND xid >= pg_snapshot_xmin({seen}) AND xid < {reached} AND NOT pg_visible_in_snapshot(xid, {seen})"

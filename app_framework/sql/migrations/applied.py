@@ -43,7 +43,8 @@ class AppliedMigrations:
     def __init__(
         self, connection: sa.Connection, scripts: Sequence[Script], heads: Sequence[str], options: Mapping[str, Any]
     ) -> None:
-        self._connection, self._series = connection, options.get("version_table", VERSION_TABLE)
+        self._connection = connection
+        self._series = options.get("version_table", VERSION_TABLE)
         self._table = sa.Table(
             APPLIED_TABLE,
             sa.MetaData(schema=options.get("version_table_schema")),
@@ -81,7 +82,8 @@ class AppliedMigrations:
         """Store the migrations that have run, and remove those that were undone."""
         if not self.is_record_outdated:
             return
-        connection, table = self._connection, self._table
+        connection = self._connection
+        table = self._table
         with self._begin_savepoint():
             if not self._has_table():
                 table.create(connection)
@@ -123,7 +125,8 @@ def lacks_privilege(error: DBAPIError) -> bool:
 
 
 def _add_ancestors(revisions: Iterable[str], parents: Mapping[str, Sequence[str]]) -> set[str]:
-    found, waiting = set[str](), list(revisions)
+    found = set[str]()
+    waiting = list(revisions)
     while waiting:
         if (each := waiting.pop()) not in found:
             found.add(each)

@@ -67,7 +67,9 @@ class Comparison:
     def __init__(
         self, connection: sa.Connection, models: Sequence[sa.MetaData], declared: list[TableStructure], *, on_both: bool
     ) -> None:
-        self._connection, self._dialect, self._on_both = connection, connection.dialect.name, on_both
+        self._connection = connection
+        self._dialect = connection.dialect.name
+        self._on_both = on_both
         wanted: dict[_Key, TableStructure] = {}
         for table in describe_models(models):
             if (other := wanted.setdefault(self._locate(table.key), table)) is not table:
@@ -148,7 +150,8 @@ class Comparison:
         if self._dialect == POSTGRESQL and is_raw:  # the server knows the other spellings of a type
             first, second = (each.type.compile(DIALECTS[POSTGRESQL]) for each in (found, other))
             return self._have_same_plan(None, f"NULL::{first}", f"NULL::{second}")
-        enum, wanted = find_enum(found.type), find_enum(other.type)
+        enum = find_enum(found.type)
+        wanted = find_enum(other.type)
         if self._dialect == POSTGRESQL and enum and wanted and enum.schema != wanted.schema:
             unqualified = other.postgresql.removeprefix(f"{wanted.schema}.".upper())
             return enum.schema is None and found.postgresql == unqualified  # its schema is in the search path
@@ -187,7 +190,8 @@ class Comparison:
         )
 
     def _sort_alike(self, table: TableStructure, *elements: PortableSql) -> bool:
-        expressions, orders = [], set()
+        expressions = []
+        orders = set()
         for each in elements:
             parts = _ORDER.fullmatch(each.text(self._dialect))
             assert parts is not None

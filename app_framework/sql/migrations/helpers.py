@@ -37,11 +37,13 @@ def refuse_rounding(
     Raises:
         MigrationError: when it would.
     """
-    context, name = op.get_context(), quote(column)
+    context = op.get_context()
+    name = quote(column)
     if context.as_sql:
         return
     if context.dialect.name == SQLITE:
-        resolved, source = resolve_type(new, SQLITE), quote(table)
+        resolved = resolve_type(new, SQLITE)
+        source = quote(table)
         digits = 0 if isinstance(resolved, sa.Integer) else getattr(resolved, "scale", None)
         if isinstance(resolved, sa.Date):
             changes = f"julianday({name}) <> julianday(date({name}))"
@@ -49,7 +51,8 @@ def refuse_rounding(
             changes = "0" if digits is None else f"typeof({name}) = 'real' AND round({name}, {digits}) <> {name}"
     else:
         before, after = (each.compile(DIALECTS[POSTGRESQL]) for each in (old, new))
-        changes, source = f"{name}::{after}::{before} <> {name}", quote(schema, table)
+        changes = f"{name}::{after}::{before} <> {name}"
+        source = quote(schema, table)
     query = f"SELECT {name} FROM {source} WHERE {changes} LIMIT 1"  # noqa: S608 - the names are quoted
     if (value := op.get_bind().scalar(sa.text(escape_colons(query)))) is not None:
         raise MigrationError(

@@ -31,7 +31,8 @@ LOCK_TIMEOUT_MS = 500
 """It is below `deadlock_timeout`, so in a deadlock, the migration usually gives way before the application does."""
 VACUUM_TIMEOUT_MS = 1_500
 """Autovacuum gives way only to a statement that has waited for `deadlock_timeout`."""
-PAUSE_S_MIN, PAUSE_S_MAX = 1.0, 5.0
+PAUSE_S_MIN = 1.0
+PAUSE_S_MAX = 5.0
 LOG_AGAIN_S = 30.0
 BLOCKERS_SHOWN_MAX = 5
 
@@ -75,8 +76,10 @@ class LockWaits:
 
     def __init__(self, section: str, limit_s: float) -> None:
         self.is_cancelled = threading.Event()
-        self._section, self._limit_s = section, limit_s
-        self._waited_s, self._logged_s = 0.0, -math.inf
+        self._section = section
+        self._limit_s = limit_s
+        self._waited_s = 0.0
+        self._logged_s = -math.inf
         self._timeout_ms = LOCK_TIMEOUT_MS
         self.begin_run()
 
@@ -107,7 +110,8 @@ class LockWaits:
         self.raise_failure()
         if (transaction := connection.get_transaction()) is not self._transaction:
             self._has_committed |= self._transaction is not None
-            self._transaction, self._has_timeout = transaction, False
+            self._transaction = transaction
+            self._has_timeout = False
         self._has_own_timeout |= bool(_OWN_TIMEOUT.search(statement))
         attempt = self._try_on_postgresql if connection.dialect.name == "postgresql" else self._try_on_mysql
         began_s = time.monotonic()
@@ -129,12 +133,17 @@ class LockWaits:
         if not self._has_timeout and not connection.connection.autocommit:
             _run(connection, set_timeout)
             self._has_timeout = True
-        before, after, undo = list[str](), list[str](), list[str]()
+        before = list[str]()
+        after = list[str]()
+        undo = list[str]()
         if self._has_committed and is_in_transaction(connection) and not _CONTROLS.match(statement):
-            before, after = ["SAVEPOINT af_lock_wait", set_timeout], ["RELEASE af_lock_wait"]
+            before = ["SAVEPOINT af_lock_wait", set_timeout]
+            after = ["RELEASE af_lock_wait"]
             undo = ["ROLLBACK TO af_lock_wait", *after]
         elif self._has_committed and _CHANGES_TABLES.match(statement):
-            before, after, undo = ["BEGIN", set_timeout], ["COMMIT"], ["ROLLBACK"]
+            before = ["BEGIN", set_timeout]
+            after = ["COMMIT"]
+            undo = ["ROLLBACK"]
         elif self._has_committed:  # a concurrent index blocks nobody, and a timeout would leave it invalid
             send()
             return True
@@ -174,7 +183,8 @@ class LockWaits:
 
     def _pause(self, connection: Connection, statement: str, began_s: float) -> None:
         """Wait before the statement is repeated, or end the run."""
-        took_s, blockers = time.monotonic() - began_s, _describe_blockers(connection, statement)
+        took_s = time.monotonic() - began_s
+        blockers = _describe_blockers(connection, statement)
         self._timeout_ms = VACUUM_TIMEOUT_MS if "autovacuum" in blockers else LOCK_TIMEOUT_MS
         problem = f"the migration's `{' '.join(statement.split())[:120]}` is blocked by {blockers}"
         limit = f"{self._section}.migration-lock-wait"
@@ -191,7 +201,8 @@ class LockWaits:
         pause_s = min(max(PAUSE_S_MIN, min(self._waited_s, PAUSE_S_MAX), 2 * took_s), self._limit_s - self._waited_s)
         self._waited_s += took_s + pause_s
         if not self._has_committed:
-            self._failure, self.restart_in_s = failure, pause_s
+            self._failure = failure
+            self.restart_in_s = pause_s
             raise failure
         if connection.dialect.is_async:
             await_only(asyncio.sleep(pause_s))

@@ -184,7 +184,8 @@ def _before_statement(connection: Connection, _cursor: object, statement: str, *
 
 def _identify(connection: Connection) -> object:
     """Ask a database for its identity, because addresses can reach it through other host names, roles or poolers."""
-    system, url = connection.dialect.name, connection.engine.url
+    system = connection.dialect.name
+    url = connection.engine.url
     if system not in _IDENTITY:
         return system, url.host, url.port, url.database
     if _KEY not in connection.info:

@@ -83,13 +83,15 @@ class MigrationPlan:
         is_retyped = any(_spell(first) != _spell(second) for first, second in pairs)
         if constraint.target not in self._before or constraint.target not in self._after:
             return is_retyped and (constraint.kind == "check" or "postgresql_where" in constraint.options)
-        old, new = self._before[constraint.target], self._after[constraint.target]
+        old = self._before[constraint.target]
+        new = self._after[constraint.target]
         keys = [[each for each in side.constraints if _is_key(each, constraint.target_columns)] for side in (old, new)]
         return is_retyped or keys[0] != keys[1]
 
     def _create_tables(self) -> list[tuple[TableStructure, ConstraintSchema]]:
         """Create the new tables, and return the constraints that have to wait."""
-        later, created = [], set()
+        later = []
+        created = set()
         for table in _sort([each for key, each in self._after.items() if key not in self._before]):
             created.add(table.key)
             parts = [code.write_column(each) for each in table.columns.values()]
@@ -113,7 +115,8 @@ class MigrationPlan:
         """Return whether the target of a foreign key exists already, and stays as it is."""
         if key.target not in self._before or key.target not in self._after:
             return False
-        old, new = self._before[key.target], self._after[key.target]
+        old = self._before[key.target]
+        new = self._after[key.target]
         has_key = any(_is_key(each, key.target_columns) and each in new.constraints for each in old.constraints)
         return has_key and all(old.columns[each].type == new.columns[each].type for each in key.target_columns)
 
@@ -210,7 +213,8 @@ class MigrationPlan:
 
 def _sort(tables: list[TableStructure]) -> list[TableStructure]:
     """Put each table after those that it refers to, except in cycles."""
-    waiting, ordered = {each.key: each for each in tables}, []
+    waiting = {each.key: each for each in tables}
+    ordered = []
 
     def visit(table: TableStructure) -> None:
         del waiting[table.key]
@@ -275,7 +279,8 @@ def _list_namespaces(tables: Sequence[TableStructure]) -> Iterator[str]:
         [each.schema for each in tables] + [each.schema for each in sequences] + [each.schema for each in enums]
     ):
         if schema not in (None, "public"):  # IF NOT EXISTS needs the right to create schemas even if it exists
-            creation, name = f"CREATE SCHEMA {quote(schema)}", quote(schema).replace("'", "''")
+            creation = f"CREATE SCHEMA {quote(schema)}"
+            name = quote(schema).replace("'", "''")
             yield f"DO $$ BEGIN IF to_regnamespace('{name}') IS NULL THEN {creation}; END IF; END $$"
     for sequence in sequences:
         yield str(CreateSequence(sequence, if_not_exists=True).compile(dialect=DIALECTS[POSTGRESQL]))

@@ -95,7 +95,8 @@ class PostgresqlOperations(PostgresqlImpl):
             self._create_enum(new := to_instance(kw["type_"]))
             if kw.get("postgresql_using") is None and kw.get("existing_type") is not None:
                 old = to_instance(kw["existing_type"])
-                before, after = find_enum(old), find_enum(new)
+                before = find_enum(old)
+                after = find_enum(new)
                 if before and after and (before.schema, before.name) == (after.schema, after.name):
                     self._change_enum(before, after)
                 if after and old.compile(self.dialect) == new.compile(self.dialect):
@@ -103,7 +104,8 @@ class PostgresqlOperations(PostgresqlImpl):
                 else:
                     kw["postgresql_using"] = _write_conversion(column_name, old, new)
         super().alter_column(table_name, column_name, **kw)
-        table, column = quote(kw.get("schema"), table_name), kw.get("name") or column_name
+        table = quote(kw.get("schema"), table_name)
+        column = kw.get("name") or column_name
         sequence = f"pg_get_serial_sequence({quote_value(table)}, {quote_value(column)})"
         if kw.get("type_") is not None and isinstance(resolve_type(to_instance(kw["type_"]), POSTGRESQL), BigInteger):
             self._run(f"DO $$ BEGIN EXECUTE coalesce('ALTER SEQUENCE ' || {sequence} || ' AS bigint', ''); END $$")

@@ -144,7 +144,8 @@ def write_constraint(constraint: ConstraintSchema) -> str:
 
 def write_addition(table: TableStructure, constraint: ConstraintSchema) -> str:
     """Return the operation that adds a constraint or an index to a table."""
-    arguments, columns = [repr(constraint.name), repr(table.name)], repr(list(constraint.columns))
+    arguments = [repr(constraint.name), repr(table.name)]
+    columns = repr(list(constraint.columns))
     named = {"schema": write_optional(table.schema), **_write_options(constraint.options)}
     if constraint.kind == "exclude":
         definition = f"{quote(constraint.name)} {constraint.expressions[0].postgresql}"
@@ -199,7 +200,8 @@ def write_initial_value(column: ColumnSchema) -> str | None:
 def _write_value(value: Any, kind: sa.types.TypeEngine[Any]) -> str | None:
     stored = set()
     for dialect in DIALECTS.values():
-        each, converted = kind, value
+        each = kind
+        converted = value
         while isinstance(each, sa.TypeDecorator) and not isinstance(each, sa.Interval):
             if type(each).process_bind_param is not sa.TypeDecorator.process_bind_param:
                 converted = each.process_bind_param(converted, dialect)

@@ -90,7 +90,8 @@ def reflect_tables(
 def _reflect_postgresql(connection: sa.Connection, schema: str | None, tables: dict[str, TableStructure]) -> None:
     if not tables:
         return
-    inspector, chosen = sa.inspect(connection), {"schema": schema}
+    inspector = sa.inspect(connection)
+    chosen = {"schema": schema}
 
     def read(method: Any) -> Iterator[tuple[TableStructure, Any]]:
         for (_, name), found in method(schema=schema, filter_names=list(tables)).items():
@@ -171,10 +172,12 @@ def _reflect_sqlite(connection: sa.Connection, others: set[tuple[str | None, str
     for entry in catalog:
         if entry.type != "table" or (None, entry.name) in others:
             continue
-        table, definition = TableStructure(None, entry.name), TableDefinition.parse(entry.name, entry.sql)
+        table = TableStructure(None, entry.name)
+        definition = TableDefinition.parse(entry.name, entry.sql)
         keys = [name for each in definition.list_constraints() if each.kind == "primary" for name in each.columns]
         for found, column in zip(inspector.get_columns(entry.name), definition.columns, strict=True):
-            computed, collation = column.find("GENERATED", "AS"), column.find("COLLATE")
+            computed = column.find("GENERATED", "AS")
+            collation = column.find("COLLATE")
             exact = RawType(f"{column.type} {' '.join(collation.terms) if collation else ''}".strip())
             kind = generalize_type(found["type"], SQLITE)
             if ColumnType.of(kind).sqlite != ColumnType.of(exact).sqlite:

@@ -139,7 +139,8 @@ class Migrations:
             if connection.dialect.name == SQLITE and not self._has_environment():
                 return record_statements(connection, lambda copy: command.upgrade(self._config(copy), "heads"))
             heads = self._read_heads(connection)
-            config, scripts = self._config(connection), self._directory()
+            config = self._config(connection)
+            scripts = self._directory()
             config.output_buffer = written = io.StringIO()
 
             def list_steps(current: Any, _: object) -> Any:  # Alembic's command cannot begin at several heads
@@ -212,7 +213,8 @@ class Migrations:
 
         if not self._scripts():
             return []
-        applied, done = await self._inspect(), list[str]()
+        applied = await self._inspect()
+        done = list[str]()
         if applied.missing or not accepts_uncertain:
             self._require_runnable(applied)
         if applied.missing:
@@ -267,7 +269,8 @@ class Migrations:
 
         def write(connection: Connection) -> tuple[Path, list[str]]:
             if self._uses_autogenerate(connection):
-                script, notes = self._autogenerate(connection, message), list[str]()
+                script = self._autogenerate(connection, message)
+                notes = list[str]()
             else:
                 found = self._compare(connection, on_both=True)
                 script, notes = self._write(message, found.existing, found.wanted)
@@ -398,7 +401,8 @@ class Migrations:
         self, message: str, before: list[TableStructure], after: list[TableStructure]
     ) -> tuple[Script, list[str]]:
         plan = MigrationPlan(before, after)
-        upgrades, downgrades = plan.write_code(), MigrationPlan(after, before).write_code()
+        upgrades = plan.write_code()
+        downgrades = MigrationPlan(after, before).write_code()
         imports = write_imports(upgrades + downgrades)
         return self._generate(message, upgrades=upgrades, downgrades=downgrades, imports=imports), plan.warnings
 
@@ -427,7 +431,8 @@ class Migrations:
 
     def _call(self, function: Callable[..., T], config: Config, *arguments: object, **named: object) -> T:
         """Run a command of Alembic."""
-        connection, waits = config.attributes["connection"], config.attributes.get("lock_waits")
+        connection = config.attributes["connection"]
+        waits = config.attributes.get("lock_waits")
         if waits is not None and not self._has_environment():
             waits.watch(connection)
         try:
@@ -493,7 +498,8 @@ class Migrations:
             return work(connection, config)
 
         commits: list[Connection] = []
-        settings, replaces_enums = self._database.settings, False
+        settings = self._database.settings
+        replaces_enums = False
         waits = LockWaits(settings.section, settings.migration_lock_wait_s)
         while True:
             try:
@@ -534,7 +540,8 @@ class Migrations:
 
     async def _run_connected(self, work: Callable[[Connection], T]) -> T:
         """Call a function with a connection. A project's `env.py` needs a thread, because it may call `asyncio.run`."""
-        database, settings = self._database, self._database.settings
+        database = self._database
+        settings = self._database.settings
         if self._has_environment() and not has_blocking_driver(settings.url):
             database = SqlDatabase(replace(settings, url=convert_to_blocking(settings.url)))
         try:

@@ -26,7 +26,8 @@ from app_framework.sql.migrations.sql_text import (
 
 NOW = PortableSql("now()", "CURRENT_TIMESTAMP", "sa.func.now()")
 RANDOM_UUID = PortableSql("gen_random_uuid()", "lower(hex(randomblob(16)))")
-_TRUE, _FALSE = PortableSql("true", "1", "sa.true()"), PortableSql("false", "0", "sa.false()")
+_TRUE = PortableSql("true", "1", "sa.true()")
+_FALSE = PortableSql("false", "0", "sa.false()")
 _BOOLEANS = dict.fromkeys(("1", "true", "t", "yes", "on"), _TRUE) | dict.fromkeys(
     ("0", "false", "f", "no", "off"), _FALSE
 )
@@ -147,7 +148,8 @@ def describe_constraint(part: sa.Constraint | sa.Index, names: Iterable[str]) ->
     described.dialect = dialects[0] if len(dialects) == 1 else None
     described.is_named = bool(name) and not getattr(part, "_type_bound", False)
     if isinstance(part, sa.Index):
-        described.kind, described.columns = "index", ()
+        described.kind = "index"
+        described.columns = ()
         classes = described.options.get("postgresql_ops", {})
         described.expressions = tuple(describe_element(each, classes) for each in part.expressions)
         described.options |= {"unique": True} if part.unique else {}
@@ -155,7 +157,8 @@ def describe_constraint(part: sa.Constraint | sa.Index, names: Iterable[str]) ->
         described.kind, described.expressions = "check", (PortableSql.of(part.sqltext),)
         described.columns = find_columns(described.expressions[0].sqlite, names)
     elif isinstance(part, sa.ForeignKeyConstraint):
-        described.kind, described.is_named = "foreignkey", False
+        described.kind = "foreignkey"
+        described.is_named = False
         target = part.referred_table
         described.target = target.schema and str(target.schema), str(target.name)
         described.columns = tuple(str(each.parent.name) for each in part.elements)
@@ -164,7 +167,8 @@ def describe_constraint(part: sa.Constraint | sa.Index, names: Iterable[str]) ->
         sql = re.sub(r"^CONSTRAINT .*? (?=EXCLUDE )", "", _COMPILERS[POSTGRESQL].process(part))
         described.kind, described.expressions, described.options = "exclude", (PortableSql(sql, ""),), {}
     elif isinstance(part, sa.PrimaryKeyConstraint):
-        described.kind, described.is_named = "primary", False
+        described.kind = "primary"
+        described.is_named = False
     else:
         described.kind = "unique"
     return described if dialects and (described.columns or described.expressions) else None

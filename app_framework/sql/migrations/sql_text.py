@@ -63,7 +63,9 @@ def split_terms(sql: str) -> list[str]:
     >>> split_terms("price NUMERIC(10, 2) /* net */ DEFAULT ')'")
     ['price', 'NUMERIC', '(10, 2)', 'DEFAULT', "')'"]
     """
-    terms, depth, begin = [], 0, 0
+    terms = []
+    depth = 0
+    begin = 0
     for token in _TOKEN.finditer(sql):
         if token[0].startswith(("--", "/*")):
             continue
@@ -80,7 +82,9 @@ def split_list(group: str) -> list[str]:
     >>> split_list("(a DESC, max(b, c))")
     ['a DESC', 'max(b, c)']
     """
-    items, depth, begin = [], 0, 1
+    items = []
+    depth = 0
+    begin = 1
     for token in _TOKEN.finditer(group):
         depth += {"(": 1, ")": -1}.get(token[0], 0)
         if (token[0], depth) in ((",", 1), (")", 0)):
@@ -140,7 +144,8 @@ def choose_name(table: str, kind: str, columns: Sequence[str], taken: Iterable[s
     """
     suffix = {"primary": "pkey", "unique": "key", "foreignkey": "fkey", "exclude": "excl"}.get(kind, kind)
     has_columns = kind != "primary" and (kind != "check" or len(columns) == 1)
-    used, number = set(taken), 0
+    used = set(taken)
+    number = 0
     while True:
         label = f"{suffix}{number or ''}"
         first, second = table.encode(), "_".join(columns if has_columns else ()).encode()

@@ -122,7 +122,9 @@ class SqliteOperations(SQLiteImpl):
 
     def alter_column(self, table_name: str, column_name: str, **kw: Any) -> None:
         """Change the type, the default, the name or `NOT NULL` of a column."""
-        schema, nullable, default = kw.get("schema"), kw.get("nullable"), kw.get("server_default", False)
+        schema = kw.get("schema")
+        nullable = kw.get("nullable")
+        default = kw.get("server_default", False)
         new_type = None if kw.get("type_") is None else to_instance(kw["type_"])
         if nullable is not None or default is not False or new_type is not None:
             with self._rebuild(table_name, schema) as (table, values):
@@ -222,7 +224,8 @@ class SqliteOperations(SQLiteImpl):
         `CAST` would turn 'abc' into 0, and a date into its year.
         """
         assert self.connection is not None
-        new, name = resolve_type(new_type, SQLITE), quote(column.name)
+        new = resolve_type(new_type, SQLITE)
+        name = quote(column.name)
         old = given.get("existing_type") and resolve_type(to_instance(given["existing_type"]), SQLITE)
         value = _write_conversion(name, old, new)
         source = f"{quote(self._find_file(given.get('schema')), table)} WHERE {name} IS NOT NULL"

@@ -72,7 +72,8 @@ def _find_damage(connection: Connection) -> Counter[str]:
     catalog = _query(connection, "SELECT type, name, tbl_name FROM sqlite_master")
     with_triggers = {table for kind, _, table in catalog if kind == "trigger"}
     for kind, name, _ in catalog:
-        table, subject = quote(name), f"{kind} {name}"
+        table = quote(name)
+        subject = f"{kind} {name}"
         try:
             if kind == "view":
                 _query(connection, f"EXPLAIN SELECT * FROM {table}")

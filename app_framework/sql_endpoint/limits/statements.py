@@ -40,8 +40,9 @@ class StatementLimits:
         """
         self.check_size(len(text) if text.isascii() else len(text.encode(errors="replace")), "The statement has")
         # DuckDB blocks all threads while it splits a text, so it gets no more of it than is needed to refuse it.
-        for end in range(_STEP_CHARS, len(text) + _STEP_CHARS, _STEP_CHARS) if len(text) > self.tokens_max else ():
-            self._check_count(count_tokens(text[:end]), "The statement has", "tokens (words, values and signs)")
+        if len(text) > self.tokens_max:
+            for end in range(_STEP_CHARS, len(text) + _STEP_CHARS, _STEP_CHARS):
+                self._check_count(count_tokens(text[:end]), "The statement has", "tokens (words, values and signs)")
         return statements(text)
 
     def check_text(self, sql: str) -> None:

@@ -81,7 +81,9 @@ def read_rows(connection: duckdb.DuckDBPyConnection, sql: str, bytes_max: int, r
     Raises:
         SqlError: there are too many.
     """
-    batches, size, count = [], 0, 0
+    batches = []
+    size = 0
+    count = 0
     with connection.sql(sql).to_arrow_reader(BATCH_ROWS) as reader:
         for batch in _batches(reader):
             batches.append(batch)

@@ -174,7 +174,8 @@ def _small_digits(column: pa.Array) -> np.ndarray[Any, Any] | None:
     if not pa.types.is_decimal128(column.type):
         return None
     halves = np.frombuffer(column.buffers()[1], "<i8").reshape(-1, 2)[column.offset :][: len(column)]
-    low, high = halves[:, 0], halves[:, 1]
+    low = halves[:, 0]
+    high = halves[:, 1]
     factor = 10 ** (-column.type.scale % _DIGITS)  # so that a digit ends at the point
     most = np.iinfo("i8").max // factor
     if (high != low >> 63).any() or (low > most).any() or (low < -most).any():
@@ -188,8 +189,10 @@ def _small_digits(column: pa.Array) -> np.ndarray[Any, Any] | None:
 
 def _all_digits(column: pa.Array) -> np.ndarray[Any, Any]:
     """Return the digits of any decimals, from their texts."""
-    scale, rows = column.type.scale, len(column)
-    before, behind = -(-max(1, column.type.precision - scale) // _DIGITS), -(-scale // _DIGITS)
+    scale = column.type.scale
+    rows = len(column)
+    before = -(-max(1, column.type.precision - scale) // _DIGITS)
+    behind = -(-scale // _DIGITS)
     width = before * _DIGITS + scale
     texts = pc.ascii_lpad(pc.fill_null(decimal_digits(column), "0"), width, "0")
     aligned = np.zeros((rows, (before + behind) * _DIGITS), "i2")

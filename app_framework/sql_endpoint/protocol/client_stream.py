@@ -118,7 +118,8 @@ class ClientStream:
             ConnectionError: the client has left, or received nothing for too long.
         """
         data = memoryview(self._waiting[0] if len(self._waiting) == 1 else b"".join(self._waiting))
-        self._waiting, self._waiting_bytes = [], 0
+        self._waiting = []
+        self._waiting_bytes = 0
         for begin in range(0, len(data), WRITE_BYTES):
             self._writer.write(data[begin : begin + WRITE_BYTES])
             try:

@@ -133,7 +133,8 @@ def _written_by(words: Sequence[str]) -> str | None:
 
 async def _explain(session: SqlSession, text: SqlText, parameters: Sequence[int]) -> ParsedCommand:
     """EXPLAIN [ANALYZE] [VERBOSE] query, or EXPLAIN (option, …) query."""
-    words, first = text.words, 1
+    words = text.words
+    first = 1
     if words[1:2] == ("(",) and words[2:3] not in {(word,) for word in _QUERIES}:
         first = _closing(words, 1) + 1
         if "FORMAT" in words[:first] and "TEXT" not in words[:first]:
@@ -183,7 +184,8 @@ def _closing(words: Sequence[str], first: int) -> int:
 def _table_query(text: SqlText, end: int) -> SqlText | None:
     """Return the query for the table before the place `end`, which may have columns behind it."""
     begin = text.words.index("(") if "(" in text.words[:end] else end
-    table, columns = text.part(1, begin), text.part(begin + 1, end - 1)
+    table = text.part(1, begin)
+    columns = text.part(begin + 1, end - 1)
     if table is None:
         return None
     names = columns.sql if columns is not None and begin < end else "*"
@@ -214,7 +216,8 @@ async def _prepare(session: SqlSession, text: SqlText, _parameters: Sequence[int
     """PREPARE name [(type, …)] AS query."""
     if text.words[1:2] == ("TRANSACTION",) or "AS" not in text.words[2:]:
         raise incomplete(text)
-    first, name = text.words.index("AS", 2), text.tokens[1].name
+    first = text.words.index("AS", 2)
+    name = text.tokens[1].name
     command = await _query(session, text.part(first + 1), await _types(session, text.tokens[3 : first - 1]))
 
     async def run(_: Sequence[object]) -> CommandAnswer:
@@ -228,7 +231,8 @@ async def _types(session: SqlSession, tokens: Sequence[SqlToken]) -> Sequence[in
     """Return the types that a statement names. They are read as those of columns."""
     if not tokens:
         return ()
-    depth, columns = 0, "SELECT NULL::"
+    depth = 0
+    columns = "SELECT NULL::"
     for token in tokens:
         depth += (token.text == "(") - (token.text == ")")
         columns += ", NULL::" if token.text == "," and not depth else f"{token.text} "
@@ -260,7 +264,8 @@ async def _declare(session: SqlSession, text: SqlText, parameters: Sequence[int]
     if "FOR" not in text.words[2:]:
         raise incomplete(text)
     first = text.words.index("FOR", 2)
-    options, name = text.words[2:first], text.tokens[1].name
+    options = text.words[2:first]
+    name = text.tokens[1].name
     query = await _query(session, text.part(first + 1), parameters)
     if "BINARY" in options:
         raise SqlError("Cursors have no format.", UNSUPPORTED, "Ask for binary values when you read the rows.")

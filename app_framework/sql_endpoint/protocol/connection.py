@@ -243,7 +243,8 @@ class SqlConnection:
             raise self._end from None
         if self._has_left:
             raise ConnectionResetError("the client has left")
-        self._wait, self.is_idle = None, False
+        self._wait = None
+        self.is_idle = False
         return message
 
     async def _answer(self, kind: bytes, message: MessageReader) -> None:
@@ -309,9 +310,10 @@ class SqlConnection:
         """Return the statements of a text, whose memory is counted as long as the connection keeps any of them."""
         split = self._setup.limits.statement.split
         texts = split(sql) if len(sql) <= SHORT_CHARS else await asyncio.to_thread(split, sql)
-        for text in texts if len(sql) > SHORT_CHARS else ():
-            if text.first_word in SESSION_COMMANDS:
-                check_command(text)
+        if len(sql) > SHORT_CHARS:
+            for text in texts:
+                if text.first_word in SESSION_COMMANDS:
+                    check_command(text)
         size = len(sql) + TOKEN_BYTES * (types + sum(len(text.marks) for text in texts))
         if size <= SHORT_CHARS:  # ROLLBACK and DEALLOCATE have to work when the memory is used up
             return texts
@@ -321,7 +323,8 @@ class SqlConnection:
     # Extended queries
 
     async def _parse(self, message: MessageReader) -> None:
-        name, sql = message.text(), message.text()
+        name = message.text()
+        sql = message.text()
         types = [message.int32() for _ in range(message.int16())]
         if not name:
             self._session.statements.pop(name, None)
@@ -333,7 +336,8 @@ class SqlConnection:
         self._stream.send(messages.PARSE_COMPLETE)
 
     async def _bind(self, message: MessageReader) -> None:
-        name, command = message.text(), self._session.statement(message.text())
+        name = message.text()
+        command = self._session.statement(message.text())
         value_formats = message.int16s()
         values = [message.value() for _ in range(message.int16())]
         if len(values) != len(command.parameters):
@@ -356,14 +360,16 @@ class SqlConnection:
         self._stream.send(messages.BIND_COMPLETE)
 
     async def _describe(self, message: MessageReader) -> None:
-        kind, name = message.take(1), message.text()
+        kind = message.take(1)
+        name = message.text()
         if kind == b"S":
             command = self._session.statement(name)
             formats: Sequence[int] = [TEXT_FORMAT] * len(command.columns or ())
             self._stream.send(messages.parameter_description(command.parameters))
         else:
             portal = self._session.portal(name)
-            command, formats = portal.command, portal.formats
+            command = portal.command
+            formats = portal.formats
         self._stream.send(_description(command, formats))
 
     async def _execute(self, message: MessageReader) -> None:
@@ -371,7 +377,8 @@ class SqlConnection:
         await self._run(portal, message.int32())
 
     async def _close(self, message: MessageReader) -> None:
-        kind, name = message.take(1), message.text()
+        kind = message.take(1)
+        name = message.text()
         if kind == b"S":
             self._session.statements.pop(name, None)
         else:

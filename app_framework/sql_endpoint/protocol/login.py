@@ -81,7 +81,9 @@ class CubeLogin:
             ForbiddenError: the user may not read cubes.
             TooManyAttemptsError: too many passwords are waiting to be checked.
         """
-        principal, check, source = None, None, client.source
+        principal = None
+        check = None
+        source = client.source
         if self._authenticator is not None:
             authorization = Authorization(self._authenticator, self._rules)
             principal, check = await self._authenticate(authorization, startup.user, client)

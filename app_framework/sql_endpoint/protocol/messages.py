@@ -15,7 +15,9 @@ from app_framework.sql_endpoint.errors import PROTOCOL_VIOLATION, SqlError
 from app_framework.sql_endpoint.types import column_oid, is_array, postgres_type
 
 PROTOCOL = 3 << 16
-SSL_REQUEST, GSSENC_REQUEST, CANCEL_REQUEST = 80877103, 80877104, 80877102
+SSL_REQUEST = 80877103
+GSSENC_REQUEST = 80877104
+CANCEL_REQUEST = 80877102
 
 _VARIES = -1
 

@@ -16,7 +16,10 @@ PASSWORD_BYTES_MAX = 65_535
 SCRAM_BYTES_MAX = 2_048
 MECHANISM = "SCRAM-SHA-256"
 
-_CLEAR_TEXT, _SASL, _SASL_CONTINUE, _SASL_FINAL = 3, 10, 11, 12
+_CLEAR_TEXT = 3
+_SASL = 10
+_SASL_CONTINUE = 11
+_SASL_FINAL = 12
 _CLIENT_FIRST = re.compile(rb"(?P<header>[ny],,)(?P<bare>n=[^,]*,r=(?P<nonce>[!-+\--~]+)(?:,.*)?)", re.DOTALL)
 _CLIENT_FINAL = re.compile(
     rb"(?P<signed>c=(?P<header>[^,]*),r=(?P<nonce>[^,]*)(?:,.*)?),p=(?P<proof>[A-Za-z0-9+/]{43}=)", re.DOTALL

@@ -23,7 +23,8 @@ from app_framework.sql_endpoint.protocol.binary_format import (
 )
 from app_framework.sql_endpoint.protocol.text_format import UTC, text_values
 
-TEXT_FORMAT, BINARY_FORMAT = 0, 1
+TEXT_FORMAT = 0
+BINARY_FORMAT = 1
 
 BATCH_BYTES = 4 * 1024 * 1024
 """The approximate size of the rows that are converted together."""

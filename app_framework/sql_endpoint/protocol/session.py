@@ -153,8 +153,10 @@ class SqlSession:
 
     def end(self, *, commits: bool) -> bool:
         """End the transaction, and return whether it was committed."""
-        transaction, has_failed = self.transaction, self._has_failed
-        self.transaction, self._has_failed = None, False
+        transaction = self.transaction
+        has_failed = self._has_failed
+        self.transaction = None
+        self._has_failed = False
         if transaction is None:
             self.warnings.append("There is no transaction in progress.")
         elif commits and not has_failed:

@@ -104,7 +104,8 @@ def _release(session: SqlSession, text: SqlText) -> ParsedCommand:
 
 def _set(session: SqlSession, text: SqlText) -> ParsedCommand:
     """SET [SESSION | LOCAL] name {TO | =} value, and the other forms of the SQL standard."""
-    words, first = text.words, 1
+    words = text.words
+    first = 1
     match words[1:]:
         case ["SESSION", "CHARACTERISTICS", "AS", "TRANSACTION", *modes]:
             return done(lambda: _read_modes(session, modes, text, is_default=True), "SET")

@@ -99,7 +99,8 @@ def _decimals(column: pa.Array) -> pa.Array:
     if not pa.types.is_decimal(column.type) or not pc.any(pc.match_substring(texts, "E")).as_py():
         return texts
     # Arrow writes 0.0000001 as 1E-7.
-    digits, scale = decimal_digits(column), column.type.scale
+    digits = decimal_digits(column)
+    scale = column.type.scale
     sign = pc.if_else(is_negative(column), "-", "")
     parts = pc.utf8_slice_codeunits(digits, 0, -scale), pc.utf8_slice_codeunits(digits, -scale)
     return pc.binary_join_element_wise(sign, parts[0], ".", parts[1], "")

@@ -18,7 +18,8 @@ def array_elements(text: str) -> Iterator[str | None]:
     found = _ARRAY.fullmatch(text)
     if found is None:
         raise ValueError(text)
-    position, inner = 0, found[1]
+    position = 0
+    inner = found[1]
     while position < len(inner):
         element = _ELEMENT.match(inner, position)
         if element is None:

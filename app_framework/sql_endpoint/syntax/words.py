@@ -54,7 +54,9 @@ def with_hidden_keywords(sql: str) -> str:
     """
     if _HIDDEN_LETTERS.search(sql):
         return sql
-    parts, end, before = [], 0, ""
+    parts = []
+    end = 0
+    before = ""
     for token in _tokens(sql):
         word = (token["word"] or "").lower()
         is_keyword = (word == "by" and before in _BEFORE_BY) or (word == "at" and _BEHIND_AT.match(sql, token.end()))

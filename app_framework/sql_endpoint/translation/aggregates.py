@@ -51,7 +51,9 @@ class AggregateWriter:
 
     def write(self, call: Node) -> Node:
         """Return an expression over the result that has the value of an aggregate over columns of the cube."""
-        function, arguments, where = name_of(call)[-1], arguments_of(call), call.get("filter")
+        function = name_of(call)[-1]
+        arguments = arguments_of(call)
+        where = call.get("filter")
         orders: Sequence[Node] = (call.get("order_bys") or {}).get("orders") or []
         if function == "count_star":
             return self.count_rows(where)
@@ -81,7 +83,8 @@ class AggregateWriter:
         if argument["class"] != "CASE" or len(argument["case_checks"]) != 1:
             raise self._no_identity(call, argument)
         (check,), otherwise = argument["case_checks"], argument["else_expr"]
-        when, then = check["when_expr"], uncast(check["then_expr"])
+        when = check["when_expr"]
+        then = uncast(check["then_expr"])
         if tree.is_null(otherwise) and self._has_measure(then) and not self._has_measure(when):
             return self._of_measure(call, then, _both(where, when))
         tested = when["children"][0] if when["type"] == "OPERATOR_IS_NULL" else {}
@@ -124,7 +127,9 @@ class AggregateWriter:
 
     def _sum_of_branches(self, call: Node, case: Node, where: Node | None) -> Node:
         """Return the sum of a CASE: that of each branch over its own rows, and null only if all of them are null."""
-        parts, rest, before = [], where, list[Node]()
+        parts = []
+        rest = where
+        before = list[Node]()
         for check in case["case_checks"]:
             when = check["when_expr"]
             if self._has_measure(when):
@@ -147,7 +152,8 @@ class AggregateWriter:
     def _checked(self, call: Node, column: Node, *, is_lenient: bool) -> str:
         """Return the measure that an aggregate function reads, if the function is that measure's aggregation."""
         name: str = column["column_names"][-1]
-        kind, function = self._kinds[name], name_of(call)[-1]
+        kind = self._kinds[name]
+        function = name_of(call)[-1]
         own = f"{function} distinct" if call["distinct"] and function not in OF_MEMBERS else function
         # The average or the minimum of a sum has a meaning of its own, so the sum must never take its place.
         may_stand_in = own == "sum" or (own in SAME_KINDS and kind not in SAME_KINDS["sum"])
@@ -171,7 +177,8 @@ class AggregateWriter:
     # Levels
 
     def _of_levels(self, call: Node, argument: Node, where: Node | None) -> Node:
-        function, is_distinct = name_of(call)[-1], bool(call["distinct"])
+        function = name_of(call)[-1]
+        is_distinct = bool(call["distinct"])
         if function not in OF_LEVELS:
             raise _refusal(call)
         if reads_columns(argument):
@@ -187,7 +194,8 @@ class AggregateWriter:
         return self._if_rows(argument, where)
 
     def _percentile(self, call: Node, fraction: Node, order: Node) -> Node:
-        written, argument = (uncast(fraction).get("literal") or {}).get("text"), order["expression"]
+        written = (uncast(fraction).get("literal") or {}).get("text")
+        argument = order["expression"]
         if self._has_measure(argument):
             raise self._no_identity(call, argument)
         if not written or order["type"] == "DESCENDING" or not reads_columns(argument):

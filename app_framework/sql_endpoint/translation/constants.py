@@ -73,7 +73,8 @@ class Constants:
     def value(self, node: Node) -> object:
         """Return the value of an expression. Most conditions compare with a constant, which needs no query."""
         plain = tree.uncast(node)
-        literal, kind = plain.get("literal") or {}, node["type_expr"]["type_name"] if node["class"] == "CAST" else ""
+        literal = plain.get("literal") or {}
+        kind = node["type_expr"]["type_name"] if node["class"] == "CAST" else ""
         if literal.get("kind") in _READ and kind not in ("DOUBLE", "FLOAT"):
             return _READ[literal["kind"]](literal.get("text", ""))
         if kind in _READ_CAST and (written := tree.text_of(node["child"])) and len(written) in (10, 19):

@@ -32,7 +32,9 @@ class CubeNames:
     @staticmethod
     def of(described: Mapping[str, Any]) -> CubeNames:
         """Return the names in the description of a cube, without those that browsers do not offer."""
-        levels, short, ordered = {}, {}, set()
+        levels = {}
+        short = {}
+        ordered = set()
         columns: list[CubeColumn] = []
         for name, hierarchy, level in named_levels(described):
             if hierarchy["visible"] and level["visible"]:

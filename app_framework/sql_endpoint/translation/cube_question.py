@@ -53,7 +53,8 @@ class CubeQuestion:
 
     def filter(self, conditions: Sequence[Node]) -> None:
         """Add conditions to the filters. Those that are no filters become levels that the query defines."""
-        reader, levels = FilterReader(self.cube, self.constants, self.time_zone), self.cube.levels
+        reader = FilterReader(self.cube, self.constants, self.time_zone)
+        levels = self.cube.levels
         for condition in self.constants.listed(list(conditions)):
             try:
                 name, filter_ = found = reader.read(condition)
@@ -97,7 +98,8 @@ class CubeQuestion:
         order: list[dict[str, object]] = []
         short = [self.cube.short.get(level, level) for level in self.levels]
         shown = [name if short.count(name) == 1 else full for name, full in zip(short, self.levels, strict=True)]
-        names, more = dict(zip(columns, [*shown, *measures], strict=False)), list[str]()
+        names = dict(zip(columns, [*shown, *measures], strict=False))
+        more = list[str]()
         for name, descends, is_null_first in first.order:
             if is_null_first:
                 formula = f"CASE WHEN {quote(names[name])} IS NULL THEN 1 ELSE 0 END"

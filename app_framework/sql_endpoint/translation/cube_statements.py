@@ -232,7 +232,8 @@ class CubeStatement:
             plan = self._plan(tree, None)
             self.columns = plan.columns
             if self._chars <= LONG_CHARS:
-                self._read_tree, self._described = lambda: tree, plan
+                self._read_tree = lambda: tree
+                self._described = plan
 
         async with self._limited():
             await self._results.in_thread(work)
@@ -242,7 +243,8 @@ class CubeStatement:
         if len(arguments) != len(self.parameters):
             text = f"The statement has {len(self.parameters)} parameters, and {len(arguments)} values came."
             raise SqlError(text, INVALID_VALUE)
-        kept, self._results.missing = self._kept, []
+        kept = self._kept
+        self._results.missing = []
         if kept is not None and kept.arguments == tuple(arguments) and await self._results.are_current(kept.asked):
             return kept.rows
         async with self._limited(arguments):

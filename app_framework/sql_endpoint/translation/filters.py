@@ -70,7 +70,8 @@ class FilterReader:
         Raises:
             Unfit: no filter says that.
         """
-        kind, children = condition["type"], condition.get("children", ())
+        kind = condition["type"]
+        children = condition.get("children", ())
         if kind == "OPERATOR_NOT":
             return self.read(children[0], wanted=not wanted)
         if not reads_columns(condition):
@@ -96,7 +97,9 @@ class FilterReader:
         raise Unfit
 
     def _comparison(self, condition: Node, wanted: bool) -> LevelFilter:
-        left, right, kind = condition["left"], condition["right"], condition["type"]
+        left = condition["left"]
+        right = condition["right"]
+        kind = condition["type"]
         bound = _BOUNDS.get(kind, "")
         if not reads_columns(left):
             left, right, bound = right, left, _TURNED.get(bound, "")
@@ -196,7 +199,8 @@ def _intersection(found: Sequence[LevelFilter]) -> LevelFilter:
         return found[0] if found else ALL_ROWS
     if len({name for name, _ in found}) > 1:
         raise Unfit
-    name, lists = found[0][0], [filter_ for _, filter_ in found if isinstance(filter_, list)]
+    name = found[0][0]
+    lists = [filter_ for _, filter_ in found if isinstance(filter_, list)]
     left_out = dict.fromkeys(member for each in found if isinstance(each[1], dict) for member in _complement(each)[1])
     if not lists:
         return name, {"not": list(left_out)}

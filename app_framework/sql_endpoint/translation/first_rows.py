@@ -41,7 +41,8 @@ def _order(order: Node, items: list[Node], read: CubeRead) -> tuple[str, bool, b
 
     PostgreSQL puts null first in a descending order.
     """
-    expression, descends = order["expression"], order["type"] == "DESCENDING"
+    expression = order["expression"]
+    descends = order["type"] == "DESCENDING"
     position = integer_of(expression)
     column = uncast(expression if position is None else items[position - 1]).get("column_names", [""])[-1]
     is_null_first = order["null_order"] in ("NULLS FIRST", "ORDER_DEFAULT" if descends else "")

@@ -31,7 +31,8 @@ def write_aggregates(read: CubeRead, main: str, members: Sequence[str]) -> str:
         main: the table with all groups, and their measures.
         members: for each aggregated level, the table with its members in each group.
     """
-    groups, joined = names(read.groups), f"{quote(main)} AS groups"
+    groups = names(read.groups)
+    joined = f"{quote(main)} AS groups"
     for number, (each, table) in enumerate(zip(read.levels, members, strict=True)):
         by = f" GROUP BY {groups}" if groups else ""
         columns = f"{groups}, {_aggregate(each)}" if groups else _aggregate(each)
@@ -54,7 +55,8 @@ def _columns(read: CubeRead) -> list[tuple[str, str]]:
 
 def _aggregate(level: LevelRead) -> str:
     """Return the SQL of an aggregate over the members of a level, each with its number of rows."""
-    value, rows = quote(ARGUMENT), quote(ROWS)
+    value = quote(ARGUMENT)
+    rows = quote(ROWS)
     sql = f"{level.function}({value}{'' if level.fraction is None else f', {level.fraction!r}'})"
     if level.function in _WEIGHTED and not level.distinct:
         count = f"sum({rows}) FILTER (WHERE {value} IS NOT NULL)"

@@ -82,7 +82,8 @@ def _write_out_marker(call: Node, cube: CubeNames) -> None:
 
 def _take_conditions(select: Node, alias: str) -> tuple[Node, ...]:
     """Remove the conditions that read only one cube from `WHERE`, and return them. They leave fewer groups."""
-    own, others = list[Node](), list[Node]()
+    own = list[Node]()
+    others = list[Node]()
     for condition in parts_of(select["where_clause"]):
         parts = [*nodes(condition)]
         is_plain = not any(each.get("class") == "SUBQUERY" or is_beyond_cubes(each) for each in parts)
@@ -112,8 +113,10 @@ def _is_random(select: Node) -> bool:
 
 def _rows_of(read: CubeRead, names: list[str], *, are_repeated: bool) -> Node:
     """Return the query of some columns of a cube's rows, over the result of a read."""
-    groups, copies = f"groups of {read.table}", f"copies of {read.table}"
-    count, source = tree.column(groups, ROWS), {**tree.table(read.table, groups), CHECKED: True}
+    groups = f"groups of {read.table}"
+    copies = f"copies of {read.table}"
+    count = tree.column(groups, ROWS)
+    source = {**tree.table(read.table, groups), CHECKED: True}
     values = {each["column_names"][-1]: tree.column(groups, name) for name, each in read.groups.items()}
     for each in read.measures[1:]:
         value = tree.column(groups, each.column)

@@ -76,7 +76,8 @@ def translate(statement: TypedStatement, cubes: Mapping[str, CubeNames], *, is_l
             continue
         try:
             if CUBE in source:
-                read, translated = CubeRead(f"result {len(reads) + 1}", cubes[source[CUBE]], ()), dict(select)
+                read = CubeRead(f"result {len(reads) + 1}", cubes[source[CUBE]], ())
+                translated = dict(select)
                 _CubeSelect(translated, read, named, statement.budget, is_lenient=is_lenient).translate()
                 select.update(translated)
                 reads.append(read)
@@ -110,7 +111,8 @@ class _CubeSelect:
         self._is_query = aggregates(node) or self._is_distinct()  # otherwise it is a drillthrough
 
     def translate(self) -> None:
-        node, read = self._node, self._read
+        node = self._node
+        read = self._read
         read.is_grouped = aggregates(node)
         read.conditions = tuple(self._for_cube(each) for each in parts_of(node["where_clause"]))
         conditions = self._read_groups()
@@ -160,11 +162,14 @@ class _CubeSelect:
 
     def _read_groups(self) -> list[Node]:
         """Read the expressions after `GROUP BY`, and return the conditions that the rows of the result must pass."""
-        node, read = self._node, self._read
-        written, sets = node["group_expressions"], node["group_sets"] or [[]]
+        node = self._node
+        read = self._read
+        written = node["group_expressions"]
+        sets = node["group_sets"] or [[]]
         if node["aggregate_handling"] == "FORCE_AGGREGATES" or (not read.is_grouped and self._is_distinct()):
             written = [e for e in node["select_list"] if not any(each.get(AGGREGATE) for each in own_nodes(e))]
-            sets, read.is_grouped = [range(len(written))], True
+            sets = [range(len(written))]
+            read.is_grouped = True
         if len(sets) > GROUPING_SETS_MAX:
             raise SqlError(f"A query of a cube has at most {GROUPING_SETS_MAX} grouping sets.", TOO_LARGE)
         keys = [key_of(each) for each in written]

@@ -149,7 +149,8 @@ class Calls:
         """Return the sum or average of intervals from their parts. DuckDB has no sum, and an inexact average."""
         if call["distinct"]:
             raise SqlError(f"{chosen.signature.name} does not support DISTINCT for intervals.", UNSUPPORTED)
-        fill, copy = self._casts.templates.fill, self._casts.templates.budget.copy
+        fill = self._casts.templates.fill
+        copy = self._casts.templates.budget.copy
 
         def aggregate(name: str, part: str) -> Node:
             own = replace(chosen, signature=replace(chosen.signature, template=name))
@@ -233,7 +234,8 @@ class Calls:
         return values, INEXACT if is_inexact else replace(numeric(scale), scale_varies=varies)
 
     def _write_scalar(self, chosen: ChosenSignature, values: Sequence[TypedValue], result: SqlType) -> Node:
-        row, nodes = chosen.signature, [each.node for each in values]
+        row = chosen.signature
+        nodes = [each.node for each in values]
         if row.result.startswith("numeric") and result.is_inexact:
             nodes = [self._casts.to_double(each) for each in values]
             scales = [each.type.scale for each in values if each.type.scale is not None]

@@ -34,7 +34,8 @@ from app_framework.sql_endpoint.typing.sql_types import (
 )
 from app_framework.sql_endpoint.typing.values import Templates, TypedValue
 
-UNKNOWN_TYPE, TYPE_MISMATCH = "42704", "42804"
+UNKNOWN_TYPE = "42704"
+TYPE_MISMATCH = "42804"
 
 _ROUNDED = "round($1, CAST(14 - floor(log10(abs($1) + 1e-20)) AS INTEGER))"
 """A double with 15 digits. The error of its arithmetic is behind them, and would decide roundings and comparisons."""
@@ -175,7 +176,8 @@ class Casts:
 
     def to_text(self, value: TypedValue) -> TypedValue:
         """Return a value as PostgreSQL writes it."""
-        kind, node = value.type, value.node
+        kind = value.type
+        node = value.node
         if kind == UNKNOWN or kind.family == "text":
             return self.convert(value, TEXT)
         if kind.name in CATALOGUE_TYPES:

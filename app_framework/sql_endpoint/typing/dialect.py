@@ -29,7 +29,8 @@ def parse(connection: duckdb.DuckDBPyConnection, sql: str) -> Node:
         SqlError: the statement has a mistake, or changes something.
     """
     with limited_nesting():
-        parsed, text = json.loads(serialized(connection, sql)), sql
+        parsed = json.loads(serialized(connection, sql))
+        text = sql
         if parsed["error"] and (text := with_hidden_keywords(sql)) != sql:
             parsed = json.loads(shown(serialized(connection, text)))
         if parsed["error"]:
@@ -125,7 +126,8 @@ class _StatementTranslation:
             position = _position(self._statement, place_of(node) or 0)
             raise SqlError(f"Parameters are numbers, such as $1, not ${node['identifier']}.", position=position)
         if kind in ("FUNCTION", "WINDOW", "TYPE"):
-            path, place = node["qualified_name"]["path"], place_of(node)
+            path = node["qualified_name"]["path"]
+            place = place_of(node)
             word = _WORD.match(self._statement, place) if place is not None else None
             written = word[0].decode().lower() if word else ""
             if kind == "TYPE" and place is not None and (digits := _PRECISION.match(self._statement, place)):

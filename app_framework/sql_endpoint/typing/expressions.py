@@ -145,7 +145,9 @@ class ExpressionTyper:
         if kind.name == "float4" and any(each.type != kind for each in values):
             kind = SqlType("float8")
         if any(each.type.name == "bpchar" for each in values) and all(e.type != TEXT for e in values):
-            values, kind = [replace(each, type=SqlType("bpchar")) for each in values], TEXT  # compared without padding
+            # compared without padding
+            values = [replace(each, type=SqlType("bpchar")) for each in values]
+            kind = TEXT
         if kind.family in ("int2", "int4", "int8"):  # DuckDB compares all integers exactly
             return [each.node for each in values]
         return [self._casts.convert(each, kind).node for each in values]
@@ -153,7 +155,8 @@ class ExpressionTyper:
     # Leaves
 
     def _constant(self, node: Node, scope: Scope) -> TypedValue:
-        kind, text = node["literal"]["kind"], node["literal"].get("text", "")
+        kind = node["literal"]["kind"]
+        text = node["literal"].get("text", "")
         if kind in ("INTEGER", "NUMERIC"):
             return read_number(text.replace("_", ""))
         if kind == "BOOLEAN":
@@ -163,7 +166,8 @@ class ExpressionTyper:
         return TypedValue(tree.text(text), UNKNOWN, text) if kind == "STRING" else TypedValue(tree.null(), UNKNOWN)
 
     def _parameter(self, node: Node, scope: Scope) -> TypedValue:
-        number, known = int(node["identifier"]), self._parameters
+        number = int(node["identifier"])
+        known = self._parameters
         self.last_parameter = max(self.last_parameter, number)
         kind = known.types[number - 1] if number <= len(known.types) else None
         if known.values is not None:
@@ -220,7 +224,8 @@ class ExpressionTyper:
         return self.value(node["child"], scope)
 
     def _comparison(self, node: Node, scope: Scope) -> TypedValue:
-        left, right = self.value(node["left"], scope), self.value(node["right"], scope)
+        left = self.value(node["left"], scope)
+        right = self.value(node["right"], scope)
         return TypedValue(self.compare(node["type"], left, right), BOOL)
 
     def _between(self, node: Node, scope: Scope) -> TypedValue:

@@ -94,7 +94,8 @@ def _concatenate(call: RuleCall) -> TypedValue:
 
 
 def _format_text(call: RuleCall) -> TypedValue:
-    values, parts = iter(call.arguments[1:]), list[Node]()
+    values = iter(call.arguments[1:])
+    parts = list[Node]()
     for part in re.split(r"(%.?)", call.constant(0, "format")):
         if part in ("%s", "%I", "%L") and (value := next(values, None)) is not None:
             text = call.casts.output(value)
@@ -121,7 +122,8 @@ def _cut_text(call: RuleCall) -> TypedValue:
 
 def _match_like(call: RuleCall) -> TypedValue:
     """In PostgreSQL, a backslash before a wildcard means the character itself."""
-    pattern, word = call.arguments[1].text, "ILIKE" if "*" in call.name else "LIKE"
+    pattern = call.arguments[1].text
+    word = "ILIKE" if "*" in call.name else "LIKE"
     escape = "" if pattern is not None and "\\" not in pattern else " ESCAPE '\\'"
     return call.write(f"{'NOT ' if '!' in call.name else ''}($1 {word} $2{escape})")
 
@@ -161,7 +163,8 @@ def _find_groups(call: RuleCall) -> TypedValue:
         raise SqlError(
             "regexp_match does not support optional groups.", UNSUPPORTED, "Use substring(text FROM pattern)."
         )
-    copy, value = call.casts.templates.budget.copy, call.arguments[0].node
+    copy = call.casts.templates.budget.copy
+    value = call.arguments[0].node
     groups = [
         tree.call(
             "regexp_extract", arguments=[copy(value), _pattern(call.arguments[1]), tree.number(n), tree.text("s")]
@@ -193,7 +196,8 @@ def _name_type(call: RuleCall) -> TypedValue:
 
 def _justify(call: RuleCall) -> TypedValue:
     """Carry 24 hours over into days, 30 days into months, or both, and give these parts one sign."""
-    fill, copy = call.casts.templates.fill, call.casts.templates.budget.copy
+    fill = call.casts.templates.fill
+    copy = call.casts.templates.budget.copy
     months, days, time = (fill(each, copy(call.arguments[0].node)) for each in INTERVAL_PARTS.values())
     template = {
         "justify_hours": "to_months($1) + to_days(($2 * $4 + $3) // $4) + to_microseconds(($2 * $4 + $3) % $4)",
@@ -210,7 +214,9 @@ def _move(call: RuleCall) -> TypedValue:
     DuckDB goes backwards in the opposite order, and keeps the offset in the hour that comes twice.
     """
     moment, interval = sorted(call.arguments, key=lambda each: each.type.name == "interval")
-    fill, copy, sign = call.casts.templates.fill, call.casts.templates.budget.copy, call.name
+    fill = call.casts.templates.fill
+    copy = call.casts.templates.budget.copy
+    sign = call.name
 
     def move_local_time(start: str, by: str) -> str:
         return f"CAST(CAST({start} AS TIMESTAMP) {sign} {by} AS TIMESTAMPTZ)"
@@ -270,7 +276,8 @@ def _shift_to_zone(call: RuleCall) -> TypedValue:
 def _truncate_time(call: RuleCall) -> TypedValue:
     """Go back to the start of an hour or less, without changing the offset in the hour that comes twice."""
     field, moment, *zone = call.arguments
-    fill, copied = call.casts.templates.fill, replace(moment, node=call.casts.templates.budget.copy(moment.node))
+    fill = call.casts.templates.fill
+    copied = replace(moment, node=call.casts.templates.budget.copy(moment.node))
     if zone:
         local = _shift_to_zone(replace(call, arguments=[zone[0], copied], result=SqlType("timestamp"))).node
     else:
@@ -288,7 +295,8 @@ def _truncate_in_zone(call: RuleCall) -> TypedValue:
 
 
 def _read_time(call: RuleCall) -> TypedValue:
-    pattern, value = call.constant(1, "format", "YYYY"), call.arguments[0]
+    pattern = call.constant(1, "format", "YYYY")
+    value = call.arguments[0]
     codes = time_format(pattern)
     if not re.search("%[YyG]", codes):  # PostgreSQL takes the year 1 BC, DuckDB 1900
         template = "strptime('0000 ' || $1, $3)"
@@ -321,7 +329,8 @@ def _write_duration(call: RuleCall) -> TypedValue:
 
 
 def _write_number(call: RuleCall) -> TypedValue:
-    value, pattern = call.arguments[0], call.constant(1, "format", "9")
+    value = call.arguments[0]
+    pattern = call.constant(1, "format", "9")
     return TypedValue(write_number(value.node, pattern, call.casts.templates, is_float=value.type == FLOAT8), TEXT)
 
 

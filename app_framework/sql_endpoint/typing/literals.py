@@ -29,7 +29,8 @@ from app_framework.sql_endpoint.typing.values import TypedValue
 
 _INTEGER = re.compile(r"[+-]?[0-9]{1,19}")
 _NUMBER = re.compile(r"[+-]?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][+-]?[0-9]{1,4})?")
-_TRUE, _FALSE = ("t", "true", "y", "yes", "on", "1"), ("f", "false", "n", "no", "off", "0")
+_TRUE = ("t", "true", "y", "yes", "on", "1")
+_FALSE = ("f", "false", "n", "no", "off", "0")
 _MOMENT = re.compile(
     r"""(?P<date>\d{4}[-/]\d\d?[-/]\d\d? | \d{8} | \d\d?/\d\d?/\d{4}
             | [a-z]{3,9}\ \d\d?,?\ \d{4} | \d\d?[ -][a-z]{3,9}[ -]\d{4})
@@ -61,7 +62,8 @@ def _read_numeric(written: str) -> TypedValue:
     scale = max(0, -int(value.as_tuple().exponent))
     if scale > SCALE_MAX or value.adjusted() + 1 + scale > DIGITS_MAX:
         return TypedValue(tree.cast(tree.text(written), "DOUBLE"), INEXACT, written)
-    plain, kind = f"{value:f}", numeric(scale)
+    plain = f"{value:f}"
+    kind = numeric(scale)
     return TypedValue(tree.number(plain) if scale else tree.cast(tree.text(plain), kind.node()), kind, plain)
 
 
@@ -71,7 +73,8 @@ def read_literal(written: str, kind: SqlType) -> TypedValue:
     Raises:
         SqlError: it is no such value.
     """
-    family, text = kind.family, written.strip()
+    family = kind.family
+    text = written.strip()
     if family == "text":
         return TypedValue(tree.text(written), kind, written)
     if family == "numeric":

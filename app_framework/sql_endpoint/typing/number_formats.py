@@ -37,7 +37,8 @@ def write_number(value: Node, pattern: str, templates: Templates, *, is_float: b
 
 def _write_digits(value: Node, found: re.Match[str], templates: Templates, *, is_float: bool) -> Node:
     digits = found["digits"].upper().replace("G", ",").replace("D", ".")
-    places, fraction = digits.partition(".")[0].replace(",", ""), found["fraction"] or ""
+    places = digits.partition(".")[0].replace(",", "")
+    fraction = found["fraction"] or ""
     least = len(places.lstrip("9")) or int(not fraction)
 
     def substitute(text: Node, old: str, new: str) -> Node:

@@ -38,7 +38,8 @@ def translate_pattern(pattern: str, *, is_test: bool = False) -> str:
     def translate(part: re.Match[str]) -> str:
         if part[0].startswith("["):
             return re.sub(r"\[:\w+:\]|\\.", lambda each: _IN_LISTS.get(each[0], each[0]), part[0])
-        before, after = part.string[part.start() - 1 : part.start()], part.string[part.end() : part.end() + 2]
+        before = part.string[part.start() - 1 : part.start()]
+        after = part.string[part.end() : part.end() + 2]
         is_start = bool(re.fullmatch(r"\w[^?*{]?", after))
         is_end = before.isalnum() and part.string[part.start() - 2 : part.start() - 1] != "\\"
         if is_test and part[0] in (r"\y", r"\m") and part.start() == 0 and is_start:

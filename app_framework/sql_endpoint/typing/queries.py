@@ -132,7 +132,8 @@ class _QueryTyper:
 
     def _with(self, entry: Node, scope: Scope) -> Node:
         """Return a query of `WITH`, and add it to a scope."""
-        name, value = self._sources.unique_name(entry["key"]), entry["value"]
+        name = self._sources.unique_name(entry["key"])
+        value = entry["value"]
         node = value["query_node"]
         if node["type"] == "RECURSIVE_CTE_NODE":
             query, columns = self._recursive(node, entry["key"].casefold(), name, scope)
@@ -261,7 +262,8 @@ class _QueryTyper:
 
     def _key(self, node: Node, scope: Scope, columns: Sequence[ResultColumn], clause: str) -> Node:
         """Return an entry of `ORDER BY`: the position of a column of the result, or an expression."""
-        position, names = tree.integer_of(node), node.get("column_names", ())
+        position = tree.integer_of(node)
+        names = node.get("column_names", ())
         if len(names) == 1:
             places = [n for n, each in enumerate(columns, 1) if each.name == names[0]]
             places = places or [n for n, each in enumerate(columns, 1) if each.name.casefold() == names[0].casefold()]

@@ -69,5 +69,6 @@ def _decimals(values: pa.ChunkedArray) -> pa.ChunkedArray:
     try:
         return texts.cast(kind)
     except pa.ArrowInvalid:  # the smallest values have digits for which the largest leave no room
-        step, context = Decimal(1).scaleb(-kind.scale), Context(DIGITS_MAX)
+        step = Decimal(1).scaleb(-kind.scale)
+        context = Context(DIGITS_MAX)
         return pa.chunked_array([[e and Decimal(e).quantize(step, context=context) for e in texts.to_pylist()]], kind)

@@ -130,7 +130,8 @@ class SourceTyper:
     def _add(self, node: Node, name: str, columns: Columns, scope: Scope, cube: str = "") -> Node:
         """Return a table under a unique alias, and add it to a scope."""
         name = node["alias"] or name
-        alias, shown = self.unique_name(name), _renamed(columns, node.get("column_name_alias") or ())
+        alias = self.unique_name(name)
+        shown = _renamed(columns, node.get("column_name_alias") or ())
         stored = [each for each, _, _ in columns] if cube else self.unique_columns([each for each, _, _ in shown])
         own = [
             ScopeColumn(name, kind, tree.column(alias, column), measure)
@@ -178,7 +179,8 @@ class SourceTyper:
         return self._add(tree.subquery(query, ""), "values", named, scope)
 
     def _function(self, node: Node, scope: Scope) -> Node:
-        call, name = node["function"], name_of(node["function"])[-1]
+        call = node["function"]
+        name = name_of(node["function"])[-1]
         is_numbered = node["with_ordinality"] != "WITHOUT_ORDINALITY"
         if name in _CATALOGUE_TABLES:
             pairs = (each.split(":") for each in _CATALOGUE_TABLES[name].split())
@@ -219,9 +221,12 @@ class SourceTyper:
         self, names: Sequence[str], left: Sequence[ScopeColumn], right: Sequence[ScopeColumn], kind: str, scope: Scope
     ) -> tuple[Node, list[ScopeColumn]]:
         """Return the condition of `USING`, and the columns of the join."""
-        conditions, shared, used = [], [], set()
+        conditions = []
+        shared = []
+        used = set()
         for name in names:
-            one, other = find_column(left, name), find_column(right, name)
+            one = find_column(left, name)
+            other = find_column(right, name)
             if one is None or other is None:
                 raise SqlError(f"Column {name!r} of USING is not in both tables.", UNKNOWN_COLUMN)
             used |= {id(one), id(other)}

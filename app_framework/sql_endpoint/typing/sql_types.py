@@ -97,8 +97,13 @@ UNKNOWN = SqlType("unknown")
 """The type of strings, NULL and open parameters, which take the type that their place needs."""
 UNTYPED = SqlType("untyped")
 """The type of values of the catalogue that only DuckDB knows, such as the fields of a record."""
-RECORD, BOOL, TEXT = SqlType("record"), SqlType("bool"), SqlType("text")
-INT4, INT8, FLOAT8, INEXACT = SqlType("int4"), SqlType("int8"), SqlType("float8"), SqlType("numeric")
+RECORD = SqlType("record")
+BOOL = SqlType("bool")
+TEXT = SqlType("text")
+INT4 = SqlType("int4")
+INT8 = SqlType("int8")
+FLOAT8 = SqlType("float8")
+INEXACT = SqlType("numeric")
 
 _OIDS = {each.name: each.oid for each in types.TYPES}
 

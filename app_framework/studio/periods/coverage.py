@@ -64,7 +64,8 @@ class Coverage:
         """Return the coverage of some ascending days, each of which is in another `unit`."""
         rows = DayRange(days[0], span_of(days[-1], unit)[1])
         gaps = sorted(after - before for before, after in pairwise(days)) or [DAY]
-        usual, long = gaps[len(gaps) // 2], gaps[len(gaps) * 19 // 20]
+        usual = gaps[len(gaps) // 2]
+        long = gaps[len(gaps) * 19 // 20]
         if unit == "day":
             unit = next((each for each in ("year", "quarter", "month") if usual.days >= LENGTHS[each][0]), unit)
         if unit == "day":  # a year that begins with a weekend lacks nothing, but a week that ends on Wednesday does
@@ -93,7 +94,8 @@ def _choose_grain(days: Sequence[date]) -> str:
         starts = {span_of(day, grain)[0] for day in days}
         if len(starts) == 1:
             break
-        chosen, (start, end) = grain, span_of(days[0], grain)
+        chosen = grain
+        (start, end) = span_of(days[0], grain)
         periods = round((max(starts) - start).days / ((end - start).days + 1)) + 1
         if len(starts) <= most and len(starts) >= FILLED_MIN * periods:
             break

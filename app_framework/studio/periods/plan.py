@@ -96,12 +96,16 @@ async def _find_fiscal_partner(
     reader: CalendarReader, period: RelativePeriod, days: DayRange, compare: str
 ) -> DayRange:
     """Return the days of as many members before a fiscal period as it has, or of those a fiscal year before it."""
-    day, back = period.move_back(cast("date", period.as_of)), period.back[0] if period.is_back_fiscal else 0
+    day = period.move_back(cast("date", period.as_of))
+    back = period.back[0] if period.is_back_fiscal else 0
     count = period.last - period.first + 1
-    counts, least = [count], count * LENGTHS[period.unit][0]
+    counts = [count]
+    least = count * LENGTHS[period.unit][0]
     if compare == "year":
         count = round(UNIT_DAYS["year"] / UNIT_DAYS[period.unit])
-        counts, least = [count, count + 1], LENGTHS["year"][0]  # a year may have 13 periods
+        # a year may have 13 periods
+        counts = [count, count + 1]
+        least = LENGTHS["year"][0]
     for each in counts:
         moved = replace(period, as_of=day, back=(back + each, period.unit), is_back_fiscal=True, found=None)
         _, earlier = await reader.resolve(replace(moved, words=f"the period before {period.words}"))
@@ -125,7 +129,9 @@ class _PeriodPlanner:
 
     def describe(self, wanted: PeriodRequest, trend: GregorianLevel | None) -> dict[str, object]:
         """Return the plan."""
-        coverage, days, compare = self.coverage, self.days, wanted.compare
+        coverage = self.coverage
+        days = self.days
+        compare = wanted.compare
         plan: dict[str, object] = {
             "days": days and days.describe(),
             "data": coverage and coverage.rows.describe(),
@@ -159,7 +165,8 @@ class _PeriodPlanner:
             return []
         cuts = [(inside.first, inside.first - DAY), (inside.last, inside.last + DAY)]
         if self.kept:
-            before, after = bisect_left(coverage.days, self.kept[0]), bisect_right(coverage.days, self.kept[-1])
+            before = bisect_left(coverage.days, self.kept[0])
+            after = bisect_right(coverage.days, self.kept[-1])
             if before and self.kept[0] > inside.first:
                 cuts[0] = self.kept[0], coverage.days[before - 1]
             if after < len(coverage.days) and self.kept[-1] < inside.last:
@@ -182,7 +189,8 @@ class _PeriodPlanner:
 
     def _list_repeats(self, day: date, members: Mapping[str, object], coverage: Coverage) -> list[dict[str, object]]:
         """Return the levels whose member on a day also has rows in another period, with all levels that agree there."""
-        levels, inside = [each for each in self.shown if each.name in members], coverage.covered.intersect(self.days)
+        levels = [each for each in self.shown if each.name in members]
+        inside = coverage.covered.intersect(self.days)
         found: set[tuple[str, tuple[str, ...]]] = set()
         for other in self.kept or coverage.days:
             if inside.first <= other <= inside.last:
@@ -192,7 +200,8 @@ class _PeriodPlanner:
 
     def _list_partners(self, members: Mapping[str, object]) -> list[dict[str, object]]:
         """Return the time before some members and the same a year ago; for a day, also that of the week before."""
-        levels, days = self.shown, self.coverage.days if self.coverage else ()
+        levels = self.shown
+        days = self.coverage.days if self.coverage else ()
         own = (day for day in days if all(str(each.find_member(day)) == str(members.get(each.name)) for each in levels))
         if len(levels) != len(members) or (day := next(own, None)) is None:
             return []

@@ -33,7 +33,8 @@ ANSWERS_KEPT = 16
 MARGIN = 800 * DAY
 """The part of a calendar that is read on each side of the data. It has a whole year wherever that begins."""
 
-_DAY, _ROWS = "day of the period", "rows of the period"
+_DAY = "day of the period"
+_ROWS = "rows of the period"
 _TYPES = {"date": "DATE", "timestamp": "TIMESTAMP", "zoned": "TIMESTAMPTZ"}
 _kept: WeakKeyDictionary[RelativeDates, RecentValues[str, CellSet]] = WeakKeyDictionary()
 """The last answers of each cube as some users see it. They are valid until its next commit."""
@@ -57,10 +58,14 @@ class CalendarReader:
     def __init__(
         self, cube: Queryable, traits: FieldTraits, name: str | None, scope: Mapping[str, Any], access: AccessCheck
     ) -> None:
-        dates, found = dates_of(cube), next((each for each in traits.dates if name in (None, *each.names)), None)
+        dates = dates_of(cube)
+        found = next((each for each in traits.dates if name in (None, *each.names)), None)
         if dates is None or found is None:
             raise refuse("date", f"this cube has no date {name!r}." if name else "this cube has no dates.")
-        self._cube, self._dates, self._traits, self._access = cube, dates, traits, access
+        self._cube = cube
+        self._dates = dates
+        self._traits = traits
+        self._access = access
         self._scope = CubeQuery.parse({**scope, "measures": [_ROWS]})
         self._levels = dates.read_levels()
         self._family = self._levels.model.find_levels(found.level)[0].type.family
@@ -98,7 +103,8 @@ class CalendarReader:
         if len(found) != 1 or self._traits.levels[found[0].full_name].get("date") != self.date.level:
             raise refuse("levels", f"{name!r} is not a level of the date {self.date.level!r}.")
         (level,) = found
-        text, span = self._levels.expression_of(level).lower(), self._levels.find_span(level)
+        text = self._levels.expression_of(level).lower()
+        span = self._levels.find_span(level)
         part, of = self._levels.read_part(level) or ("", "")
         usual = GregorianLevel(name, PART_UNITS[part], part) if part in PART_UNITS else None
         if span:

@@ -62,7 +62,8 @@ class MemberShift:
         return earlier.last if day == own.last else self.find_partner(day) or earlier.last
 
     def _find_spans(self, day: date) -> tuple[DayRange, DayRange]:
-        spans, position = self.level.spans, self.level.find_position(day)
+        spans = self.level.spans
+        position = self.level.find_position(day)
         if position < self.count:  # the calendar does not reach so far, and neither does the data
             return DayRange(day, day), DayRange(spans[0].first - DAY, spans[0].first - DAY)
         return spans[position], spans[position - self.count]
@@ -93,7 +94,8 @@ def choose_for_levels(compare: str, levels: Sequence[TimeLevel]) -> Shift:
 
 def choose_for_range(compare: str, period: RelativePeriod, days: DayRange, unit: str) -> UnitShift:
     """Return the shift of a Gregorian range, over a date whose finest unit is `unit`."""
-    count, own = period.last - period.first + 1, period.unit
+    count = period.last - period.first + 1
+    own = period.unit
     if period.is_fixed:
         is_months = unit != "week" and days.first.day == (days.last + DAY).day == 1
         own = "month" if is_months else "week" if unit == "week" else "day"
@@ -109,7 +111,8 @@ def choose_for_range(compare: str, period: RelativePeriod, days: DayRange, unit:
 
 def choose_between(earlier: DayRange, days: DayRange, levels: Sequence[TimeLevel]) -> Shift:
     """Return the shift between two fiscal ranges."""
-    finest, distance = min(levels, key=lambda level: level.length, default=None), (days.first - earlier.first).days
+    finest = min(levels, key=lambda level: level.length, default=None)
+    distance = (days.first - earlier.first).days
     if isinstance(finest, ListedLevel) and finest.has_weeks:
         before, now = (finest.find_position(each.first) for each in (earlier, days))
         if (finest.spans[before].first, finest.spans[now].first) == (earlier.first, days.first):

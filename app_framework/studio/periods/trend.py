@@ -37,7 +37,8 @@ def describe_trend(
         while day >= first and len(points) < POINTS_MAX:
             point = DayRange(*span_of(day, level.unit))
             points[point], day = point.intersect(complete) == point, point.first - DAY
-    ordered, latest = sorted(points), None
+    ordered = sorted(points)
+    latest = None
     if compare and not days and (now := next(filter(points.get, points), None)):
         before = move_range(choose_for_levels(compare, [level]), now)
         before = DayRange(*span_of(before.first, level.unit))

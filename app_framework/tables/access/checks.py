@@ -56,7 +56,8 @@ def prepare_request(body: object) -> list[dict[str, Any]]:
     operations = fields.get("operations")
     if not isinstance(operations, list) or not 0 < len(operations) <= OPERATIONS_MAX:
         raise InvalidOperationError(f"operations is a list of 1 to {OPERATIONS_MAX:,} objects", "operations")
-    prepared, mistakes = [], []
+    prepared = []
+    mistakes = []
     for at, operation in enumerate(operations):
         try:
             prepared.append(prepare_operation(operation, f"operations.{at}."))

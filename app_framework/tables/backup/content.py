@@ -25,7 +25,8 @@ from app_framework.tables.operations import REQUEST_MARK, RESTORING, EntryRow, e
 from app_framework.tables.partition import FeedPosition, Row
 from app_framework.tables.record import TableSettings
 
-ROWS_AT_ONCE, CHARS_AT_ONCE = 10_000, 16 << 20
+ROWS_AT_ONCE = 10_000
+CHARS_AT_ONCE = 16 << 20
 WRITE_TIMEOUT_S = 60.0
 
 _SCHEMA = "CREATE TABLE entries(key TEXT PRIMARY KEY, entry TEXT) WITHOUT ROWID"

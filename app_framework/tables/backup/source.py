@@ -136,7 +136,8 @@ class DocumentBackupsWithTables(DocumentBackups):
         table = facts.get("table")
         if table is not None and name.startswith(database_of("")):
             # It comes first. After an interruption, the table is there without entries, and is restored again.
-            restored, of_table = name.removeprefix(database_of("")), TableSettings(**table["settings"])
+            restored = name.removeprefix(database_of(""))
+            of_table = TableSettings(**table["settings"])
             with suppress(DatabaseExistsError):
                 try:
                     await self._tables.create(restored, of_table)

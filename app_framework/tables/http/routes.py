@@ -85,9 +85,10 @@ def _check_options(request: Request) -> None:
             )
             near = near_matches(name, known)
             raise InvalidBodyError(f"{name!r} is not a query parameter here; {advice}", field=name, near=near)
-    for name in CONDITIONS if request.method != "GET" else ():
-        if name in request.headers:
-            raise InvalidBodyError(f"{name} has no effect here, so it is refused; leave it out", field=name)
+    if request.method != "GET":
+        for name in CONDITIONS:
+            if name in request.headers:
+                raise InvalidBodyError(f"{name} has no effect here, so it is refused; leave it out", field=name)
 
 
 router = APIRouter(tags=["tables"], dependencies=[Depends(_check_options)])
@@ -110,7 +111,8 @@ _CODES = ("UNKNOWN_TABLE", "UNAVAILABLE", "CONFLICT")
 @answers(list[Table], "NO_QUORUM")
 async def list_tables(request: Request, tables: Tables) -> Response:
     """List the keyed tables of the cluster with their settings."""
-    access, records = access_of(request), await tables.list_records()
+    access = access_of(request)
+    records = await tables.list_records()
     return json_response([describe_table(each) for each in records if access.allows("GET", f"/tables/{each.name}")])
 
 
@@ -350,7 +352,8 @@ def _refusal(refused: Mapping[str, Any], field: str) -> Response:
 
 async def _read_operation(request: Request, **of_path: str) -> dict[str, Any]:
     """Return an operation with the fields that the path decides, and those of the body."""
-    body, query = await read_body(request, BODY_BYTES_MAX), request.query_params
+    body = await read_body(request, BODY_BYTES_MAX)
+    query = request.query_params
     if "key" in of_path and request.headers.get("content-type") == BYTES:
         given = {name: query[name] for name in ("expiresIn", "expiresAt") if name in query}
         tags = {"tags": query.getlist("tags")} if "tags" in query else {}

@@ -76,7 +76,8 @@ class MessageTester:
 
     async def delivered(self, *, timeout_s: float = 30.0, allow_failures: bool = False) -> None:
         """Do the same in an async test. In a simulated cluster, write ``node.run(messages.delivered())``."""
-        began_s, before = time.monotonic(), None
+        began_s = time.monotonic()
+        before = None
         while True:
             waiting = [text for each in self._contexts for text in await _run_in(each, _list_waiting(each))]
             # A message may move to an application that was just found idle, so two rounds have to agree.
@@ -87,7 +88,8 @@ class MessageTester:
             if waiting and waited_s > timeout_s:
                 raise AssertionError(f"not delivered within {timeout_s:g} s: {'; '.join(waiting)}")
             await asyncio.sleep(min(POLL_S + waited_s / 5, 0.5) if waiting else POLL_S)
-        failures, self._failures[:] = list(self._failures), []
+        failures = list(self._failures)
+        self._failures[:] = []
         if allow_failures:
             return
         if failures:

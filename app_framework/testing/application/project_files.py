@@ -77,7 +77,8 @@ class ProjectFiles:
         return value if "://" in value else self._redirect_path(value, path, naming)
 
     def _redirect_address(self, address: re.Match[str], naming: _Naming) -> str:
-        written, is_uri = address["file"], address["file"].startswith("file:")
+        written = address["file"]
+        is_uri = address["file"].startswith("file:")
         if is_uri:
             from urllib.request import url2pathname
 
@@ -92,7 +93,8 @@ class ProjectFiles:
         return f"{address['scheme']}{copy.as_uri() if is_uri else copy.as_posix()}{address['query'] or ''}"
 
     def _redirect_path(self, text: str, path: KeyPath, naming: _Naming) -> str:
-        key, environment = dotted(path), naming.environment
+        key = dotted(path)
+        environment = naming.environment
         shape = shape_of_models(environment.models).at(path)
         is_located = shape is not None and shape.located
         file = ((is_located and naming.setting.origin.directory) or environment.directory) / text

@@ -103,7 +103,8 @@ class ContextRunner:
 
         After `of`, the current folder and one with the application's module are the project, whose data stay untouched.
         """
-        folder, packaged = path.resolve(), self._launch.packaged
+        folder = path.resolve()
+        packaged = self._launch.packaged
         has_module = packaged is not None and packaged.resolve().is_relative_to(folder)
         is_project = has_module or (folder == Path.cwd() and self._launch.data_dir == _NOWHERE)
         return self._with(directory=path, data_dir=_NOWHERE if is_project else None)

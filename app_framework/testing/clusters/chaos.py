@@ -128,7 +128,8 @@ class Chaos:
         for each in clients:
             if not callable(each) or inspect.iscoroutinefunction(each):
                 raise TypeError(f"`every` needs functions without `async`, not {each!r}")
-        loop, machine = self._loop, self._cluster.machine
+        loop = self._loop
+        machine = self._cluster.machine
         end_s = loop.time() + seconds
         faults = [each for each in self._draw_faults(end_s) if self._chosen is None or each.number in self._chosen]
         timers = [loop.call_at(each.from_s, self._arm, each, end_s) for each in faults]
@@ -140,7 +141,8 @@ class Chaos:
         if "restore" in self._kinds:
             self._changing = loop.create_task(self._scratch.run(self._over), name="scratch data")
         times_s = list(self._draw_times(end_s))
-        loop.on_step, machine.threads.on_wait = self._watch_task, self._watch_thread
+        loop.on_step = self._watch_task
+        machine.threads.on_wait = self._watch_thread
         try:
             work = [partial(self._call_regularly, each, times_s) for each in clients]
             if len(work) == 1:
@@ -162,12 +164,14 @@ class Chaos:
             self._cluster.machine.wait(asyncio.sleep(RECOVERY_S))
 
     def _draw_faults(self, end_s: float) -> Iterator[_Fault]:
-        draw, names = self._random, list(self._cluster.nodes)
+        draw = self._random
+        names = list(self._cluster.nodes)
         kinds = [each for each in self._kinds if each not in OF_NETWORK or len(names) > 1]
         time_s = self._loop.time() + draw.uniform(0.1, 0.5) * min(BETWEEN_S[1], end_s - self._loop.time())
         while kinds and time_s < end_s:
             self._cluster.fault_count += 1
-            kind, after_s = draw.choice(kinds), draw.uniform(0, ROUND_TRIPS_S)
+            kind = draw.choice(kinds)
+            after_s = draw.uniform(0, ROUND_TRIPS_S)
             yield _Fault(
                 self._cluster.fault_count,
                 time_s,
@@ -331,7 +335,8 @@ class Chaos:
     def _strike(self, fault: _Fault, node: str, site: Site) -> _Ending:
         self._cluster.timeline.is_muted = True  # it has a better description than that of the helper
         if fault.kind in OF_NETWORK:
-            action, ending = self._break_network(fault, node), _Ending(heals=True)
+            action = self._break_network(fault, node)
+            ending = _Ending(heals=True)
         elif fault.kind == "clock":
             action, ending = self._shift_clock(fault, node)
         else:
@@ -364,7 +369,8 @@ class Chaos:
 
     def _shift_clock(self, fault: _Fault, node: str) -> tuple[str, _Ending]:
         """Give a node a wrong clock, and return the description of the fault with its further steps."""
-        chance, before_s = self._chance(fault, "shift"), self._cluster.machine.shifts_s.get(node, 0.0)
+        chance = self._chance(fault, "shift")
+        before_s = self._cluster.machine.shifts_s.get(node, 0.0)
         shift_s = chance.choice(SHIFTS_S) * chance.choice([1, -1])
         self._cluster.shift_clock(node, before_s + shift_s)
         return f"shift the clock of {node} by {shift_s:+} s", _Ending(clock_s=before_s)
@@ -372,7 +378,8 @@ class Chaos:
     def _end_nodes(self, fault: _Fault, node: str, *, loses_sent: bool) -> tuple[str, _Ending]:
         """Kill or stop nodes, and return the description of the fault with its further steps."""
         running = {name: each for name, each in self._cluster.processes.items() if each.alive}
-        others, restored = [name for name in running if name != node], [node] * (fault.kind == "restore")
+        others = [name for name in running if name != node]
+        restored = [node] * (fault.kind == "restore")
         way = self._chance(fault, "way").choice(["kill", "stop", "split"]) if restored else fault.kind
         if way == "stop":
             ending = _Ending([each.stop() for each in running.values()], restored, [*running])

@@ -45,23 +45,26 @@ class NodeRows:
 
 def read_node_rows(context: ApplicationContext, branch: str) -> NodeRows:
     """Return the rows of a running application. This blocks, so it needs a thread."""
-    manager, distribution = find_component(context, "manager"), find_component(context, "distribution")
+    manager = find_component(context, "manager")
+    distribution = find_component(context, "distribution")
     data_cubes = distribution.data_cubes if distribution else {}
     cubes: list[NodeCube] = []
-    for name in manager.unrestricted().cubes if manager else ():
-        cube, data = manager.unrestricted()._find_local(name), data_cubes.get(name)
-        if cube is None or cube.outside is not None or (data is not None and data.state != "joined"):
-            continue
-        declared = cube.model.definition
-        dimensions = tuple(each for each in declared.dimensions if each.name != PART)
-        definition = replace(declared, dimensions=dimensions, aggregates=AggregatesDefinition())
-        masks = data.masks if data else {}
-        if cubes:  # all cubes of a node have the same database
-            rows = replace(cubes[0].rows, definition=definition, masks=masks)
-        else:
-            rows = read_cube_rows(definition, cube.database, masks, branch)
-        parts = _list_stored_parts(cube.database.tables[definition.base])
-        cubes.append(NodeCube(rows, data.application if data else "", parts))
+    if manager:
+        for name in manager.unrestricted().cubes:
+            cube = manager.unrestricted()._find_local(name)
+            data = data_cubes.get(name)
+            if cube is None or cube.outside is not None or (data is not None and data.state != "joined"):
+                continue
+            declared = cube.model.definition
+            dimensions = tuple(each for each in declared.dimensions if each.name != PART)
+            definition = replace(declared, dimensions=dimensions, aggregates=AggregatesDefinition())
+            masks = data.masks if data else {}
+            if cubes:  # all cubes of a node have the same database
+                rows = replace(cubes[0].rows, definition=definition, masks=masks)
+            else:
+                rows = read_cube_rows(definition, cube.database, masks, branch)
+            parts = _list_stored_parts(cube.database.tables[definition.base])
+            cubes.append(NodeCube(rows, data.application if data else "", parts))
     query_cubes = [each for each in distribution.query_cubes.values() if each.data_overlap] if distribution else []
     return NodeRows(cubes, {name: tuple(levels) for each in query_cubes for name, levels in each.applications.items()})
 
@@ -82,7 +85,8 @@ def unite_node_rows(nodes: Sequence[NodeRows], name: str) -> CubeRows:
     if data_cubes := [cube.rows for cube in cubes if cube.application == name]:
         return unite_rows(data_cubes, {level for node in nodes for level in node.overlapping.get(name, ())})
     cubes = [cube for cube in cubes if cube.name == name]
-    first, base = cubes[0].rows, cubes[0].rows.definition.base
+    first = cubes[0].rows
+    base = cubes[0].rows.definition.base
     if name not in distributed:
         if len({tuple(sorted(map(repr, cube.rows.rows[base]))) for cube in cubes}) > 1:
             raise ValueError(
@@ -90,7 +94,8 @@ def unite_node_rows(nodes: Sequence[NodeRows], name: str) -> CubeRows:
                 "`distribution.placement`"
             )
         return unite_rows([first])
-    shares, counted = [], set[int]()
+    shares = []
+    counted = set[int]()
     for cube in cubes:
         parts = {*(cube.parts or ())} - counted
         counted |= parts

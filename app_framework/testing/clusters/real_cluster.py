@@ -108,7 +108,8 @@ class RealCluster(ApplicationCluster):
 
     @override
     def status_of(self, name: str) -> NodeStatus | None:
-        process, file = self.processes[name], self._folder / name / "status.json"
+        process = self.processes[name]
+        file = self._folder / name / "status.json"
         if not process.alive or process.paused or not file.exists():
             return None
         return NodeStatus(**json.loads(file.read_text(encoding="utf-8")))
@@ -162,7 +163,8 @@ class RealCluster(ApplicationCluster):
 
     def _write_launch(self, name: str) -> None:
         """Tell the next process of a node what to run."""
-        settings, folder = self._settings, self._folder / name
+        settings = self._settings
+        folder = self._folder / name
         properties = settings.properties_of(name, folder / "data", self._peers, self._files)
         properties |= {"server.port": self._ports[name], "messaging.type": "nats"}
         if name in self._management_ports:

@@ -54,7 +54,8 @@ def _import_application(launch: Mapping[str, Any]) -> Application:
 
 async def _serve(context: ApplicationContext, status_file: Path, ready_file: Path) -> None:
     async with context:
-        stop, status = asyncio.ensure_future(context.stop_requested()), None
+        stop = asyncio.ensure_future(context.stop_requested())
+        status = None
         replace_file(ready_file, json.dumps({"http": context.addresses["http"]}).encode(), is_durable=False)
         while not stop.done():
             if status != (status := read_status(context)):

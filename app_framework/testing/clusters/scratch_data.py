@@ -29,7 +29,8 @@ BETWEEN_S = (1.0, 4.0)
 DELETED_SHARE = 0.15
 STEP_S = 5.0
 """The time after which a step is given up, because its node may be cut off."""
-_TABLES, _DATABASES = "keyed_tables", "document_databases"
+_TABLES = "keyed_tables"
+_DATABASES = "document_databases"
 _KEYS = {
     f"tables/{NAME}-*.db": "SELECT key FROM rows",
     f"documents/{NAME}-*/*.db": "SELECT key FROM documents",
@@ -59,7 +60,8 @@ class ScratchData:
             await wait_briefly(over, chance.uniform(*BETWEEN_S))
             if over.is_set():
                 return
-            node, deletes = chance.choice([*self._cluster.nodes]), chance.random() < DELETED_SHARE
+            node = chance.choice([*self._cluster.nodes])
+            deletes = chance.random() < DELETED_SHARE
             if (storage := self._find_storage(node, kind)) is not None:
                 with suppress(FrameworkError, UserError, NodeIsDownError, TimeoutError):
                     await self._cluster.processes[node].run(self._step(kind, storage, deletes=deletes))
@@ -75,7 +77,8 @@ class ScratchData:
         from app_framework.documents.storage.document import change_of
         from app_framework.tables.record import TableSettings
 
-        record, key = storage.records.get(NAME), f"{self._name}-{next(self._numbers)}"
+        record = storage.records.get(NAME)
+        key = f"{self._name}-{next(self._numbers)}"
         what = f"{'table' if kind == _TABLES else 'database'} {NAME}"
         async with asyncio.timeout(STEP_S):
             if record is None or record.is_deleted:

@@ -91,7 +91,8 @@ class ClusterSettings:
             peers: the URL of each node.
             files: the copies that all nodes share, such as that of an SQLite database.
         """
-        configured, redirected = self._configured[name], self._redirect_files(name, folder, files)
+        configured = self._configured[name]
+        redirected = self._redirect_files(name, folder, files)
         voters = [each for each in self.names if self._configured[each].get("cluster.node.type", "voter") == "voter"]
         properties: dict[str, object] = {
             **self._properties[name],

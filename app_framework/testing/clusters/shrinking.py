@@ -25,7 +25,8 @@ def shrink(faults: Sequence[int], fails: Callable[[frozenset[int]], bool], runs_
         fails: runs the test with some faults, and returns whether it fails in the same way.
         runs_max: the most calls of it.
     """
-    best, tried = tuple(faults), {tuple(faults)}
+    best = tuple(faults)
+    tried = {tuple(faults)}
     while True:
         for candidate in _candidates(best, faults):
             if candidate in tried or len(candidate) >= len(best):

@@ -66,7 +66,9 @@ class SimulatedCluster(ApplicationCluster):
     processes: dict[str, SimulatedProcess]
 
     def __init__(self, settings: ClusterSettings, loop: ProcessLoop, network: MemoryNetwork, seed: int) -> None:
-        self.settings, self.network, self.seed = settings, network, seed
+        self.settings = settings
+        self.network = network
+        self.seed = seed
         self.hub = MemoryHub(network)
         self.code = ApplicationCode(settings.app.directory)
         self.term = self.fault_count = 0
@@ -96,7 +98,8 @@ class SimulatedCluster(ApplicationCluster):
             self.modules = ModuleState(exits, self.code, sources, shared, machine.replaced)
             self._exits = exits.pop_all()
         router = router_of(network)
-        router.latency, router.on_message = Faults(LATENCY_S), self._record
+        router.latency = Faults(LATENCY_S)
+        router.on_message = self._record
 
     @override
     def start(self, names: Sequence[str]) -> None:

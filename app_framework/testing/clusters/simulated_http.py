@@ -47,7 +47,8 @@ class SimulatedHttp:
         self._router = router_of(network)
         self._timeline = timeline
         self._hosts = hosts
-        really_send, really_await = httpx.HTTPTransport.handle_request, httpx.AsyncHTTPTransport.handle_async_request
+        really_send = httpx.HTTPTransport.handle_request
+        really_await = httpx.AsyncHTTPTransport.handle_async_request
 
         def send(transport: httpx.HTTPTransport, request: httpx.Request) -> httpx.Response:
             return self.send(request) if request.url.host in hosts else really_send(transport, request)
@@ -70,7 +71,8 @@ class SimulatedHttp:
             return self._machine.wait(self._exchange(request, request.read()))
 
     async def _exchange(self, request: httpx.Request, body: bytes) -> httpx.Response:
-        sender, target = node_of_caller(), self._hosts[request.url.host]
+        sender = node_of_caller()
+        target = self._hosts[request.url.host]
         name = f"{request.method} {request.url.raw_path.decode()} to {target.name}"
         self._timeline.record(f"{sender} {name}", body)
         timeouts = request.extensions.get("timeout", {})
@@ -167,7 +169,9 @@ class SimulatedConnection:
         self._request = request
         self._body: bytes | None = body
         self._parts: deque[Mapping[str, Any]] = deque()
-        self._sent, self._taken, self._ended = asyncio.Event(), asyncio.Event(), asyncio.Event()
+        self._sent = asyncio.Event()
+        self._taken = asyncio.Event()
+        self._ended = asyncio.Event()
         self._has_begun = self._is_broken = False
 
     async def serve(self, app: Callable[..., Any]) -> None:

@@ -86,7 +86,8 @@ class SimulatedProcess:
 
     def start(self) -> asyncio.Future[Exception | None]:
         """Begin to start the application. The future has the error of the start, if there is one."""
-        cluster, owner = self._cluster, f"{self.name}#{len(self.lives) + 1}"
+        cluster = self._cluster
+        owner = f"{self.name}#{len(self.lives) + 1}"
         folder = cluster.folder / owner.replace("#", "-")
         self.copy_disk(folder)  # the killed process still has its locks on the old files
         self.disk = folder
@@ -104,7 +105,8 @@ class SimulatedProcess:
 
     def stop(self) -> asyncio.Future[None]:
         """Begin a normal stop, as after SIGTERM. The future is done when the process has ended."""
-        life, ended = self.life, self._loop.create_future()
+        life = self.life
+        ended = self._loop.create_future()
         life.on_kill[ended] = lambda: None if ended.done() else ended.set_result(None)
         self._loop.call_soon(life.context.request_stop, context=life.variables)
         return ended
@@ -115,7 +117,8 @@ class SimulatedProcess:
         Args:
             loses_sent: whether the messages that it has just sent are lost with it.
         """
-        life, self.alive = self.life, False
+        life = self.life
+        self.alive = False
         self._cluster.machine.kill(life.owner)
         router_of(self._cluster.network).cut_off(self.name, loses_sent=loses_sent)
         life.backend.kill()
@@ -168,7 +171,8 @@ class SimulatedProcess:
             second = management.beside(server)
             return _SocketlessServer(life, self.host, app, events, second and (second[1] or PORT + 1))
 
-        cluster, settings = self._cluster, self._cluster.settings
+        cluster = self._cluster
+        settings = self._cluster.settings
         properties = settings.properties_of(self.name, life.folder, cluster.urls, cluster.files)
         properties |= {"messaging.type": "in-memory", "management.watchdog.enabled": False, "server.port": PORT}
         if settings.has(self.name, "messaging.direct"):

@@ -26,7 +26,9 @@ class NodeStatus:
 
 def read_status(context: ApplicationContext) -> NodeStatus:
     """Return the status of a running application, on its event loop."""
-    node, data_cubes, query_cubes = context[ClusterNode], [], []
+    node = context[ClusterNode]
+    data_cubes = []
+    query_cubes = []
     if (distribution := find_component(context, "distribution")) is not None:
         joined = [(name, each) for name, each in distribution.data_cubes.items() if each.state != "stopped"]
         data_cubes = [(name, each.cluster, each.application) for name, each in joined]
@@ -67,7 +69,8 @@ def find_component(context: ApplicationContext, name: str) -> Any:
 
 
 def _membership_work(context: ApplicationContext, node: ClusterNode) -> Iterator[str]:
-    view, session = node.view(), node.agent.session
+    view = node.view()
+    session = node.agent.session
     if (reason := node.ready_reason()) or session is None or session.registry is None:
         yield f"is not active: {reason}"
     elif view.leader_id is None:

@@ -41,7 +41,8 @@ class ClusterTimeline(logging.Handler):
     def __init__(self, now_s: Callable[[], float], folder: str) -> None:
         super().__init__(logging.WARNING)
         self._now_s = now_s
-        self._folder, self._folder_bytes = folder, folder.encode()
+        self._folder = folder
+        self._folder_bytes = folder.encode()
         self._hash = hashlib.sha256()
         self._events: deque[_TimelineEntry] = deque(maxlen=EVENTS_MAX)
         self._warnings: deque[_TimelineEntry] = deque(maxlen=WARNINGS_MAX)
@@ -85,7 +86,8 @@ class ClusterTimeline(logging.Handler):
     def _add(self, lines: deque[_TimelineEntry], node: str, text: str) -> None:
         if self.is_muted:
             return
-        node, text = node and f"[{node}] ", " ".join(text.replace(self._folder, "").split())
+        node = node and f"[{node}] "
+        text = " ".join(text.replace(self._folder, "").split())
         text = text if len(text) <= TEXT_MAX else f"{text[: TEXT_MAX - 1]}…"
         if lines and (lines[-1].number, lines[-1].node, lines[-1].text) == (self._count, node, text):
             lines[-1].count += 1

@@ -145,7 +145,8 @@ class CubeTester(Asking):
         Raises:
             ModelError: if the measures have mistakes; the error lists all of them.
         """
-        name, base = self.definition.name, self.definition.base
+        name = self.definition.name
+        base = self.definition.base
         more = CubeDefinition.derive(name, base, measures=measures)
         kept = tuple(measure for measure in self.definition.measures if measure.name not in measures)
         definition = replace(self.definition, measures=(*kept, *more.measures))

@@ -324,14 +324,16 @@ def _about(column: CellColumn) -> str:
 
 def _row_differences(found: CubeResult, expected: CubeResult) -> Iterator[str]:
     """Compare row by row if both answers have the same rows. Otherwise return the rows that only one of them has."""
-    mine, theirs = _placed(found), _placed(expected)
+    mine = _placed(found)
+    theirs = _placed(expected)
     places = [place for place, _ in mine]
     others = [place for place, _ in theirs]
     if places == others:
         for (place, row), (_, other) in zip(mine, theirs, strict=True):
             yield from _cell_differences(_where(found, place), found.measures, row, other)
         return
-    seen, known = dict(mine), dict(theirs)
+    seen = dict(mine)
+    known = dict(theirs)
     yield from (
         f"only found: {_where(found, place)} {_row_text(found, row)}" for place, row in mine if place not in known
     )

@@ -68,7 +68,8 @@ def column_types(
     Raises:
         MixedColumnError: if no type can store all values of a column.
     """
-    given, known = given or {}, known or {}
+    given = given or {}
+    known = known or {}
     names = dict.fromkeys([*given, *(name for row in rows for name in row), *([] if rows else known)])
     return {name: given.get(name) or _column_type(name, _values(rows, name), known.get(name)) for name in names}
 
@@ -154,7 +155,8 @@ def _digits(values: Iterable[object]) -> Iterator[tuple[int, int]]:
 
 def _holds(known: str, needed: str) -> bool:
     """Return whether a type can store every value that needs another type."""
-    a, b = DataType.parse(known), DataType.parse(needed)
+    a = DataType.parse(known)
+    b = DataType.parse(needed)
     if a == b:
         return True
     if a.family == "decimal" and b.family == "decimal":

@@ -56,7 +56,8 @@ def read_yaml(
     else:
         runner = runner.directory(source.parent)
     environment = runner.prepare().environment
-    database, olap = environment.bind(DatabaseProperties), environment.bind(OlapProperties)
+    database = environment.bind(DatabaseProperties)
+    olap = environment.bind(OlapProperties)
     model = read_model(olap.schemas, olap.catalogs)
     if model.problems:
         raise ModelError(model.problems)

@@ -241,7 +241,8 @@ class CubeNodes:
         return QueryNode(self._helper, self._provide_process(name), setting, limits)
 
     def _provide_process(self, name: str) -> SimulatedNode:
-        process, helper = self.processes.get(name), self._helper
+        process = self.processes.get(name)
+        helper = self._helper
         if not isinstance(process, SimulatedNode):
             process = SimulatedNode(name, self._loop, helper.network, helper.store, self._engines)
             self.processes[name] = process

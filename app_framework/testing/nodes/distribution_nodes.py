@@ -221,7 +221,8 @@ class DataNode(DistributedNode[DataCube]):
         return done
 
     def _made(self) -> DataCube:
-        setting, process = self.setting, self._node.living
+        setting = self.setting
+        process = self._node.living
         self._cube = self._helper.build_cube(setting.definition, self.database, self.name)
         cube = DataCube(
             self._cube,
@@ -342,7 +343,8 @@ class QueryNode(DistributedNode[QueryCube]):
         return super().ask(query)
 
     def _made(self) -> QueryCube:
-        process, setting = self._node.living, self.setting
+        process = self._node.living
+        setting = self.setting
         cube = QueryCube(
             setting.name,
             node=self.name,

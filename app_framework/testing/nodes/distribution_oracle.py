@@ -99,7 +99,8 @@ def unite_rows(shares: Sequence[CubeRows], overlapping: Collection[str] = ()) ->
         shares: the rows of each node.
         overlapping: levels whose members may be on several nodes. The rows of each member are taken from one node.
     """
-    first, base = shares[0], shares[0].definition.base
+    first = shares[0]
+    base = shares[0].definition.base
     united: dict[str, list[Row]] = {table.name: [] for table in first.tables}
     counted: set[object] = set()
     for share in shares:

@@ -78,7 +78,8 @@ class RealCubeNodes(CubeNodes):
             "concealed-branches": list(setting.concealed.branches),
             **({} if setting.priority is None else {"priority": setting.priority}),
         }
-        definition, references = setting.definition, [str(each) for each in database.references]
+        definition = setting.definition
+        references = [str(each) for each in database.references]
         process.configure(
             database={"path": "data.duckdb", "tables": tables, "references": references},
             schemas={"Schema": {"base": definition.base, "cubes": {definition.name: setting.model}}},
@@ -184,7 +185,8 @@ class RealNode:
     def _drill_through(self, request: Drillthrough) -> RowsResult:
         answer = self.call("drillthrough", request.to_dict())
         names = tuple(str(column["name"]) for column in answer["columns"])
-        rows, missing = [tuple(row) for row in answer["rows"]], tuple(answer.get("missing", ()))
+        rows = [tuple(row) for row in answer["rows"]]
+        missing = tuple(answer.get("missing", ()))
         return RowsResult(names, rows, answer["count"], answer["versions"], missing)
 
     def members(

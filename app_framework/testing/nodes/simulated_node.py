@@ -92,7 +92,8 @@ class SimulatedNode:
 
     def kill(self) -> None:
         """Kill the process like a power failure. Nothing that it still tries has an effect."""
-        process, self.process = self.living, None
+        process = self.living
+        self.process = None
         process.store.dead = True
         self.network.forget(self.name)
         self.loop.run_until_complete(process.messenger.bus.close())

@@ -95,7 +95,8 @@ class ApplicationCode:
 
 def parts_of(sources: Iterable[object]) -> Iterator[object]:
     """Yield sources, and the routes, handlers, middleware and mounted applications in them."""
-    waiting, seen = list(sources), dict[int, object]()
+    waiting = list(sources)
+    seen = dict[int, object]()
     while waiting:
         if id(part := waiting.pop()) in seen:
             continue

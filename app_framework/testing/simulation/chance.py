@@ -24,7 +24,8 @@ def replace_chance(exits: ExitStack, seed: int, is_simulated: Callable[[], bool]
     imported would change all later ones, but only in the first test of a run.
     """
     sequences: dict[str, random.Random] = {}
-    real_bytes, real_seed = os.urandom, random.Random.seed
+    real_bytes = os.urandom
+    real_seed = random.Random.seed
 
     def draw_bytes(count: int) -> bytes:
         frame: FrameType = sys._getframe(1)

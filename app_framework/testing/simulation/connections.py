@@ -32,9 +32,10 @@ class RealConnections:
 
     def watch_drivers(self, exits: ExitStack, *, has_sql: bool) -> None:
         """Watch the libraries that the application has imported, or will import for its section `sql`."""
-        for name in ("sqlalchemy", "psycopg") if has_sql else ():
-            with suppress(ImportError):
-                import_module(name)
+        if has_sql:
+            for name in ("sqlalchemy", "psycopg"):
+                with suppress(ImportError):
+                    import_module(name)
         if sqlalchemy := sys.modules.get("sqlalchemy"):
             listener = (sqlalchemy.pool.Pool, "checkout", self._note_checkout)
             sqlalchemy.event.listen(*listener)
@@ -67,7 +68,9 @@ class RealConnections:
             self._machine.note_outside("database server")
 
     def _watch_psycopg(self, psycopg: Any) -> None:
-        machine, really_wait, really_await = self._machine, psycopg.Connection.wait, psycopg.AsyncConnection.wait
+        machine = self._machine
+        really_wait = psycopg.Connection.wait
+        really_await = psycopg.AsyncConnection.wait
 
         class Observer(psycopg.Connection):  # type: ignore[misc]
             wait = really_wait

@@ -147,7 +147,9 @@ class ProcessLoop(SimulationLoop):
 
     def _run_once(self) -> None:
         """Run the callbacks that are due, like the method of asyncio."""
-        ready, timers, frozen = self._ready, self._timers, self._frozen
+        ready = self._ready
+        timers = self._timers
+        frozen = self._frozen
         if self._selector.is_used:
             self._poll(0)
         if not ready and not self._stopping:
@@ -245,7 +247,10 @@ class _PlainHandle(asyncio.TimerHandle):
     _when: float
 
     def __init__(self, loop: ProcessLoop, when: float, callback: Any, args: Any, context: Any) -> None:
-        self._loop, self._when, self._callback, self._args = loop, when, callback, args
+        self._loop = loop
+        self._when = when
+        self._callback = callback
+        self._args = args
         self._context = contextvars.copy_context() if context is None else context
         self._cancelled = self._scheduled = False
         self._repr = self._source_traceback = None
@@ -253,7 +258,8 @@ class _PlainHandle(asyncio.TimerHandle):
     @override
     def cancel(self) -> None:
         self._cancelled = True
-        self._callback, self._args = None, ()
+        self._callback = None
+        self._args = ()
 
 
 class _NumberedTask(asyncio.Task[Any]):

@@ -167,7 +167,8 @@ class SimulatedMachine:
 
     def _for_processes(self, real: Callable[..., T], simulated: Callable[..., T]) -> Callable[..., T]:
         """Return a function that is simulated for processes and simulated threads, and real for the test itself."""
-        threads, ids = self.threads, self.loop.threads
+        threads = self.threads
+        ids = self.loop.threads
 
         def choose(*args: Any, **kwargs: Any) -> T:
             is_inside = threading.get_ident() in ids and (OWNER.get() or threads.has_turn) and not threads.is_starting
@@ -176,7 +177,10 @@ class SimulatedMachine:
         return choose
 
     def _replace_clocks(self) -> None:
-        loop, ids, real_s, really_sleep = self.loop, self.loop.threads, time.monotonic, time.sleep
+        loop = self.loop
+        ids = self.loop.threads
+        real_s = time.monotonic
+        really_sleep = time.sleep
 
         def monotonic() -> float:
             return loop._now_s if threading.get_ident() in ids else real_s()

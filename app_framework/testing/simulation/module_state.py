@@ -24,7 +24,8 @@ DEPTH_MAX = 3
 """The number of objects through which a variable is followed."""
 ITEMS_MAX = 100
 """The size of the largest collection whose items are followed."""
-_LOCK, _REENTRANT_LOCK = type(threading.Lock()), type(threading.RLock())
+_LOCK = type(threading.Lock())
+_REENTRANT_LOCK = type(threading.RLock())
 
 
 class ModuleState:
@@ -101,8 +102,9 @@ class ModuleState:
         if issubclass(type(value), dict | list | set | deque):
             self._seen.add(id(value))
             self._before.append((name, value, dict(value) if isinstance(value, dict) else list(value)))
-            for each in (value.values() if isinstance(value, dict) else value) if len(value) <= ITEMS_MAX else ():
-                self._visit(name, each, depth + 1)
+            if len(value) <= ITEMS_MAX:
+                for each in value.values() if isinstance(value, dict) else value:
+                    self._visit(name, each, depth + 1)
         elif not issubclass(type(value), ModuleType) and type(value).__name__ not in ("function", "method"):
             is_own = self._code.module_of(value) is not None
             if is_own and hasattr(value, "__dict__"):
@@ -131,7 +133,8 @@ class ModuleState:
 
     def _separate_web_application(self, app: Any) -> None:
         """Give each process its own `state` of an application, and its own instances of the middleware."""
-        kind, state = type(app), app.state
+        kind = type(app)
+        state = app.state
         attributes = {
             "__module__": kind.__module__,
             "state": _attribute_of_each_process("state", lambda: type(state)(_copies_of(state._state))),

@@ -93,8 +93,9 @@ class _PoolOfProcess:
             self._queue.popleft()[0].cancel()
         while self._idle:
             self._threads.wake(self._idle.pop())
-        for worker in self._workers if wait else ():
-            self._threads.join(worker)
+        if wait:
+            for worker in self._workers:
+                self._threads.join(worker)
 
     def _work(self) -> None:
         self._initialize()

@@ -27,7 +27,8 @@ STUCK_AFTER_S = 60.0
 """Real seconds after which a thread that neither computes nor gives up its turn is an error."""
 WAIT_MIN_S = 1e-6
 """The shortest wait. A loop that waits for the rest of its timeout needs a clock that has advanced."""
-_START, _JOIN = threading.Thread.start, threading.Thread.join
+_START = threading.Thread.start
+_JOIN = threading.Thread.join
 
 
 @dataclass(eq=False)
@@ -65,7 +66,8 @@ class _Turn:
 
     def __init__(self, thread: threading.Thread) -> None:
         self.thread = thread
-        self.given, self.returned = threading.Lock(), threading.Lock()
+        self.given = threading.Lock()
+        self.returned = threading.Lock()
         self.given.acquire()
         self.returned.acquire()
         self.signal: Signal | None = None  # the signal that it waits for
@@ -99,7 +101,8 @@ class SimulatedThreads:
 
     def start(self, thread: threading.Thread, owner: str) -> None:
         """Start a thread. It gets its first turn when the caller waits."""
-        turn, run = _Turn(thread), thread.run
+        turn = _Turn(thread)
+        run = thread.run
 
         def run_in_turns() -> None:
             turn.given.acquire()
@@ -193,7 +196,8 @@ class SimulatedThreads:
             raise SystemExit
         if self.on_wait is not None:
             self.on_wait()
-        loop, variables = self._loop, contextvars.copy_context()
+        loop = self._loop
+        variables = contextvars.copy_context()
         turn.signal, turn.due_s, turn.owner = signal, due_s, OWNER.get()
         signal.wake = partial(loop.call_soon_threadsafe, self._resume_for, turn, signal, context=variables)
         timer = loop.call_at(due_s, self._resume_for, turn, signal, context=variables) if due_s < math.inf else None
@@ -209,7 +213,9 @@ class SimulatedThreads:
 
     def _block_loop(self, signal: Signal, due_s: float) -> None:
         """Wait on the thread of the event loop. Only other threads of the same process run meanwhile."""
-        loop, owners, waited_s = self._loop, (OWNER.get(), ""), 0.0
+        loop = self._loop
+        owners = (OWNER.get(), "")
+        waited_s = 0.0
         while not signal.is_set and loop.time() < due_s:
             waiting = [each for each in self._turns.values() if each.signal is not None and each.owner in owners]
             ready = [each for each in waiting if each.due_s <= loop.time() or (each.signal and each.signal.is_set)]

@@ -79,7 +79,8 @@ async def verify_cube(
 
     A node runs one verification at a time, over a copy of some rows.
     """
-    target, stopping = manager.cube(cube), threading.Event()
+    target = manager.cube(cube)
+    stopping = threading.Event()
     request.scope[REQUEST_CONTEXT].extend(verification.seconds + MORE_S)
 
     def run() -> dict[str, object]:
@@ -105,7 +106,8 @@ async def prove_number(cube: CubeName, request: Request, manager: Autowired[Mana
     The answer is a zip file with `rows.parquet` and `number.sql`, which DuckDB runs. The number is the first measure of
     the query in the cell at `coordinates`. The rules for drillthroughs apply.
     """
-    target, document = manager.cube(cube), await read_document(request, lambda document: document)
+    target = manager.cube(cube)
+    document = await read_document(request, lambda document: document)
     coordinates: object = {}
     if isinstance(document, dict):
         coordinates = document.pop(COORDINATES, coordinates)

@@ -53,12 +53,14 @@ def check_laws(
         ask: answers another question; None if it is refused, or if there is no such variant of the cube.
         chance: chooses levels and cells.
     """
-    levels, measures = names_in(question, "levels"), names_in(question, "measures")
+    levels = names_in(question, "levels")
+    measures = names_in(question, "measures")
     details = [row for row, bits in zip(answer.rows, answer.grouping, strict=True) if not bits]
     for other in _list_counterparts(NaiveStatement(raw, question), {**question, "totals": "none"}, details, chance):
         if (again := ask(other)) is None:
             continue
-        names, selected = names_in(other.question, "levels"), other.selected or {}
+        names = names_in(other.question, "levels")
+        selected = other.selected or {}
         found = {}
         for row in again.rows:
             members = {**dict(zip(names, row, strict=False)), **selected}
@@ -78,7 +80,8 @@ def _list_counterparts(
     statement: NaiveStatement, question: Question, details: Sequence[Row], chance: Random
 ) -> Iterator[Counterpart]:
     """Yield a counterpart for each law that applies to a question."""
-    model, measures = statement.model, [*statement.built_on(*statement.asked)]
+    model = statement.model
+    measures = [*statement.built_on(*statement.asked)]
     along = [each for each in measures if each.kind in ALONG_DAYS]
     found = [statement.find_calendar(model.level(str(each.options["level"]))) for each in along]
     calendars = [each for each in found if each is not None]

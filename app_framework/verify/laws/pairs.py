@@ -53,7 +53,10 @@ class PairLaws:
     def __init__(
         self, cube: Queryable, raw: RawRows, topics: Topics, chance: Random, read: Callable[[Question], CubeQuery]
     ) -> None:
-        self._cube, self._topics, self._chance, self._read = cube, topics, chance, read
+        self._cube = cube
+        self._topics = topics
+        self._chance = chance
+        self._read = read
         self._levels = [each for each in list_levels(cube) if each.full_name in raw.model.levels]
         self._dates = [each for each in self._levels if each.role == "date" and not (each.timed or each.slicing)]
         self._dates = [each for each in self._dates if not each.order.descending]  # a range follows the order
@@ -108,12 +111,15 @@ class PairLaws:
 
     def _check_intraday(self, level: str, days: list[date]) -> Difference | None:
         """Compare yesterday's curve along a level such as the truncated hour with the curve of that day."""
-        way, time = next(each for each in self._dates if each.full_name == level), self._chance.choice(self._times)
+        way = next(each for each in self._dates if each.full_name == level)
+        time = self._chance.choice(self._times)
         if time.date != way.date or time.slicing or not self._sums or len(days) < 2:
             return None
-        of, place = self._chance.choice(self._sums), self._chance.randrange(1, len(days))
+        of = self._chance.choice(self._sums)
+        place = self._chance.randrange(1, len(days))
         running = {"cumulative": of, "level": time.full_name, **({"partition": level} if is_above(way, time) else {})}
-        gap, along = days[place] - days[place - 1], self._chance.choice([level, time.full_name])
+        gap = days[place] - days[place - 1]
+        along = self._chance.choice([level, time.full_name])
         shift = {"date_shift": INNER, "level": along, "by": f"P{gap.days}D"}
         define = {INNER: self._chance.choice([running, {"formula": f'2 * "{of}"'}]), CALCULATION: shift}
         moved, own = (
@@ -130,7 +136,8 @@ class PairLaws:
     def _check_rivals(self, level: str, days: list[date]) -> Difference | None:
         if not self._accounts or not self._sums:
             return None
-        account, day = self._chance.choice([*self._accounts]), self._chance.choice(days)
+        account = self._chance.choice([*self._accounts])
+        day = self._chance.choice(days)
         define = {
             INNER: self._draw_along(self._chance.choice(self._sums), level),
             CALCULATION: {"rank": INNER, "hierarchy": self._accounts[account]},
@@ -166,11 +173,13 @@ class PairLaws:
 
     def _check_ruled(self, level: str, days: list[date]) -> Difference | None:
         """Compare with a rule that all rows pass, because a user who reads fewer rows may have another last day."""
-        cube, way = self._cube, next(each for each in self._dates if each.full_name == level)
+        cube = self._cube
+        way = next(each for each in self._dates if each.full_name == level)
         listed = [e.full_name for e in self._levels if e.role == "listed" and e.date == way.date and e.period.is_public]
         if not isinstance(cube, Cube) or cube.model.joins.rule or not (listed and self._accounts and self._sums):
             return None
-        account, shown = self._chance.choice([*self._accounts]), [self._chance.choice(listed)]
+        account = self._chance.choice([*self._accounts])
+        shown = [self._chance.choice(listed)]
         question = {"measures": [CALCULATION], "levels": shown, "all-members": shown, "define": self._draw_pair(level)}
         whole = self._ask(question)
         with closing(ReadableCube(cube, ReadablePart(({account: [None]}, {account: {"not": [None]}})))) as part:

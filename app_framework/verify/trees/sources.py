@@ -54,7 +54,8 @@ def _find_local(cube: Cube, base: str, place: str, tree: TreeDefinition) -> Naiv
     tables = cube.database.tables
     columns = NaiveColumns(base, {name: each.columns for name, each in tables.items()}, cube.database.references)
     path, name = columns.find_table(tree.reference)
-    table, own = tables[name], tree.key or tables[name].key[0]
+    table = tables[name]
+    own = tree.key or tables[name].key[0]
     key = columns.find((base, *path, own))
 
     def read(text: str | None) -> str:
@@ -65,7 +66,8 @@ def _find_local(cube: Cube, base: str, place: str, tree: TreeDefinition) -> Naiv
         ).sql
 
     values = ", ".join(f"CAST({read(text)} AS VARCHAR)" for text in (own, tree.parent, tree.name, tree.sign))
-    kind, is_part = table.columns[own].type, as_base(cube)._is_part
+    kind = table.columns[own].type
+    is_part = as_base(cube)._is_part
     members = VARCHAR if tree.name or kind.family == "text" else kind
     select = f"SELECT {values} FROM {quote(name)} WHERE {quote(own)} IS NOT NULL"
     return NaiveTree(place, (path, tree.key, tree.parent), select, kind.numeric, None if is_part else key, members)
@@ -87,6 +89,7 @@ def read_nodes(cube: Queryable, tree: NaiveTree, versions: Mapping[str, int] | N
 
     if versions and cube.node not in versions:
         raise NotVerifiedError(f"its tree was read on node {min(versions)!r}. Send the request to that node")
-    database, version = cube.database, versions and versions[cube.node]
+    database = cube.database
+    version = versions and versions[cube.node]
     job = database.submit_job(lambda cursor: database.read(cursor, partial(run, cursor), version or None, branch))
     return cast("list[Node]", job.result())

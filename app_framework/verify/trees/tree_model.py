@@ -48,13 +48,17 @@ class NaiveTreeModel(NaiveModel):
         return next((full for full in self.trees if name in (full, full.partition(".")[2]) and not is_level), "")
 
     def _level(self, level: LevelDefinition, hierarchy: str, *, unique: bool) -> NaiveLevel:
-        declared, tree, full = self._declared[hierarchy], self.trees.get(hierarchy), f"{hierarchy}.{level.name}"
+        declared = self._declared[hierarchy]
+        tree = self.trees.get(hierarchy)
+        full = f"{hierarchy}.{level.name}"
         if declared.tree is None:
             return super()._level(level, hierarchy, unique=unique)
         if tree is None or tree.key is None or tree.type is None:  # the rows come with their members
             found = super()._level(replace(level, text=quote(full)), hierarchy, unique=unique)
             return replace(found, unordered=UNORDERED)
-        column, sql = named(f"level {full}"), tree.write_member(declared.levels.index(level) + 1)
+        column = named(f"level {full}")
+        sql = tree.write_member(declared.levels.index(level) + 1)
         self.computed[column] = sql
-        name, reads = level.name if unique else full, frozenset(self.read(tree.key))
+        name = level.name if unique else full
+        reads = frozenset(self.read(tree.key))
         return NaiveLevel(name, full, hierarchy, column, sql, reads, tree.type.family, unordered=UNORDERED)

@@ -67,7 +67,8 @@ class Descriptions:
 
     def _describe(self, own: Sequence[BaseRoute], node: Sequence[BaseRoute]) -> Schema:
         """Describe routes of the application's routers and of the node. The former replace the latter."""
-        api, settings = self._api, self._settings
+        api = self._api
+        settings = self._settings
         routers = {key: each for key, each in self._by_operation.items() if each.is_of_router} if own else {}
         visible = [
             route
@@ -98,9 +99,10 @@ class Descriptions:
 
     def _with_applications(self, schema: Schema) -> Schema:
         """Add the descriptions of all FastAPI applications that have one."""
-        for mount in self._owners.tree if self._owners.is_shared else ():
-            if isinstance(mount.app, FastAPI) and mount.app.openapi_url:
-                merge(schema, mount.app.openapi(), strip_types(mount.path), self._secure)
+        if self._owners.is_shared:
+            for mount in self._owners.tree:
+                if isinstance(mount.app, FastAPI) and mount.app.openapi_url:
+                    merge(schema, mount.app.openapi(), strip_types(mount.path), self._secure)
         return schema
 
     def _secure(self, path: str, method: str, operation: Schema) -> None:

@@ -25,7 +25,8 @@ class ApplicationLogin:
 
     def __init__(self, authenticator: Authenticator, rules: AccessRules) -> None:
         self._authenticator = authenticator
-        self._with_roles, self._without_roles = ApplicationRules(rules), ExplicitRules(rules)
+        self._with_roles = ApplicationRules(rules)
+        self._without_roles = ExplicitRules(rules)
 
     def rules_for(self, guards: Sequence[GroupGuard]) -> AccessRules:
         """Return the access rules for a route. `requires` takes the place of the built-in role."""

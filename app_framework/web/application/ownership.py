@@ -60,7 +60,9 @@ class Destination:
     is_elsewhere: bool = False  # whether the path is served only on the management port
 
 
-NODE, APPLICATION, ELSEWHERE = Destination(True), Destination(False), Destination(False, is_elsewhere=True)
+NODE = Destination(True)
+APPLICATION = Destination(False)
+ELSEWHERE = Destination(False, is_elsewhere=True)
 
 
 class Owners:
@@ -194,13 +196,16 @@ class Owners:
 
     def log_hidden_routes(self) -> None:
         """Log the routes of the application that take the place of routes of the node."""
-        for own in self.tree if not self.has_management_port else ():
-            prefix = self._prefix_of(own.path)
-            if prefix is None or prefix in YIELDED:
-                continue
-            asked = ({"type": "http", "method": method, "path": _sample(own), "headers": []} for method in own.methods)
-            if own.app is not None or any(self._node_match(each) is Match.FULL for each in asked):
-                _logger.info("%s of the application overrides the node's routes there", own.path)
+        if not self.has_management_port:
+            for own in self.tree:
+                prefix = self._prefix_of(own.path)
+                if prefix is None or prefix in YIELDED:
+                    continue
+                asked = (
+                    {"type": "http", "method": method, "path": _sample(own), "headers": []} for method in own.methods
+                )
+                if own.app is not None or any(self._node_match(each) is Match.FULL for each in asked):
+                    _logger.info("%s of the application overrides the node's routes there", own.path)
 
     def _is_for_node(self, scope: Scope, path: str) -> bool:
         path = path.removesuffix("\n")  # a router ignores it

@@ -43,7 +43,8 @@ class WebSources:
 
     def __init__(self, context: ApplicationContext) -> None:
         self.with_lifespans: list[Starlette] = _unique(context.all(Starlette))
-        routers, routes = _unique(context.all(Router)), _unique(context.all(BaseRoute))
+        routers = _unique(context.all(Router))
+        routes = _unique(context.all(BaseRoute))
         self._nested = {id(each) for each in _parts_of([*self.with_lifespans, *routers, *routes])}
         self._listed = {id(each) for each in core_of(context).options.sources}
         self.applications = self._served(self.with_lifespans)
@@ -101,7 +102,8 @@ def layers_of(app: object) -> Iterator[Any]:
 
 def _parts_of(sources: Iterable[object]) -> Iterator[object]:
     """Yield everything that some sources include, mount or use as middleware, at any depth."""
-    waiting, seen = list(sources), set[int]()
+    waiting = list(sources)
+    seen = set[int]()
     while waiting:
         whole = waiting.pop()
         if id(whole) in seen:

@@ -60,7 +60,8 @@ def log_opened_writes(rules: NodeRules, registry: EndpointRegistry) -> None:
 
 
 def _warn_of_rule(owners: Owners, rule: AccessRule) -> None:
-    reach, prefixes = owners.reach_of(rule), ", ".join(owners.prefixes_under(rule))
+    reach = owners.reach_of(rule)
+    prefixes = ", ".join(owners.prefixes_under(rule))
     if reach is Reach.EVERYTHING or not prefixes or not rule.has_role or rule.needs is Role.ADMIN:
         return
     effect = (

@@ -192,7 +192,8 @@ def _place(
     The locations of pydantic also name the alternatives of unions, which are not in the body.
     """
     path: list[str | int] = []
-    value, node = document, schema
+    value = document
+    node = schema
     for number, step in enumerate(location, start=1):
         is_there = step in value if isinstance(value, Mapping) else isinstance(value, list) and isinstance(step, int)
         inner = _below(node, step, schema)

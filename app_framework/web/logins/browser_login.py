@@ -24,7 +24,8 @@ def ask_for_login(scope: Scope, problem: Problem, sessions: Sessions) -> Respons
 
     A browser shows its own prompt if an answer offers Basic. Programs that answer this challenge still get it.
     """
-    headers, root = Headers(scope=scope), scope.get("root_path", "")
+    headers = Headers(scope=scope)
+    root = scope.get("root_path", "")
     if metadata := sessions._find_metadata(scope["path"].removeprefix(root)):
         address = quote(str(URL(scope=scope).replace(path=root + metadata, query="")), safe=":/[]")
         others = [each for each in problem.challenges if each != "Bearer"]  # some clients read only the first one

@@ -45,7 +45,8 @@ class RouteWork(LazyWork):
         self._context: RequestContext | None = context  # None once no transaction can begin
         self._create = create
         if type(outer) is RouteWork:  # that of the router which has mounted this one
-            self.transaction, outer._context = outer.transaction, None
+            self.transaction = outer.transaction
+            outer._context = None
         CURRENT_WORK.set(self)
 
     @override

@@ -26,7 +26,8 @@ _LAST_PARTS = ("http.response.body", "http.response.pathsend")
 
 def wrap_routers(router: Router) -> None:
     """Put the layer around the routes of a router, and around those of all applications that are mounted in it."""
-    waiting, seen = [router], {id(router)}
+    waiting = [router]
+    seen = {id(router)}
     while waiting:
         each = waiting.pop()
         if not isinstance(each.middleware_stack, RouterLayer):

@@ -22,7 +22,9 @@ from app_framework.web.request_scope.route_work import RouteWork
 DEPENDENCIES = "fastapi_inner_astack"
 """The key of the ASGI scope under which FastAPI keeps the open dependencies. It has no public name for them."""
 
-_HEAD, _BODY, _FILE = "http.response.start", "http.response.body", "http.response.pathsend"
+_HEAD = "http.response.start"
+_BODY = "http.response.body"
+_FILE = "http.response.pathsend"
 
 
 class ScopedAnswer:
@@ -129,7 +131,8 @@ class ScopedAnswer:
         Raises:
             BaseException: the error that replaces `error`, such as that of a component.
         """
-        was_held, self._held = bool(self._held) and not self._has_begun, []
+        was_held = bool(self._held) and not self._has_begun
+        self._held = []
         cause = error.__cause__ if was_held and _is_too_late(error) else None
         if not self._has_ended:
             await self._end(cause or error)
@@ -186,7 +189,8 @@ class ScopedAnswer:
     async def _end(self, error: BaseException | None) -> None:
         if type(work := CURRENT_WORK.get()) is RouteWork and work.transaction is None:
             work.end(has_failed=error is not None)
-        self._has_ended, self._failure = True, error
+        self._has_ended = True
+        self._failure = error
         try:
             await self.components.end(error)
         except RolledBackError as raised:

@@ -106,7 +106,8 @@ def split_host(authority: str) -> tuple[str, int | None]:
     """
     name, separator, port = authority.strip().lower().rpartition(":")
     if not separator or not port.isdecimal() or (":" in name and not name.endswith("]")):
-        name, port = authority.strip().lower(), ""
+        name = authority.strip().lower()
+        port = ""
     name = name.removeprefix("[").removesuffix("]").removesuffix(".")
     if ":" in name:
         with contextlib.suppress(ValueError):

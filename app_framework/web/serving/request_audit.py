@@ -25,7 +25,8 @@ class RequestAudit:
 
     def record_answer(self, scope: Scope, method: str, path: str, context: RequestContext) -> None:
         """Write the audit log. Refused and administrative requests are in it also on a node without logins."""
-        audit, status = self._audit, context.status or UNANSWERED
+        audit = self._audit
+        status = context.status or UNANSWERED
         for read in context.reads:  # all of their rows were sent
             audit.read(_user_name(context), _client_address(scope), method, shown_path(scope), read)
         if context.wrong_password is not None:
@@ -42,7 +43,8 @@ class RequestAudit:
         elif method not in SAFE_METHODS and self._administers(method, path, context):
             audit.administered(_user_name(context), _client_address(scope), method, shown_path(scope), status)
         elif method not in SAFE_METHODS and context.principal is not None and audit.logs_write(method, path):
-            who, source = _user_name(context), _client_address(scope)
+            who = _user_name(context)
+            source = _client_address(scope)
             audit.wrote(who, source, method, shown_path(scope), status, context.written)
 
     def record_password(self, scope: Scope, method: str, context: RequestContext, status: int) -> None:

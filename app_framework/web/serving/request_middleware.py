@@ -282,7 +282,8 @@ class RequestMiddleware:
 
     def _apply_cors(self, scope: Scope, headers: dict[bytes, bytes], context: RequestContext) -> Response | None:
         """Return the answer to a preflight, or else note the headers that the answer needs."""
-        cors, own = self._settings.cors, context.destination.cors
+        cors = self._settings.cors
+        own = context.destination.cors
         if cors is None and own is None:
             return None
         origin = _text(headers.get(b"origin"))
@@ -303,7 +304,9 @@ class RequestMiddleware:
 
         An error is answered here, so that the middleware sees the answer. It is then raised again, as in Starlette.
         """
-        headers, path, context = _read_headers(scope), routed_path(scope), scope[REQUEST_CONTEXT]
+        headers = _read_headers(scope)
+        path = routed_path(scope)
+        context = scope[REQUEST_CONTEXT]
         is_admitted = is_admitted and self._stays_admitted(scope, path, headers, context)
         if scope["type"] != "http":
             if is_admitted or await self._may_open(scope, headers, context):
@@ -329,7 +332,8 @@ class RequestMiddleware:
 
     def _stays_admitted(self, scope: Scope, path: str, headers: dict[bytes, bytes], context: RequestContext) -> bool:
         """Return whether the login still counts. It does not if middleware has led the request to the node."""
-        before, asked = context.destination, scope.get("method", WEBSOCKET)
+        before = context.destination
+        asked = scope.get("method", WEBSOCKET)
         if context.decided_for in ((asked, path), ("HEAD" if asked == "GET" else asked, path)):
             return True
         self._decide(scope, path, headers, context)
@@ -361,7 +365,8 @@ class RequestMiddleware:
         context: RequestContext,
     ) -> Principal | None:
         """Return the sender of a request, by its credentials or the cookie of a session, and watch that login."""
-        credentials, sessions = headers.get(b"authorization"), self._settings.sessions
+        credentials = headers.get(b"authorization")
+        sessions = self._settings.sessions
         if not context.destination.is_node and self._settings.application_login is not None:
             note = partial(setattr, context, "wrong_password")
             authorization = self._settings.application_login.authorization_for(context.destination.guards, note)

@@ -182,7 +182,8 @@ class WebServer(Lifecycle):
 
     def _hand_over(self) -> None:
         """Leave new connections to the successor while all components still work, and health checks still pass."""
-        server, serving = self._server, self._serving
+        server = self._server
+        serving = self._serving
         if server is not None and serving is not None and not server.should_exit:
             asyncio.run_coroutine_threadsafe(server.hand_over(), serving.get_loop()).result()
 

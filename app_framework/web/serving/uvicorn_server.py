@@ -77,9 +77,10 @@ class OwnedUvicorn(uvicorn.Server):
     async def hand_over(self) -> None:
         """Accept no more connections, and wait for the requests of those just accepted, which `end` would drop."""
         loop = asyncio.get_running_loop()
-        for server in self.servers if self.started else ():
-            for listener in server.sockets:
-                loop.remove_reader(listener)
+        if self.started:
+            for server in self.servers:
+                for listener in server.sockets:
+                    loop.remove_reader(listener)
         until_s = loop.time() + HANDOVER_S
         while loop.time() < until_s:
             await asyncio.sleep(0.005)  # also the first time: an accepted socket gets its protocol in a later step
@@ -206,13 +207,15 @@ class BoundedHeads(HttpToolsProtocol):
     def on_message_begin(self) -> None:
         """Start to measure a new head."""
         super().on_message_begin()
-        self._begun, self._received = True, 0
+        self._begun = True
+        self._received = 0
 
     def on_headers_complete(self) -> None:
         """Pass the request to the application, unless its head is too large."""
         self._begun = False
         self._stop_waiting()
-        size, hosts = len(self.url), 0
+        size = len(self.url)
+        hosts = 0
         for name, value in self.headers:
             size += len(name) + len(value)
             hosts += name == b"host"

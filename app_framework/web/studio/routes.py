@@ -38,7 +38,8 @@ def studio_router(context: ApplicationContext, sections: Sequence[StudioSection]
     @router.get("/studio")
     async def start(request: Request, form: Format = "html") -> Response:
         """Return the start page, or its content as JSON."""
-        base_url, access = str(request.base_url).rstrip("/"), access_of(request)
+        base_url = str(request.base_url).rstrip("/")
+        access = access_of(request)
         seen = [section.seen_by(principal_of(request)) for section in ordered]
         if form == "json":
             contents = await asyncio.gather(*(section.as_json(base_url) for section in seen))

@@ -41,5 +41,6 @@ async def open_basket() -> AsyncGenerator[Basket, None]:
 def make_offer(article: int, catalog: Catalog, inventory: Inventory, basket: Basket) -> dict[str, object]:
     """Return the response of the route."""
     basket.articles.append(article)
-    title, stock = catalog.find_title(article), inventory.count_stock(article)
+    title = catalog.find_title(article)
+    stock = inventory.count_stock(article)
     return {"article": title, "stock": stock, "basket": list(basket.articles)}

@@ -7,7 +7,8 @@ from fastapi import APIRouter, Depends, FastAPI
 from benchmarks.subjects.shop.components import Basket, Catalog, Inventory, make_offer, open_basket
 
 router = APIRouter()
-CATALOG, INVENTORY = Catalog(), Inventory()
+CATALOG = Catalog()
+INVENTORY = Inventory()
 
 
 async def get_catalog() -> Catalog:

@@ -8,7 +8,8 @@ from app_framework.web.studio.application.visit import Json, Visit
 
 async def describe_tasks(visit: Visit) -> Json:
     """Return the scheduled tasks and the background tasks, those with failures first."""
-    scheduled, running = await visit.read("scheduledtasks"), await visit.read("tasks")
+    scheduled = await visit.read("scheduledtasks")
+    running = await visit.read("tasks")
     timed = [{"name": task["runnable"]["target"], **task} for tasks in (scheduled or {}).values() for task in tasks]
 
     def select(tasks: list[Json]) -> list[Json]:

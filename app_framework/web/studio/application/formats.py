@@ -23,7 +23,8 @@ def format_duration(seconds: float | str) -> str:
         return f"{seconds * 1000:.{1 if seconds < 0.01 else 0}f} ms"
     if seconds < 10:
         return f"{round(seconds, 2):g} s"
-    rest, parts = round(seconds), []
+    rest = round(seconds)
+    parts = []
     for unit, size in [each for each in _UNITS if each[1] <= rest][:2]:
         count, rest = divmod(rest, size)
         if count:

@@ -33,7 +33,8 @@ async def describe_application(visit: Visit) -> Json:
         return await visit.read("metrics", name, **query) if metrics and name in metrics["names"] else None
 
     requests = await read_meter(_REQUESTS, by=["method", "uri", "outcome"])
-    uptime, memory = await read_meter("process.uptime"), await read_meter("process.memory.rss")
+    uptime = await read_meter("process.uptime")
+    memory = await read_meter("process.memory.rss")
     return {
         "status": health and health["status"],
         "checks": sorted(_list_checks(health or {}), key=lambda each: (each["status"] == "UP", each["name"])),

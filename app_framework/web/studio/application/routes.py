@@ -42,7 +42,8 @@ def application_router(context: ApplicationContext, sections: Sequence[StudioSec
     def add_page(page: StudioItem) -> None:
         @router.get(page.url)
         async def show_page(request: Request, form: Format = "html") -> Response:
-            visit, access = Visit(request, registry), access_of(request)
+            visit = Visit(request, registry)
+            access = access_of(request)
             content = await _CONTENTS[page.name](visit)
             nodes = {name: url for each in sections for name, url in each._list_other_nodes(access).items()}
             if form == "json":

@@ -88,7 +88,8 @@ def _list_decisions(answer: Json) -> Iterator[Json]:
         for provided in each["provides"]:
             indirect.setdefault(f"on_component({provided})", []).extend(each["remedies"])
     for name, subject in answer["subjects"].items():
-        owner, is_on = subject["autoConfiguration"], name not in negative
+        owner = subject["autoConfiguration"]
+        is_on = name not in negative
         reasons = report["positiveMatches"].get(name, []) if is_on else negative[name]["notMatched"]
         if subject["blockedBy"] in negative:
             reasons = [*reasons, *negative[subject["blockedBy"]]["notMatched"]]
