@@ -13,12 +13,12 @@ from app_framework.boot.config.errors import ConfigurationError, advise, describ
 from app_framework.boot.failure import Analyzer, FailureAnalysis, describe_error
 from app_framework.boot.graph.assembly import UnknownExclusionError
 from app_framework.boot.graph.container import NodeOnlyError
-from app_framework.boot.graph.definition import locate
 from app_framework.boot.graph.ordering import AutoConfigurationCycleError
 from app_framework.boot.graph.sources import InvalidSourceError
 from app_framework.boot.graph.wiring import NoSuchComponentError
 from app_framework.boot.graph.wiring_problems import WiringError, advise as advise_problem, describe_problem
 from app_framework.boot.lifecycle import ComponentCreationError, StartTimeoutError
+from app_framework.boot.origin import locate
 from app_framework.boot.starters import StarterError
 from app_framework.errors import UserError
 

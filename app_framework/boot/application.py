@@ -84,7 +84,7 @@ class Application:
         self.sources = (*sources, *read_scans(scan, home.package))
         self.exclude = tuple(exclude)
         self.directory = directory or (home.file.parent if home.file else None)
-        self._units = UnitRegistry()
+        self._units = UnitRegistry[ApplicationContext]()
         self._command_line: RunOptions | None = None  # the options of `af exec`, while it runs
 
     def context(

@@ -1,111 +1,26 @@
-"""The state of a running application, which the packages of the framework share behind `ApplicationContext`."""
+"""The inside of an `ApplicationContext`, which the packages of the framework share."""
 
 from __future__ import annotations
 
-import asyncio
-import contextvars
-from collections.abc import Callable, Coroutine
-from dataclasses import replace
-from functools import cached_property
-from typing import Any, TypeVar
-
-from app_framework._internal.current_user import acting_as, find_user
 from app_framework.boot.autowiring.diagnosis import find_flaw, near_misses
 from app_framework.boot.autowiring.parameters import Parameter
 from app_framework.boot.autowiring.selection import select
-from app_framework.boot.config.app_properties import AppProperties
-from app_framework.boot.config.environment import Environment
-from app_framework.boot.events import Events
-from app_framework.boot.graph.assembly import Assembly
-from app_framework.boot.graph.container import ComponentStore
-from app_framework.boot.graph.definition import type_name
-from app_framework.boot.graph.wiring import Binding, NoSuchComponentError, Wiring, binding_of, wire
-from app_framework.boot.inspection.start_warnings import drop_ignored
+from app_framework.boot.context_state import ContextState
+from app_framework.boot.graph.wiring import Binding, NoSuchComponentError, binding_of
 from app_framework.boot.late_components import LateComponents
-from app_framework.boot.lifecycle import LifecycleRunner
-from app_framework.boot.management.startup import StartupSteps
 from app_framework.boot.marked_methods import MarkedMethods
+from app_framework.boot.origin import type_name
 from app_framework.boot.run_options import RunOptions
-from app_framework.errors import FrameworkError, near_matches
-
-T = TypeVar("T")
-_NOT_PREPARED = "the application is not prepared: call prepare(), or enter it with `async with`"
+from app_framework.errors import near_matches
 
 
-class ContextCore:
-    """The state of an `ApplicationContext`. No release promises it to users.
-
-    `environment`, `wiring` and `store` are assigned by the start. Reading one of them earlier is refused.
-
-    Attributes:
-        options: the inputs of this run.
-        is_node: whether it runs as a node, and not for a script, a job or a command.
-        assembly: the definitions of the components. Late components replace it, and the wiring.
-        loop: the event loop on which it has been started.
-        runner: stops and closes the components; None before the start and after the stop.
-        variables: returns the context variables of the application itself, which are not those of a request.
-        lasting_changes: sentences about what the start has done and cannot undo. A failure shows them.
-    """
+class ContextCore(ContextState):
+    """The state of an `ApplicationContext` and the parts that work on it. No release promises it to users."""
 
     def __init__(self, options: RunOptions) -> None:
-        self.options = options
-        self.is_node = True
-        self.startup = StartupSteps()
-        self.events = Events()
-        self.assembly = Assembly()
-        self.loop: asyncio.AbstractEventLoop | None = None
-        self.runner: LifecycleRunner | None = None
-        self.variables: Callable[[], contextvars.Context] = contextvars.Context
-        self.lasting_changes: list[str] = []
-        self.late = LateComponents(self)
-        self.methods = MarkedMethods(self)
-
-    @cached_property
-    def environment(self) -> Environment:
-        """The configuration."""
-        raise FrameworkError(_NOT_PREPARED)
-
-    @cached_property
-    def wiring(self) -> Wiring:
-        """The graph of components."""
-        raise FrameworkError(_NOT_PREPARED)
-
-    @cached_property
-    def store(self) -> ComponentStore:
-        """The store that holds the components."""
-        raise FrameworkError("the application is not started: enter it with `async with` first")
-
-    @property
-    def loaded_environment(self) -> Environment | None:
-        """The configuration, if the preparation has got that far."""
-        return self.environment if "environment" in vars(self) else None
-
-    @property
-    def is_prepared(self) -> bool:
-        """Whether it has its wiring."""
-        return "wiring" in vars(self)
-
-    @property
-    def has_store(self) -> bool:
-        """Whether its start has begun."""
-        return "store" in vars(self)
-
-    def wire(self, assembly: Assembly) -> Wiring:
-        """Return the graph of an assembly, without the warnings that the configuration silences."""
-        wiring = wire(assembly)
-        return replace(wiring, warnings=drop_ignored(wiring.warnings, self.environment))
-
-    def create_runner(self, wiring: Wiring) -> LifecycleRunner:
-        """Return a runner for the components in the order of a wiring."""
-        settings = self.environment.bind(AppProperties).lifecycle
-        return LifecycleRunner(
-            wiring,
-            self.store,
-            settings.start_timeout.total_seconds(),
-            settings.timeout_per_phase.total_seconds(),
-            settings.stop_timeout.total_seconds(),
-            lambda name, component: self.startup.step(name, component=component),
-        )
+        super().__init__(options)
+        self.methods = MarkedMethods(self, self.bind)
+        self.late = LateComponents(self, self.methods)
 
     def bind(self, parameter: Parameter, *, in_request: bool) -> Binding:
         """Return the components for a parameter.
@@ -129,15 +44,3 @@ class ContextCore:
         near = near_matches(name, candidates) if name else near_matches(type_name(wanted), known)
         notes = [flaw] if flaw else list(near_misses(parameter, definitions))
         raise NoSuchComponentError(wanted, name, candidates, near, notes)
-
-    def call(self, coroutine: Coroutine[Any, Any, T]) -> T:
-        """Run a coroutine on the event loop for another thread, and return its result."""
-        if self.loop is None or self.runner is None or self.loop.is_closed():
-            problem = "the application is not running: call this between its start and its stop"
-        elif asyncio._get_running_loop() is self.loop:
-            problem = "this code runs on the application's event loop: write `await` instead"
-        else:
-            with acting_as(find_user(self.loop)):
-                return asyncio.run_coroutine_threadsafe(coroutine, self.loop).result()
-        coroutine.close()
-        raise FrameworkError(problem)

@@ -17,7 +17,7 @@ from typing import Any, Protocol, Self, TypeVar, cast
 from app_framework._internal.error_monitors import report_error
 from app_framework.boot.autowiring.annotations import read_signature
 from app_framework.boot.decorators import ListenerMark, mark, mark_of
-from app_framework.boot.graph.definition import describe
+from app_framework.boot.origin import describe
 
 F = TypeVar("F", bound=Callable[..., Any])
 _logger = getLogger(__name__)

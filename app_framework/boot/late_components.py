@@ -4,28 +4,28 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from app_framework.boot.autowiring.parameters import read_parameter
 from app_framework.boot.autowiring.selection import select
-from app_framework.boot.graph.definition import type_name
+from app_framework.boot.context_state import ContextState
 from app_framework.boot.lifecycle import LateStartError, LifecycleRunner
+from app_framework.boot.marked_methods import MarkedMethods
+from app_framework.boot.origin import type_name
 from app_framework.errors import FrameworkError
-
-if TYPE_CHECKING:
-    from app_framework.boot.context_core import ContextCore
 
 
 class LateComponents:
     """The components of one application that do not exist from its start. They all begin together."""
 
-    def __init__(self, core: ContextCore) -> None:
-        self._core = core
+    def __init__(self, state: ContextState, methods: MarkedMethods) -> None:
+        self._state = state
+        self._methods = methods
         self._beginning: asyncio.Task[None] | None = None
 
     def is_waiting(self, wanted: Any) -> bool:
         """Return whether a type, or ``module:Class``, is that of late components that nobody has used yet."""
-        return bool(self._core.assembly.late_ones(wanted))
+        return bool(self._state.assembly.late_ones(wanted))
 
     async def begin(self, wanted: Any) -> None:
         """Create and start them if a type is that of one of them.
@@ -36,34 +36,34 @@ class LateComponents:
         if self.is_waiting(wanted):
             if self._beginning is None:  # it goes on when the request that needs it first is cancelled
                 self._beginning = asyncio.create_task(
-                    self._start(), name="late components", context=self._core.variables()
+                    self._start(), name="late components", context=self._state.variables()
                 )
                 self._beginning.add_done_callback(self._forget)
             await asyncio.shield(self._beginning)
 
     async def begin_providers(self, wanted: Any) -> None:
         """Wait for the asynchronous singletons and resources of a type, so that look-ups find them."""
-        core = self._core
-        if core.has_store and core.store.providers:
-            for each in select(core.assembly.definitions, read_parameter("", wanted)).found:
-                if (provider := core.store.providers.get(each.name)) and provider.is_shared:
-                    await core.store.provide(each.name)
+        state = self._state
+        if state.has_store and state.store.providers:
+            for each in select(state.assembly.definitions, read_parameter("", wanted)).found:
+                if (provider := state.store.providers.get(each.name)) and provider.is_shared:
+                    await state.store.provide(each.name)
 
     def begin_now(self, wanted: Any) -> None:
         """Begin for a caller that cannot wait. Components that wait in their start cannot begin this way."""
         if not self.is_waiting(wanted):
             return
-        core = self._core
-        if core.runner is None or core.loop is None:  # they are created with all others
+        state = self._state
+        if state.runner is None or state.loop is None:  # they are created with all others
             self.define_all()
-        elif asyncio._get_running_loop() is not core.loop:
-            core.call(self.begin(wanted))
-            core.call(self.begin_providers(wanted))
+        elif asyncio._get_running_loop() is not state.loop:
+            state.call(self.begin(wanted))
+            state.call(self.begin_providers(wanted))
         else:
             work = self._start()
             try:
                 if self._beginning is None:
-                    core.variables().run(work.send, None)
+                    state.variables().run(work.send, None)
             except StopIteration:
                 return
             finally:
@@ -72,9 +72,9 @@ class LateComponents:
 
     def define_all(self) -> None:
         """Make them components like all others, before any is created."""
-        core = self._core
-        core.assembly = core.assembly.with_late(core.environment)
-        core.wiring = core.wire(core.assembly)
+        state = self._state
+        state.assembly = state.assembly.with_late(state.environment)
+        state.wiring = state.wire(state.assembly)
 
     async def cancel(self) -> None:
         """End a beginning that is still running."""
@@ -83,31 +83,31 @@ class LateComponents:
             await asyncio.gather(self._beginning, return_exceptions=True)
 
     async def _start(self) -> None:
-        core = self._core
-        former = core.assembly, core.wiring
+        state = self._state
+        former = state.assembly, state.wiring
         runner: LifecycleRunner | None = None
         new: tuple[str, ...] = ()
         try:
-            assembly = core.assembly.with_late(core.environment)
-            core.store.wiring = wiring = core.wire(assembly)
-            new = tuple(name for name in wiring.order if not core.store.has(name))
-            runner = core.create_runner(replace(wiring, order=new))
+            assembly = state.assembly.with_late(state.environment)
+            state.store.wiring = wiring = state.wire(assembly)
+            new = tuple(name for name in wiring.order if not state.store.has(name))
+            runner = state.create_runner(replace(wiring, order=new))
             await runner.create(lambda _name, _component: None)
-            core.assembly, core.wiring = assembly, wiring
+            state.assembly, state.wiring = assembly, wiring
             await runner.start()
         except BaseException as error:
-            core.assembly, core.wiring = former
-            core.store.forget(new)
+            state.assembly, state.wiring = former
+            state.store.forget(new)
             if runner is not None and not isinstance(error, GeneratorExit):  # else they stop with the application
                 await runner.stop()
             if isinstance(error, Exception | asyncio.CancelledError):
                 raise LateStartError(error) from error
             raise
         finally:
-            if runner is not None and core.runner is not None:
-                core.runner.adopt(runner)
+            if runner is not None and state.runner is not None:
+                state.runner.adopt(runner)
         for name in new:
-            core.methods.add_listeners(name, core.store.get(name))
+            self._methods.add_listeners(name, state.store.get(name))
 
     def _forget(self, beginning: asyncio.Task[None]) -> None:
         self._beginning = None

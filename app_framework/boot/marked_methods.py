@@ -7,29 +7,35 @@ import contextlib
 import inspect
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, Protocol, TypeVar
 
 from app_framework.boot.autowiring.annotations import UnresolvableHintError
 from app_framework.boot.autowiring.factories import by_keywords
 from app_framework.boot.autowiring.methods import InvalidListenerError, method_parameters, read_event_type
 from app_framework.boot.autowiring.parameters import Parameter
+from app_framework.boot.context_state import ContextState
 from app_framework.boot.decorators import ListenerMark, MethodMark, RunnerMark, marked_attributes
 from app_framework.boot.graph.assembly import Requirement, method_requirements
 from app_framework.boot.graph.definition import Definition
 from app_framework.boot.graph.wiring import Binding
 from app_framework.boot.request_scope import listening_scope
 
-if TYPE_CHECKING:
-    from app_framework.boot.context_core import ContextCore
-
 T = TypeVar("T")
+
+
+class Binder(Protocol):
+    """The function that selects components for parameters."""
+
+    def __call__(self, parameter: Parameter, *, in_request: bool) -> Binding:
+        """Return the components for a parameter."""
 
 
 class MarkedMethods:
     """The listeners, runners and other marked methods of the components of one application."""
 
-    def __init__(self, core: ContextCore) -> None:
-        self._core = core
+    def __init__(self, state: ContextState, bind: Binder) -> None:
+        self._state = state
+        self._bind = bind
 
     def find(self, kind: type[T]) -> list[tuple[str, T, Callable[[], Any]]]:
         """Return the methods of all components that have a mark of this kind: ``component.method``, mark and method.
@@ -38,8 +44,8 @@ class MarkedMethods:
         """
         return [
             (f"{name}.{attribute}", mark, self.inject(name, attribute, mark))
-            for name in self._core.wiring.order
-            for attribute, mark in marked_attributes(type(self._core.store.get(name)), kind)
+            for name in self._state.wiring.order
+            for attribute, mark in marked_attributes(type(self._state.store.get(name)), kind)
         ]
 
     def add_listeners(self, name: str, component: object) -> None:
@@ -49,10 +55,10 @@ class MarkedMethods:
             def listener(event: Any) -> Any:
                 return self.inject(name, attribute, mark)(event)
 
-            requires = method_requirements(self._core.assembly.definitions[name], type(component), attribute, mark)
+            requires = method_requirements(self._state.assembly.definitions[name], type(component), attribute, mark)
             return listener if requires else getattr(component, attribute)
 
-        self._core.events.listen_with(component, find)
+        self._state.events.listen_with(component, find)
 
     def add_request_listeners(self, definition: Definition) -> None:
         """Add the listeners of a request-scoped component. It is created when its request publishes an event for it."""
@@ -63,7 +69,7 @@ class MarkedMethods:
             scope = listening_scope(definition.name)
             if scope is None or (component := await scope.value_of(own)) is None:
                 return
-            bindings = (self._core.bind(each.parameter, in_request=True) for each in required)
+            bindings = (self._bind(each.parameter, in_request=True) for each in required)
             arguments = {each.parameter.name: await scope.value_of(each) for each in bindings if each.is_given}
             method = by_keywords(getattr(component, attribute), method_parameters(cls, attribute, 1))
             if inspect.isawaitable(answer := method(event, **arguments)):
@@ -72,7 +78,7 @@ class MarkedMethods:
         for attribute, mark in marked_attributes(cls, ListenerMark):
             with contextlib.suppress(UnresolvableHintError, InvalidListenerError):  # the wiring has the warning
                 required = method_requirements(definition, cls, attribute, mark)
-                self._core.events.listen(read_event_type(cls, attribute), partial(deliver, attribute, required))
+                self._state.events.listen(read_event_type(cls, attribute), partial(deliver, attribute, required))
 
     async def run_runners(self) -> None:
         """Call the methods with `@runner`, in their order."""
@@ -84,19 +90,19 @@ class MarkedMethods:
                 if asyncio.iscoroutine(answer):
                     await answer
             except Exception as error:
-                place = self._core.assembly.definitions[name].origin
+                place = self._state.assembly.definitions[name].origin
                 error.add_note(f"The runner {method!r} of component {name!r} ({place}) failed.")
                 raise
 
     def inject(self, name: str, attribute: str, mark: object) -> Callable[..., Any]:
         """Return a method of a component that receives the components that its parameters require."""
-        component = self._core.store.get(name)
+        component = self._state.store.get(name)
         method: Callable[..., Any] = getattr(component, attribute)
         if not isinstance(mark, MethodMark):
             return method
-        required = method_requirements(self._core.assembly.definitions[name], type(component), attribute, mark)
+        required = method_requirements(self._state.assembly.definitions[name], type(component), attribute, mark)
         if not required:
             return method
-        bindings = [self._core.bind(each.parameter, in_request=False) for each in required]
+        bindings = [self._bind(each.parameter, in_request=False) for each in required]
         method = by_keywords(method, method_parameters(type(component), attribute, mark.given))
-        return partial(method, **self._core.store.arguments_of(bindings, self._core.store.get))
+        return partial(method, **self._state.store.arguments_of(bindings, self._state.store.get))

@@ -1,9 +1,25 @@
-"""The origin of a configured value, so that every message can name the file and line."""
+"""Origins and names of values, classes and functions, so that every message can name the file and line."""
 
 from __future__ import annotations
 
+import ast
+import inspect
+import linecache
+import os
+import re
+import sys
+import types
+import typing
+import weakref
+from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import lru_cache
 from pathlib import Path
+from typing import Any, TypeVar
+
+from app_framework.boot.autowiring.forms import is_union
+
+_LINES: weakref.WeakKeyDictionary[type, int] = weakref.WeakKeyDictionary()
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,3 +49,83 @@ class Origin:
     def __str__(self) -> str:
         parts = [self.source, self.line, self.column]
         return ":".join(str(part) for part in parts if part is not None)
+
+
+def locate(target: object) -> Origin:
+    """Return the file and line of a class, function or module, with the shortest path that is clear."""
+    target = inspect.unwrap(target) if callable(target) else target
+    code = getattr(target, "__code__", None)
+    if code is not None:
+        return locate_line(code.co_filename, code.co_firstlineno)
+    subject = target if isinstance(target, type | types.ModuleType) else type(target)
+    try:
+        source = inspect.getsourcefile(subject)
+        line = _line_of_class(subject, source) if isinstance(subject, type) else inspect.getsourcelines(subject)[1]
+    except (OSError, TypeError):
+        return Origin(f"{subject.__module__}.{subject.__qualname__}" if isinstance(subject, type) else str(subject))
+    return locate_line(source or "?", max(line, 1))
+
+
+def describe(target: object) -> str:
+    """Return the name of a class or function for messages: ``app.main.Greeter``."""
+    module = getattr(target, "__module__", None)
+    name = getattr(target, "__qualname__", None) or type(target).__qualname__
+    return f"{module}.{name}" if module and module != "builtins" else str(name)
+
+
+def type_name(provided: Any) -> str:
+    """Return a type as written in code, without its module."""
+    if isinstance(provided, type) and typing.get_origin(provided) is None:
+        return provided.__qualname__
+    if is_union(provided):  # Python prints it in several ways
+        return " | ".join("None" if each is type(None) else type_name(each) for each in typing.get_args(provided))
+    if isinstance(provided, typing.NewType | TypeVar):
+        return provided.__name__
+    return re.sub(r"\b(?:\w+\.|<locals>\.)+(?=\w)", "", str(provided))
+
+
+def _line_of_class(cls: type, filename: str | None) -> int:
+    """Return the first line of a class. Before Python 3.13, `inspect` parses the whole file again for each one."""
+    if cls not in _LINES:
+        linecache.checkcache(filename or "")
+        lines = [] if "__firstlineno__" in vars(cls) else linecache.getlines(filename or "")
+        line = _index_classes("".join(lines)).get(cls.__qualname__) if lines else inspect.getsourcelines(cls)[1]
+        if line is None:
+            raise OSError(f"{filename} does not define {cls.__qualname__}")
+        _LINES[cls] = line
+    return _LINES[cls]
+
+
+@lru_cache(maxsize=64)
+def _index_classes(source: str) -> dict[str, int]:
+    """Return the first line of each class of a module, by qualified name."""
+
+    def walk(parent: ast.AST, prefix: str) -> Iterator[tuple[str, int]]:
+        for node in ast.iter_child_nodes(parent):
+            if isinstance(node, ast.ClassDef):
+                yield prefix + node.name, (node.decorator_list[0] if node.decorator_list else node).lineno
+                yield from walk(node, f"{prefix}{node.name}.")
+            elif isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
+                yield from walk(node, f"{prefix}{node.name}.<locals>.")
+            elif not isinstance(node, ast.expr):
+                yield from walk(node, prefix)
+
+    try:
+        return dict(reversed([*walk(ast.parse(source), "")]))
+    except SyntaxError:  # the file is being edited
+        return {}
+
+
+def locate_line(filename: str, line: int) -> Origin:
+    """Return a line of a file, with the shortest path that is clear."""
+    shown, path = _shorten(filename, os.getcwd(), tuple(sys.path))  # noqa: PTH109 - a `Path` takes longer than the rest
+    return Origin(shown, line, None, path)
+
+
+@lru_cache(maxsize=256)
+def _shorten(filename: str, folder: str, search_path: tuple[str, ...]) -> tuple[str, Path]:
+    """Return the name of a file below the working folder or the search path of modules, and its whole path."""
+    path = Path(filename)
+    roots = sorted(filter(None, search_path), key=len, reverse=True)
+    bases = (os.path.normpath(each).rstrip(os.sep) + os.sep for each in (folder, *roots))
+    return next((str(path).removeprefix(base) for base in bases if str(path).startswith(base)), str(path)), path

@@ -7,23 +7,21 @@ start. The message has the distribution's name and the remedy.
 from __future__ import annotations
 
 import importlib.metadata
-import operator
 import os
 import re
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
-from itertools import zip_longest
 from pathlib import Path
 from pkgutil import resolve_name
 
 from app_framework._internal.installation import ENTRY_POINT_GROUP, FRAMEWORK, install_command
 from app_framework._internal.recent import RecentValues
 from app_framework.boot.decorators import AutoConfigurationMark, mark_of
+from app_framework.boot.version_ranges import is_compatible, read_requirement
 from app_framework.errors import FrameworkError
 
-_REQUIREMENT = re.compile(r"\s*(?P<name>[\w.-]*\w)\s*(?:\[[^]]*\])?\s*\(?(?P<range>[^;)]*)")
-"""Matches ``app-framework[olap] (>=0.1,<0.2) ; extra == 'x'`` in the metadata of a distribution."""
+_SEPARATOR = re.compile(r"[-_.]+")
 
 _FEATURES = frozenset(
     {
@@ -233,18 +231,8 @@ def _incompatible(starters: Iterable[Starter]) -> list[StarterProblem]:
             f"{install_command(starter.distribution, '--upgrade')}",
         )
         for starter in starters
-        if starter.requires and not _fits(installed, starter.requires)
+        if starter.requires and not is_compatible(installed, starter.requires)
     ]
-
-
-def _fits(installed: str, range_: str) -> bool:
-    """Return whether a starter works with the installed version: it was made for it, or for an earlier minor version.
-
-    >>> _fits("0.2.0", ">=0.1,<0.2"), _fits("0.2.0", ">=0.3"), _fits("2.0.0", ">=1.4,<2")
-    (True, False, False)
-    """
-    major, minor, *_ = (int(part) for part in _RELEASE.match(installed)[0].split("."))  # type: ignore[index]
-    return any(is_in_range(each, range_) for each in (installed, *(f"{major}.{n}.0" for n in range(minor))))
 
 
 def _by_id(
@@ -318,44 +306,3 @@ def _with_features(starter: Starter, loaded: dict[str, list[AutoConfiguration]])
 
 def _is_feature(auto: AutoConfiguration) -> bool:
     return auto.id in _FEATURES and auto.target.__module__.startswith("app_framework.")
-
-
-def read_requirement(requirement: str) -> tuple[str, str]:
-    """Return the name of a required distribution and the range of its versions, without extras and markers.
-
-    >>> read_requirement("duckdb[all] (>=2,<3) ; python_version > '3.10'"), read_requirement("orjson")
-    (('duckdb', '>=2,<3'), ('orjson', ''))
-    """
-    found = _REQUIREMENT.match(requirement)
-    return (found["name"], found["range"].strip()) if found else (requirement, "")
-
-
-_SEPARATOR = re.compile(r"[-_.]+")
-_CLAUSE = re.compile(r"\s*(>=|<=|<|>)\s*(\d+(?:\.\d+)*)\s*")
-_RELEASE = re.compile(r"\d+(?:\.\d+)*")
-_COMPARE: dict[str, Callable[[tuple[int, ...], tuple[int, ...]], bool]] = {
-    ">=": operator.ge,
-    "<=": operator.le,
-    "<": operator.lt,
-    ">": operator.gt,
-}
-
-
-def is_in_range(version: str, range_: str) -> bool:
-    """Return whether a version is in a range. An empty range contains every version.
-
-    >>> is_in_range("0.1.3", ">=0.1,<0.2"), is_in_range("0.2.0", ">=0.1,<0.2"), is_in_range("1.10", ">1.9")
-    (True, False, True)
-    """
-    clauses = [_CLAUSE.fullmatch(clause) for clause in range_.split(",")] if range_ else []
-    if not _RELEASE.fullmatch(version) or None in clauses:
-        from packaging.specifiers import SpecifierSet
-
-        return SpecifierSet(range_).contains(version, prereleases=True)
-    return all(_COMPARE[each[1]](*_aligned(version, each[2])) for each in clauses if each)
-
-
-def _aligned(one: str, other: str) -> tuple[tuple[int, ...], tuple[int, ...]]:
-    """Return two releases with the same number of parts: 1.0 becomes 1.0.0."""
-    pairs = list(zip_longest(map(int, one.split(".")), map(int, other.split(".")), fillvalue=0))
-    return tuple(pair[0] for pair in pairs), tuple(pair[1] for pair in pairs)

@@ -29,7 +29,8 @@ from app_framework.boot import (
     on_module,
 )
 from app_framework.boot.context import core_of
-from app_framework.boot.graph.definition import is_ours, type_name
+from app_framework.boot.graph.definition import is_ours
+from app_framework.boot.origin import type_name
 from app_framework.database.autoconfigure import explain_model, list_tables, located
 from app_framework.database.database import Database
 from app_framework.database.errors import ModelError, ModelProblem, path_text

@@ -21,8 +21,8 @@ from app_framework.boot import ApplicationContext, RequestScope, Requirement
 from app_framework.boot.autowiring.annotations import read_signature
 from app_framework.boot.autowiring.forms import resolve_quoted
 from app_framework.boot.autowiring.parameters import read_parameter
-from app_framework.boot.graph.definition import describe, locate
 from app_framework.boot.injection import AutowiredMark
+from app_framework.boot.origin import describe, locate
 from app_framework.errors import FrameworkError
 
 if TYPE_CHECKING:

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 from app_framework._internal.wrong_names import explain_arguments
 from app_framework.boot.autowiring.annotations import read_signature
 from app_framework.boot.decorators import FunctionMark, mark, marked_attributes, marks_of
-from app_framework.boot.graph.definition import describe, locate
+from app_framework.boot.origin import describe, locate
 from app_framework.errors import FrameworkError, UserError
 
 if TYPE_CHECKING:

@@ -7,7 +7,7 @@ import sys
 from hypothesis import given, strategies as st
 from packaging.specifiers import SpecifierSet
 
-from app_framework.boot.starters import is_in_range
+from app_framework.boot.version_ranges import is_in_range
 
 releases = st.lists(st.integers(0, 12), min_size=1, max_size=4).map(lambda parts: ".".join(map(str, parts)))
 clauses = st.tuples(st.sampled_from([">=", "<=", "<", ">"]), releases).map("".join)

@@ -10,8 +10,9 @@ from typing import TYPE_CHECKING
 from app_framework._internal.installation import STARTER, install_command
 from app_framework.boot.actuator.endpoint import Endpoint, EndpointRequest, EndpointResponse
 from app_framework.boot.config.missing_starters import STARTER_OF_AUTO_CONFIGURATION
-from app_framework.boot.graph.definition import Definition, describe, type_name
+from app_framework.boot.graph.definition import Definition
 from app_framework.boot.graph.report import ConditionReport
+from app_framework.boot.origin import describe, type_name
 
 if TYPE_CHECKING:
     from app_framework.boot.context import ApplicationContext

@@ -11,7 +11,7 @@ from types import CodeType
 from typing import Any, get_origin
 
 from app_framework.boot.autowiring.forms import evaluate, inherited_variables, substitute
-from app_framework.boot.graph.definition import describe
+from app_framework.boot.origin import describe
 
 _VARIADIC = (inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD)
 

@@ -22,8 +22,9 @@ from app_framework.boot.autowiring.forms import (
 from app_framework.boot.autowiring.matching import compare, limits_of
 from app_framework.boot.autowiring.parameters import Parameter
 from app_framework.boot.autowiring.selection import ComponentChoice
-from app_framework.boot.graph.definition import ContainerDefinition, Definition, Definitions, is_ours, type_name
+from app_framework.boot.graph.definition import ContainerDefinition, Definition, Definitions, is_ours
 from app_framework.boot.injection import Lazy, Named
+from app_framework.boot.origin import type_name
 
 _BARE = (list, tuple, set, dict, typing.List, typing.Tuple, typing.Set, typing.Dict)  # noqa: UP006
 _VAGUE = (Any, typing.Self, *_BARE)

@@ -25,7 +25,8 @@ from app_framework.boot.decorators import (
     mark_of,
     marks_of,
 )
-from app_framework.boot.graph.definition import Definition, FactoryKind, ProviderDefinition, describe, locate
+from app_framework.boot.graph.definition import Definition, FactoryKind, ProviderDefinition
+from app_framework.boot.origin import describe, locate
 
 _DECORATORS: Mapping[type, str] = {
     BackgroundTaskMark: "@background_task",

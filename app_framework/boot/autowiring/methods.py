@@ -11,7 +11,7 @@ from typing import Any, NewType, TypeVar, get_origin
 from app_framework.boot.autowiring.annotations import named_parameters, read_hints, read_signature
 from app_framework.boot.autowiring.forms import alternatives, class_of, is_collection, unwrap
 from app_framework.boot.autowiring.matching import Fit, compare, limits_of
-from app_framework.boot.graph.definition import describe, locate, type_name
+from app_framework.boot.origin import describe, locate, type_name
 
 _logger = getLogger(__name__)
 

@@ -8,8 +8,9 @@ from dataclasses import dataclass, field
 from app_framework.boot.autowiring.forms import is_alias, is_collection, is_plain_value
 from app_framework.boot.autowiring.matching import Fit
 from app_framework.boot.autowiring.parameters import Parameter
-from app_framework.boot.graph.definition import Definition, Definitions, ProviderDefinition, type_name
+from app_framework.boot.graph.definition import Definition, Definitions, ProviderDefinition
 from app_framework.boot.injection import Named
+from app_framework.boot.origin import type_name
 
 
 @dataclass(slots=True)

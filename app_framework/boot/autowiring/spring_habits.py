@@ -12,8 +12,9 @@ from typing import Any, get_args
 
 from app_framework.boot.autowiring.annotations import read_annotations
 from app_framework.boot.autowiring.forms import class_of
-from app_framework.boot.graph.definition import Definition, FactoryKind, describe, locate, type_name
+from app_framework.boot.graph.definition import Definition, FactoryKind
 from app_framework.boot.injection import is_autowired
+from app_framework.boot.origin import describe, locate, type_name
 
 
 def find_spring_habits(definitions: Sequence[Definition]) -> Iterator[str]:

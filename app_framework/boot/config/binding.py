@@ -28,8 +28,7 @@ from app_framework.boot.config.properties import (
 )
 from app_framework.boot.config.property_source import Binary, ConfigValue, KeyPath, dotted, text_of_bytes
 from app_framework.boot.config.shape import Shape, key_of, shape_of_models, unknown_key, written_key
-from app_framework.boot.graph.definition import describe, locate
-from app_framework.boot.origin import Origin
+from app_framework.boot.origin import Origin, describe, locate
 from app_framework.errors import near_matches
 
 _VALUE_LENGTH_MAX = 60

@@ -44,7 +44,7 @@ from app_framework.boot.decorators import (
     snake_case,
 )
 from app_framework.boot.graph.conditions import Condition, ConditionContext, Outcome, in_order
-from app_framework.boot.graph.definition import Definition, Definitions, FactoryKind, is_ours, locate, type_name
+from app_framework.boot.graph.definition import Definition, Definitions, FactoryKind, is_ours
 from app_framework.boot.graph.ordering import order_auto_configurations
 from app_framework.boot.graph.report import ConditionReport, ReportEntry
 from app_framework.boot.graph.scanning import Scan, import_scanned
@@ -59,6 +59,7 @@ from app_framework.boot.graph.sources import (
     value_definition,
 )
 from app_framework.boot.injector.sources import define_providers, restore_providers, withdraw_providers
+from app_framework.boot.origin import locate, type_name
 from app_framework.boot.starters import AutoConfiguration, auto_configuration_of, with_included
 from app_framework.errors import UserError, did_you_mean, near_matches
 

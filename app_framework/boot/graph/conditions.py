@@ -18,9 +18,9 @@ from typing import TYPE_CHECKING, Any
 from app_framework._internal.installation import install_command
 from app_framework._internal.wrong_names import explain_arguments
 from app_framework.boot.autowiring.selection import best_fitting
-from app_framework.boot.graph.definition import Definition, Definitions, type_name
-from app_framework.boot.origin import Origin
-from app_framework.boot.starters import is_in_range, read_requirement
+from app_framework.boot.graph.definition import Definition, Definitions
+from app_framework.boot.origin import Origin, type_name
+from app_framework.boot.version_ranges import is_in_range, read_requirement
 
 if TYPE_CHECKING:
     from app_framework.boot.config.environment import Environment

@@ -14,15 +14,10 @@ from logging import getLogger
 from typing import TYPE_CHECKING, Any
 
 from app_framework.boot.autowiring.parameters import Multiplicity, Parameter
-from app_framework.boot.graph.definition import (
-    ContainerDefinition,
-    Definition,
-    FactoryKind,
-    ProviderDefinition,
-    type_name,
-)
+from app_framework.boot.graph.definition import ContainerDefinition, Definition, FactoryKind, ProviderDefinition
 from app_framework.boot.graph.wiring import Binding, Wiring
 from app_framework.boot.injection import Lazy
+from app_framework.boot.origin import type_name
 from app_framework.errors import FrameworkError
 
 if TYPE_CHECKING:

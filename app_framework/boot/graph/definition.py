@@ -2,21 +2,13 @@
 
 from __future__ import annotations
 
-import ast
 import contextlib
 import inspect
-import linecache
-import os
-import re
-import sys
-import types
 import typing
-import weakref
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from enum import Enum
-from functools import cached_property, lru_cache
-from pathlib import Path
+from functools import cached_property
 from typing import Any, TypeVar
 
 from app_framework.boot.autowiring.forms import (
@@ -32,13 +24,12 @@ from app_framework.boot.autowiring.matching import Fit, compare, is_named, loade
 from app_framework.boot.autowiring.parameters import Parameter
 from app_framework.boot.decorators import BeanMark, FunctionMark, MethodMark, mark_of, marked_attributes
 from app_framework.boot.injection import Named, Scope
-from app_framework.boot.origin import Origin
+from app_framework.boot.origin import Origin, locate, type_name
 
 T = TypeVar("T")
 _COLLECTION = "<collection>"
 """The key of the index for all components that may be a collection of the standard library."""
 _BY_METHODS: dict[type, tuple[str, ...]] = {}
-_LINES: weakref.WeakKeyDictionary[type, int] = weakref.WeakKeyDictionary()
 
 
 def found_by_methods(protocol: type[T]) -> type[T]:
@@ -291,83 +282,3 @@ def _takes_no_arguments(cls: type, name: str) -> bool:
     required = code.co_argcount - len(method.__defaults__ or ()) + code.co_kwonlyargcount
     is_static = isinstance(inspect.getattr_static(cls, name), staticmethod)
     return bool(required - len(method.__kwdefaults__ or ()) <= (not is_static))
-
-
-def locate(target: object) -> Origin:
-    """Return the file and line of a class, function or module, with the shortest path that is clear."""
-    target = inspect.unwrap(target) if callable(target) else target
-    code = getattr(target, "__code__", None)
-    if code is not None:
-        return locate_line(code.co_filename, code.co_firstlineno)
-    subject = target if isinstance(target, type | types.ModuleType) else type(target)
-    try:
-        source = inspect.getsourcefile(subject)
-        line = _line_of_class(subject, source) if isinstance(subject, type) else inspect.getsourcelines(subject)[1]
-    except (OSError, TypeError):
-        return Origin(f"{subject.__module__}.{subject.__qualname__}" if isinstance(subject, type) else str(subject))
-    return locate_line(source or "?", max(line, 1))
-
-
-def describe(target: object) -> str:
-    """Return the name of a class or function for messages: ``app.main.Greeter``."""
-    module = getattr(target, "__module__", None)
-    name = getattr(target, "__qualname__", None) or type(target).__qualname__
-    return f"{module}.{name}" if module and module != "builtins" else str(name)
-
-
-def type_name(provided: Any) -> str:
-    """Return a type as written in code, without its module."""
-    if isinstance(provided, type) and typing.get_origin(provided) is None:
-        return provided.__qualname__
-    if is_union(provided):  # Python prints it in several ways
-        return " | ".join("None" if each is type(None) else type_name(each) for each in typing.get_args(provided))
-    if isinstance(provided, typing.NewType | TypeVar):
-        return provided.__name__
-    return re.sub(r"\b(?:\w+\.|<locals>\.)+(?=\w)", "", str(provided))
-
-
-def _line_of_class(cls: type, filename: str | None) -> int:
-    """Return the first line of a class. Before Python 3.13, `inspect` parses the whole file again for each one."""
-    if cls not in _LINES:
-        linecache.checkcache(filename or "")
-        lines = [] if "__firstlineno__" in vars(cls) else linecache.getlines(filename or "")
-        line = _index_classes("".join(lines)).get(cls.__qualname__) if lines else inspect.getsourcelines(cls)[1]
-        if line is None:
-            raise OSError(f"{filename} does not define {cls.__qualname__}")
-        _LINES[cls] = line
-    return _LINES[cls]
-
-
-@lru_cache(maxsize=64)
-def _index_classes(source: str) -> dict[str, int]:
-    """Return the first line of each class of a module, by qualified name."""
-
-    def walk(parent: ast.AST, prefix: str) -> Iterator[tuple[str, int]]:
-        for node in ast.iter_child_nodes(parent):
-            if isinstance(node, ast.ClassDef):
-                yield prefix + node.name, (node.decorator_list[0] if node.decorator_list else node).lineno
-                yield from walk(node, f"{prefix}{node.name}.")
-            elif isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
-                yield from walk(node, f"{prefix}{node.name}.<locals>.")
-            elif not isinstance(node, ast.expr):
-                yield from walk(node, prefix)
-
-    try:
-        return dict(reversed([*walk(ast.parse(source), "")]))
-    except SyntaxError:  # the file is being edited
-        return {}
-
-
-def locate_line(filename: str, line: int) -> Origin:
-    """Return a line of a file, with the shortest path that is clear."""
-    shown, path = _shorten(filename, os.getcwd(), tuple(sys.path))  # noqa: PTH109 - a `Path` takes longer than the rest
-    return Origin(shown, line, None, path)
-
-
-@lru_cache(maxsize=256)
-def _shorten(filename: str, folder: str, search_path: tuple[str, ...]) -> tuple[str, Path]:
-    """Return the name of a file below the working folder or the search path of modules, and its whole path."""
-    path = Path(filename)
-    roots = sorted(filter(None, search_path), key=len, reverse=True)
-    bases = (os.path.normpath(each).rstrip(os.sep) + os.sep for each in (folder, *roots))
-    return next((str(path).removeprefix(base) for base in bases if str(path).startswith(base)), str(path)), path

@@ -7,8 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from app_framework.boot.graph.conditions import Outcome
-from app_framework.boot.graph.definition import locate
-from app_framework.boot.origin import Origin
+from app_framework.boot.origin import Origin, locate
 
 
 @dataclass(frozen=True, slots=True)

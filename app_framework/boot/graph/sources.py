@@ -35,8 +35,9 @@ from app_framework.boot.decorators import (
     snake_case,
 )
 from app_framework.boot.graph.conditions import Condition
-from app_framework.boot.graph.definition import Definition, FactoryKind, describe, locate
+from app_framework.boot.graph.definition import Definition, FactoryKind
 from app_framework.boot.injection import Named
+from app_framework.boot.origin import describe, locate
 from app_framework.errors import UserError
 
 if TYPE_CHECKING:

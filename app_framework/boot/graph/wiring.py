@@ -20,7 +20,7 @@ from app_framework.boot.autowiring.selection import ComponentChoice, select
 from app_framework.boot.decorators import ListenerMark, marked_attributes
 from app_framework.boot.events import Events
 from app_framework.boot.graph.assembly import Assembly, Requirement
-from app_framework.boot.graph.definition import Definition, Definitions, ProviderDefinition, is_ours, type_name
+from app_framework.boot.graph.definition import Definition, Definitions, ProviderDefinition, is_ours
 from app_framework.boot.graph.report import ConditionReport, ReportEntry
 from app_framework.boot.graph.wiring_problems import (
     Ambiguous,
@@ -32,6 +32,7 @@ from app_framework.boot.graph.wiring_problems import (
     WiringProblem,
     describe_problem,
 )
+from app_framework.boot.origin import type_name
 from app_framework.errors import FrameworkError, did_you_mean
 
 _CONTEXT = "app_framework.boot.context:ApplicationContext"

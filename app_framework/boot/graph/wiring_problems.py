@@ -12,9 +12,10 @@ from app_framework.boot.autowiring.forms import is_plain_value
 from app_framework.boot.autowiring.names import DuplicateName
 from app_framework.boot.config.missing_starters import KNOWN_STARTERS
 from app_framework.boot.graph.assembly import InvalidMethod
-from app_framework.boot.graph.definition import Definition, describe, locate, type_name
+from app_framework.boot.graph.definition import Definition
 from app_framework.boot.graph.report import ReportEntry
 from app_framework.boot.graph.sources import InvalidSourceError
+from app_framework.boot.origin import describe, locate, type_name
 from app_framework.errors import FrameworkError
 
 

@@ -17,9 +17,10 @@ from app_framework.boot.autowiring.forms import NONE, STANDARD_MODULES, class_of
 from app_framework.boot.autowiring.parameters import Parameter
 from app_framework.boot.autowiring.selection import is_value_type
 from app_framework.boot.decorators import snake_case
-from app_framework.boot.graph.definition import ContainerDefinition, Definition, FactoryKind, ProviderDefinition, locate
+from app_framework.boot.graph.definition import ContainerDefinition, Definition, FactoryKind, ProviderDefinition
 from app_framework.boot.injector.local_resources import list_local_providers
 from app_framework.boot.injector.running import RESOURCE
+from app_framework.boot.origin import locate
 
 _CALLING = (providers.Factory, providers.BaseSingleton, providers.Callable, RESOURCE)
 _ABSTRACT = (providers.AbstractFactory, providers.AbstractSingleton, providers.AbstractCallable)

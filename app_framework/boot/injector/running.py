@@ -9,8 +9,9 @@ from typing import Any
 
 from dependency_injector import providers
 
-from app_framework.boot.graph.definition import ProviderDefinition, describe, type_name
+from app_framework.boot.graph.definition import ProviderDefinition
 from app_framework.boot.injector.local_resources import LocalResources, list_local_providers
+from app_framework.boot.origin import describe, type_name
 from app_framework.errors import FrameworkError
 
 RESOURCE: Any = getattr(providers, "BaseResource", providers.Resource)  # version 4.48 has one kind

@@ -12,7 +12,7 @@ from typing import Any
 
 from dependency_injector import providers, wiring
 
-from app_framework.boot.graph.definition import describe, locate
+from app_framework.boot.origin import describe, locate
 
 _logger = getLogger(__name__)
 

@@ -12,8 +12,8 @@ from app_framework.boot.config.properties import is_model
 from app_framework.boot.config.property_source import segments
 from app_framework.boot.config.shape import shape_of_models
 from app_framework.boot.graph.conditions import PropertyCondition
-from app_framework.boot.graph.definition import describe, locate
 from app_framework.boot.graph.scanning import is_test
+from app_framework.boot.origin import describe, locate
 from app_framework.errors import did_you_mean
 
 

@@ -23,10 +23,11 @@ from app_framework.boot.decorators import (
     mark_of,
     marks_of,
 )
-from app_framework.boot.graph.definition import Definition, FactoryKind, locate, locate_line
+from app_framework.boot.graph.definition import Definition, FactoryKind
 from app_framework.boot.graph.scanning import import_scanned
 from app_framework.boot.inspection.own_code import Home, OwnFile, list_own_files
 from app_framework.boot.inspection.source_text import ROUTER, Declared, SourceText, may_declare
+from app_framework.boot.origin import locate, locate_line
 
 _CREATES_APPLICATION = re.compile(r"Application\((?<!\wApplication\()")  # a text at its start makes it fast
 _WEB_MODULES = ("fastapi.routing", "starlette.applications", "starlette.routing")

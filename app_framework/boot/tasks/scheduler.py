@@ -21,10 +21,10 @@ from app_framework.boot.config.environment import Environment
 from app_framework.boot.config.errors import ConfigProblem, ConfigurationError
 from app_framework.boot.decorators import ScheduledMark
 from app_framework.boot.events import Events, Ready
-from app_framework.boot.graph.definition import locate
 from app_framework.boot.lifecycle import Lifecycle
 from app_framework.boot.management.health import error_text
 from app_framework.boot.management.metrics import Metrics
+from app_framework.boot.origin import locate
 from app_framework.boot.tasks.schedule import CalendarTimes, DueTimes, IntervalTimes
 
 _logger = getLogger("app_framework.boot.scheduler")  # the name that users configure

@@ -28,7 +28,7 @@ class UnitCaller:
     _opened: OpenApplication | None  # the application that was opened for the functions
     _calls: int  # the number of calls that are running
 
-    def __init__(self, registry: UnitRegistry, open_one: Callable[[], OpenApplication]) -> None:
+    def __init__(self, registry: UnitRegistry[ApplicationContext], open_one: Callable[[], OpenApplication]) -> None:
         self._registry = registry
         self._open_one = open_one
         self._watches_forks = False

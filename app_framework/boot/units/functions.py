@@ -17,9 +17,9 @@ from app_framework.boot.autowiring.forms import is_union
 from app_framework.boot.autowiring.parameters import Parameter, read_parameter
 from app_framework.boot.autowiring.selection import is_value_type
 from app_framework.boot.config.properties import is_model
-from app_framework.boot.graph.definition import describe, locate, type_name
 from app_framework.boot.graph.wiring import Binding
 from app_framework.boot.injection import is_autowired
+from app_framework.boot.origin import describe, locate, type_name
 
 if TYPE_CHECKING:
     from app_framework.boot.context import ApplicationContext

@@ -20,8 +20,9 @@ from app_framework.boot.decorators import BeanMark, ListenerMark, mark_of, marke
 from app_framework.boot.graph.assembly import method_requirements
 from app_framework.boot.graph.conditions import Condition, ConditionContext
 from app_framework.boot.graph.container import ComponentStore, NodeOnlyError
-from app_framework.boot.graph.definition import Definition, FactoryKind, is_ours, type_name
+from app_framework.boot.graph.definition import Definition, FactoryKind, is_ours
 from app_framework.boot.graph.wiring import Binding, Wiring
+from app_framework.boot.origin import type_name
 from app_framework.boot.run_options import RunOptions
 from app_framework.errors import FrameworkError
 

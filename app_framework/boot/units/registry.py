@@ -5,24 +5,31 @@ from __future__ import annotations
 import contextlib
 import os
 import weakref
-from typing import TYPE_CHECKING
+from typing import Generic, Protocol, TypeVar
 
 from app_framework.boot.autowiring.annotations import UnresolvableHintError
+from app_framework.boot.autowiring.parameters import Parameter
 from app_framework.boot.config.properties import is_model
-from app_framework.boot.units.functions import UnitFunction
 
-if TYPE_CHECKING:
-    from app_framework.boot.context import ApplicationContext
+ContextT = TypeVar("ContextT")
 
 
-class UnitRegistry:
+class InjectedFunction(Protocol):
+    """A function that receives components."""
+
+    @property
+    def injected(self) -> list[Parameter]:
+        """The `Autowired` parameters."""
+
+
+class UnitRegistry(Generic[ContextT]):
     """The functions of one application, and its running contexts in the order of their starts."""
 
     def __init__(self) -> None:
-        self._functions: list[UnitFunction] = []
-        self._contexts: weakref.WeakKeyDictionary[ApplicationContext, int] = weakref.WeakKeyDictionary()  # with its pid
+        self._functions: list[InjectedFunction] = []
+        self._contexts: weakref.WeakKeyDictionary[ContextT, int] = weakref.WeakKeyDictionary()  # with its pid
 
-    def add_function(self, function: UnitFunction) -> None:
+    def add_function(self, function: InjectedFunction) -> None:
         """Note a function, so that runs know the settings that it takes."""
         self._functions.append(function)
 
@@ -34,14 +41,14 @@ class UnitRegistry:
                 models += [each.type for each in function.injected if is_model(each.type)]
         return models
 
-    def add(self, context: ApplicationContext) -> None:
+    def add(self, context: ContextT) -> None:
         """Offer a context that has begun to run."""
         self._contexts[context] = os.getpid()
 
-    def remove(self, context: ApplicationContext) -> None:
+    def remove(self, context: ContextT) -> None:
         """Withdraw a context."""
         self._contexts.pop(context, None)
 
-    def list_contexts(self, *, with_inherited: bool = False) -> list[ApplicationContext]:
+    def list_contexts(self, *, with_inherited: bool = False) -> list[ContextT]:
         """Return the contexts that run in this process, and optionally those that ran in its parent at the fork."""
         return [each for each, pid in list(self._contexts.items()) if with_inherited or pid == os.getpid()]

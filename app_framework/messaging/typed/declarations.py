@@ -20,7 +20,8 @@ from app_framework.boot.autowiring.methods import method_parameters
 from app_framework.boot.decorators import MethodMark, mark, marked_attributes
 from app_framework.boot.graph.assembly import method_requirements
 from app_framework.boot.graph.conditions import ConditionContext
-from app_framework.boot.graph.definition import Definition, locate
+from app_framework.boot.graph.definition import Definition
+from app_framework.boot.origin import locate
 from app_framework.errors import FrameworkError
 from app_framework.messaging.typed.message_type import JsonCodec, MessageType, find_message_type
 from app_framework.messaging.typed.messages import Messages

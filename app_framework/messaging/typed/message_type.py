@@ -15,7 +15,7 @@ from uuid import UUID
 
 from pydantic import BaseModel, TypeAdapter, ValidationError
 
-from app_framework.boot.graph.definition import type_name
+from app_framework.boot.origin import type_name
 from app_framework.errors import UserError, near_matches, with_near
 from app_framework.messaging.subject import check_subject
 from app_framework.messaging.typed.round_trip import RoundTrip, contains_secret, read_field_types

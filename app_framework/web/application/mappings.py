@@ -10,7 +10,7 @@ from starlette.routing import WebSocketRoute
 from starlette.staticfiles import StaticFiles
 
 from app_framework.boot.actuator import RouteMapping
-from app_framework.boot.graph.definition import describe
+from app_framework.boot.origin import describe
 from app_framework.security import ANYONE, AccessRules
 from app_framework.security.access_rules import WEBSOCKET
 from app_framework.web.application.guards import GroupGuard

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from app_framework.boot.graph.assembly import PlainParameter
-from app_framework.boot.graph.definition import describe, locate
+from app_framework.boot.origin import describe, locate
 from app_framework.web.autowired import list_handlers
 
 if TYPE_CHECKING:
