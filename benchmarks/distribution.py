@@ -11,7 +11,7 @@ from statistics import median
 
 from app_framework.olap import CellSet, CubeQuery
 from app_framework.olap.cellset import same_value
-from app_framework.olap.manager import Queryable
+from app_framework.olap.interfaces import Queryable
 from benchmarks.comparison import Case, Target
 from benchmarks.distribution_nodes import Distributed
 from benchmarks.facts import Ground

@@ -13,7 +13,8 @@ from tempfile import TemporaryDirectory
 import duckdb
 
 from app_framework.olap import CellSet, CubeQuery
-from app_framework.olap.manager import Catalog, Manager
+from app_framework.olap.catalog import Catalog
+from app_framework.olap.manager import Manager
 from app_framework.testing import CubeTester, DistributionTestHelper
 from app_framework.testing.nodes.distribution_nodes import QueryNode
 from benchmarks.comparison import Case, Side, Target

@@ -5,7 +5,7 @@ Each mark has `node` and `members`. One without a `reason` stands for a node tha
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container, Iterable, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass
 from typing import Any
 
@@ -121,3 +121,8 @@ def describe_mark(mark: Mark, show: Callable[[object], str] = str) -> str:
     if reason == BEHIND:
         return f"{table} on {node} " + (f"has been behind since {mark['since']}" if "since" in mark else "is behind")
     return f"{node} does not answer{which}"
+
+
+def write_marks(missing: Sequence[Mark]) -> dict[str, object]:
+    """Return the fields that mark a JSON document, none without marks."""
+    return {"partial": True, "missing": [*missing]} if missing else {}

@@ -47,7 +47,8 @@ from app_framework.distribution.writing.guard import WriteGuard
 from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError, near_matches
 from app_framework.messaging.memory import MemoryNetwork
 from app_framework.messaging.messenger import Messenger
-from app_framework.olap.manager import CubeSource, Queryable
+from app_framework.olap.catalog import CubeSource
+from app_framework.olap.interfaces import Queryable
 from app_framework.olap.model.aggregation import AGGREGATIONS, Aggregations
 from app_framework.olap.protected_tables import tables_behind
 from app_framework.security.cube_rules import CubeRules

@@ -77,7 +77,7 @@ QueryCubeState = Literal["closed", "started", "stopped"]
 
 
 class QueryCube(BaseCube, Forwarder):
-    """A cube over the data cubes of some applications; implements `app_framework.olap.manager.Queryable`.
+    """A cube over the data cubes of some applications; implements `app_framework.olap.Queryable`.
 
     Args:
         name: its name in queries and URLs.

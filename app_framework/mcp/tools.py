@@ -12,13 +12,13 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 from urllib.parse import quote_plus
 
-from app_framework._internal.marks import Mark, describe_marks
+from app_framework._internal.marks import Mark, describe_marks, write_marks
 from app_framework.mcp.arguments import checked, tool
 from app_framework.mcp.cube_search import rank_cubes
 from app_framework.mcp.member_check import MemberCheck, find_containing, find_similar
 from app_framework.olap import CubeQuery, Manager
 from app_framework.olap.change_explanation import ChangeQuestion, explain_change
-from app_framework.olap.freshness import list_marks, write_marks
+from app_framework.olap.freshness import list_marks
 from app_framework.olap.http.section import widest_first
 from app_framework.olap.model.level_names import named_levels
 from app_framework.security.data_use import DataUse

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
         QueryTimeoutError as QueryTimeoutError,
     )
     from app_framework.olap.aggregates.limits import AggregateLimits as AggregateLimits
+    from app_framework.olap.catalog import Catalog as Catalog
     from app_framework.olap.cellset import CellColumn as CellColumn, CellSet as CellSet
     from app_framework.olap.cube import Cube as Cube
     from app_framework.olap.errors import (
@@ -42,12 +43,8 @@ if TYPE_CHECKING:
         RowSet as RowSet,
         RowSetColumn as RowSetColumn,
     )
-    from app_framework.olap.manager import (
-        Catalog as Catalog,
-        FixedModelError as FixedModelError,
-        Manager as Manager,
-        Queryable as Queryable,
-    )
+    from app_framework.olap.interfaces import Queryable as Queryable
+    from app_framework.olap.manager import FixedModelError as FixedModelError, Manager as Manager
     from app_framework.olap.model.aggregation import (
         AGGREGATIONS as AGGREGATIONS,
         Aggregation as Aggregation,
@@ -78,6 +75,7 @@ lazy_exports(
     {
         "app_framework.database.errors": ["ModelError", "ModelProblem", "OverloadedError", "QueryTimeoutError"],
         "app_framework.olap.aggregates.limits": ["AggregateLimits"],
+        "app_framework.olap.catalog": ["Catalog"],
         "app_framework.olap.cellset": ["CellColumn", "CellSet"],
         "app_framework.olap.cube": ["Cube"],
         "app_framework.olap.errors": [
@@ -97,7 +95,8 @@ lazy_exports(
         "app_framework.olap.execution.cellstream": ["CellStream"],
         "app_framework.olap.execution.deletion": ["delete_where"],
         "app_framework.olap.execution.drillthrough": ["Drillthrough", "RowSet", "RowSetColumn"],
-        "app_framework.olap.manager": ["Catalog", "FixedModelError", "Manager", "Queryable"],
+        "app_framework.olap.interfaces": ["Queryable"],
+        "app_framework.olap.manager": ["FixedModelError", "Manager"],
         "app_framework.olap.model.aggregation": [
             "AGGREGATIONS",
             "Aggregation",

@@ -37,10 +37,11 @@ from app_framework.database.errors import ModelError, ModelProblem, path_text
 from app_framework.database.model.schema import Table
 from app_framework.database.properties import DatabaseProperties
 from app_framework.errors import UserError
+from app_framework.olap.catalog import Catalog, CubeSource
 from app_framework.olap.cube import Cube
 from app_framework.olap.execution.external_engine import OutsideTables
 from app_framework.olap.health import AggregatesEndpoint, CubesHealth
-from app_framework.olap.manager import Catalog, CubeSource, Manager
+from app_framework.olap.manager import Manager
 from app_framework.olap.model.definition import CatalogDefinition, CubeDefinition
 from app_framework.olap.modeler import ModelChange, Modeler
 from app_framework.olap.planner.rewrites import Rewrites

@@ -13,8 +13,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 if TYPE_CHECKING:
     from app_framework.client.cube_writes import BranchChange, CubeCommit, CubeWrite
-    from app_framework.olap.batch import CubeBatch
-    from app_framework.olap.manager import Queryable
+    from app_framework.olap.interfaces import CubeBatch, Queryable
     from app_framework.olap.query import CubeQuery
     from app_framework.olap.relative_dates import RelativeDates
     from app_framework.security.principal import Principal

@@ -13,9 +13,9 @@ from decimal import localcontext
 from functools import partial
 from typing import Any
 
+from app_framework._internal.marks import write_marks
 from app_framework.olap.cellset import CellSet
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
-from app_framework.olap.freshness import write_marks
 from app_framework.olap.long_queries import is_long, run_aside
 from app_framework.olap.manager import Manager
 from app_framework.olap.model.aggregation import ADDITIVE

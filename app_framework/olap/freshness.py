@@ -11,7 +11,7 @@ from app_framework.olap.base_cube import as_base
 if TYPE_CHECKING:
     from app_framework.olap.cellset import CellSet
     from app_framework.olap.execution.cellstream import CellStream
-    from app_framework.olap.manager import Queryable
+    from app_framework.olap.interfaces import Queryable
     from app_framework.olap.query import CubeQuery
 
 
@@ -54,8 +54,3 @@ def mark_members(members: Iterable[object], missing: Sequence[Mark]) -> tuple[ob
 def list_marks(members: tuple[object, ...]) -> Sequence[Mark]:
     """Return the marks of a list of members."""
     return members.missing if isinstance(members, MarkedMembers) else ()
-
-
-def write_marks(missing: Sequence[Mark]) -> dict[str, object]:
-    """Return the fields that mark a JSON document, none without marks."""
-    return {"partial": True, "missing": [*missing]} if missing else {}

@@ -1,7 +1,6 @@
 """The manager, through which all cubes of a node are queried, alone or in batches.
 
-`Queryable` is the protocol of cubes over one database and of cubes over many nodes. Modules that only queries need are
-imported with the first query, so that they do not slow down the start.
+Modules that only queries need are imported with the first query, so that they do not slow down the start.
 """
 
 from __future__ import annotations
@@ -9,36 +8,33 @@ from __future__ import annotations
 import asyncio
 import logging
 import threading
-from abc import ABC, abstractmethod
-from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Protocol, TypeAlias, TypeVar, cast
+from typing import TYPE_CHECKING, TypeVar, cast
 
 from app_framework._internal.current_user import NoUser
 from app_framework._internal.recent import RecentValues
 from app_framework.database.versions.branches import MASTER
 from app_framework.errors import UserError, near_matches
 from app_framework.olap.base_cube import WriteForwarder, as_base
-from app_framework.olap.errors import QueryError, QueryProblem, TooLargeError, TooManyQuestionsError, UnknownCubeError
+from app_framework.olap.catalog import Catalog, CubeSource
+from app_framework.olap.cube import Cube
+from app_framework.olap.errors import QueryError, TooManyQuestionsError, UnknownCubeError
+from app_framework.olap.interfaces import Queryable, Question
 from app_framework.olap.long_queries import is_long
+from app_framework.olap.modeler import ModelChange, Modeler
 from app_framework.olap.scenarios.level import BRANCH_LEVEL, is_in_branch, uses_branch_level
 from app_framework.security.closed_tables import NO_BRANCHES
 
 if TYPE_CHECKING:
-    from app_framework.database import Database
-    from app_framework.database.commits.commit_listener import CommitListener
-    from app_framework.database.errors import ModelProblem
     from app_framework.olap.cellset import CellSet
-    from app_framework.olap.cube import Cube
     from app_framework.olap.execution.cellstream import CellStream
     from app_framework.olap.execution.drillthrough import Drillthrough, RowSet
-    from app_framework.olap.model.cube_model import CubeModel
     from app_framework.olap.model.definition import CubeDefinition
-    from app_framework.olap.modeler import ModelChange, Modeler
     from app_framework.olap.query import CubeQuery
     from app_framework.security.closed_tables import ClosedBranches, ClosedTables
-    from app_framework.security.cube_rules import CubeRules, ReadablePart
+    from app_framework.security.cube_rules import CubeRules
     from app_framework.security.principal import Principal
 
 T = TypeVar("T")
@@ -46,14 +42,9 @@ _logger = logging.getLogger(__name__)
 
 BATCH_MAX = 100
 BATCH_ROWS_MAX = 1_000_000
-ABREAST = 4
-"""The number of queries of a batch that run at a time, because other clients use the same queue."""
 
 SEEN_MAX = 1_000
 """The number of managers that are kept for users, one for each combination of rules and values."""
-
-Question: TypeAlias = "tuple[str, CubeQuery] | Exception"
-"""A cube and a query, or the error of a query that could not be read."""
 
 
 @dataclass(eq=False)
@@ -65,28 +56,6 @@ class FixedModelError(UserError):
 
     def __str__(self) -> str:
         return f"The cubes of {self.manager!r} cannot be changed: it was made without a modeler."
-
-
-class Catalog:
-    """Cubes under one name. A cube may be in several catalogs."""
-
-    def __init__(self, name: str, cubes: Iterable[Queryable]) -> None:
-        self.name = name
-        self.cubes: Mapping[str, Queryable] = MappingProxyType({cube.name: cube for cube in cubes})
-
-    def discovery(
-        self, describe: Callable[[Queryable], Mapping[str, object]] = lambda cube: cube.discovery()
-    ) -> dict[str, object]:
-        """Describe the catalog and its cubes."""
-        return {"name": self.name, "cubes": [describe(cube) for cube in self.cubes.values()]}
-
-    def _with_cubes(self, cubes: Mapping[str, Queryable]) -> Catalog:
-        catalog = Catalog(self.name, ())
-        catalog.cubes = cubes
-        return catalog
-
-    def __repr__(self) -> str:
-        return f"<Catalog {self.name!r}: {', '.join(self.cubes)}>"
 
 
 @dataclass(frozen=True, slots=True)
@@ -183,7 +152,7 @@ class Manager:
     def _of_caller(self, cubes: Mapping[str, Queryable]) -> Mapping[str, Queryable]:
         from app_framework.olap.access.cube_proxies import CallerCubes
 
-        return CallerCubes(self, cubes)
+        return CallerCubes(self._for_caller, cubes)
 
     def seen_by(self, principal: Principal | None) -> Manager:
         """Return the manager with the parts of the cubes that a user may read, None for somebody without a login.
@@ -220,8 +189,6 @@ class Manager:
 
     def _find_local(self, cube: str) -> Cube | None:
         """Return the cube over the rows of this node. If its table is placed, another one answers in its name."""
-        from app_framework.olap.cube import Cube
-
         found = self.cubes.get(cube)
         if found is None or isinstance(found, Cube):
             return found
@@ -428,8 +395,6 @@ class Manager:
 
     def announce_meanings(self) -> None:
         """Report to the listeners that every answer may differ, although no model has changed."""
-        from app_framework.olap.modeler import ModelChange
-
         self._announce(ModelChange(changed=tuple(self.unrestricted().cubes)))
 
     def _announce(self, change: ModelChange) -> None:
@@ -451,8 +416,6 @@ class Manager:
 
     def _heading(self, cube: str) -> dict[str, object]:
         """Describe at least the caption and the kind of a cube, for menus."""
-        from app_framework.olap.cube import Cube
-
         found = self.cube(cube)
         if not isinstance(found, Cube):
             return self._described(found)
@@ -462,8 +425,6 @@ class Manager:
 
     def _outline(self, cube: str) -> dict[str, object]:
         """Describe at least the names in a cube, for lists. A whole description needs the fingerprint of the model."""
-        from app_framework.olap.cube import Cube
-
         found = self.cube(cube)
         if not isinstance(found, Cube):
             return self._described(found)
@@ -503,140 +464,3 @@ class Manager:
 
     def __repr__(self) -> str:
         return f"<Manager {self.name!r}: {', '.join(map(repr, self.catalogs.values()))}>"
-
-
-async def answer_all(
-    questions: Sequence[Question], ask: Callable[[str, CubeQuery], Awaitable[CellSet]], rows_max: int
-) -> list[CellSet | Exception]:
-    """Return the answer or the error of each query.
-
-    Args:
-        questions: the queries, in the order of the answers.
-        ask: answers one query.
-        rows_max: the number of rows of all answers together; each answer beyond it becomes a `TooLargeError`.
-    """
-    slots = asyncio.Semaphore(ABREAST)
-    left = rows_max
-
-    async def answered(query: Question) -> CellSet | Exception:
-        nonlocal left
-        if isinstance(query, Exception):
-            return query
-        async with slots:
-            if left < 0:
-                return TooLargeError(rows_max)
-            try:
-                cells = await ask(*query)
-            except Exception as error:  # queries fail independently; the caller judges the errors
-                return error
-        left -= len(cells)
-        return cells if left >= 0 else TooLargeError(rows_max)
-
-    return list(await asyncio.gather(*map(answered, questions)))
-
-
-class Queryable(Protocol):
-    """A cube that answers queries."""
-
-    @property
-    def name(self) -> str:
-        """The name of the cube in queries and URLs."""
-
-    @property
-    def fingerprint(self) -> str:
-        """The fingerprint of the model. While it is the same, the same data gives the same answers."""
-
-    def versions(self, query: CubeQuery | None = None) -> Mapping[str, int]:
-        """Return the data version of each node that a query would read now."""
-
-    def check(self, query: CubeQuery, known: Sequence[QueryProblem] = ()) -> tuple[QueryProblem, ...]:
-        """Return every mistake in a query, including those in `known`."""
-
-    def listen(self) -> CommitListener:
-        """Return a listener that receives every commit to the data of this cube."""
-
-    def tables(self, query: CubeQuery) -> frozenset[str]:
-        """Return the tables whose rows may affect the answer to a query."""
-
-    async def untouched(self, query: CubeQuery, since: int, changed: frozenset[str]) -> int | None:
-        """Return a later version in which the answer is the same as in `since`, None if this cannot be determined."""
-
-    async def query(self, query: CubeQuery) -> CellSet:
-        """Answer a query. Cancelling the task stops the work."""
-
-    async def query_arrow(self, query: CubeQuery) -> CellSet:
-        """Answer a query with rows fetched as Arrow, for many rows."""
-
-    async def query_stream(self, query: CubeQuery) -> CellStream:
-        """Answer a query in batches, for many rows that are passed on. The caller closes the stream."""
-
-    def query_sync(self, query: CubeQuery) -> CellSet:
-        """Answer a query and block this thread until then."""
-
-    async def explain(self, query: CubeQuery) -> dict[str, object]:
-        """Return how a query is answered: plan, SQL, nodes, milliseconds."""
-
-    def check_drillthrough(
-        self, drillthrough: Drillthrough, known: Sequence[QueryProblem] = ()
-    ) -> tuple[QueryProblem, ...]:
-        """Return every mistake in a drillthrough, including those in `known`."""
-
-    async def drillthrough(self, drillthrough: Drillthrough) -> RowSet:
-        """Return the rows that a cell counts. The caller closes them."""
-
-    def drillthrough_sync(self, drillthrough: Drillthrough) -> RowSet:
-        """Return the rows that a cell counts, and block this thread until then."""
-
-    async def members(
-        self,
-        level: str,
-        *,
-        prefix: str | None = None,
-        limit: int = 100,
-        branch: str = MASTER,
-        version: int | None = None,
-    ) -> tuple[object, ...]:
-        """Return the members of a level, in order."""
-
-    def discovery(self) -> dict[str, object]:
-        """Describe dimensions, hierarchies, levels and measures."""
-
-    def readable(self, part: ReadablePart) -> Queryable:
-        """Return the cube that answers as if only a part of its rows and names existed."""
-
-
-class CubeSource(ABC):
-    """A source of cubes that are not built over the manager's database, and may need cubes that are.
-
-    The manager finds components of this type. Changes of the configured cubes do not affect the cubes of a source.
-    """
-
-    @property
-    @abstractmethod
-    def cubes(self) -> Sequence[Queryable]:
-        """The cubes of this source."""
-
-    @property
-    def needs(self) -> Mapping[str, Sequence[str | int]]:
-        """The cubes of the database that this source needs, by name, each with the configuration path that names it."""
-        return {}
-
-    def about(self, cube: str) -> Mapping[str, object]:
-        """Return additions to the description of a cube."""
-        return {}
-
-    def _check_models(self, models: Sequence[CubeModel], database: Database) -> Sequence[ModelProblem]:
-        """Return the reasons why this source cannot work with new cubes of the database."""
-        return ()
-
-    def _list_used_columns(self, cube: str, table: str) -> Collection[str] | None:
-        """Return the columns of a table that one of its cubes is known to use, None if it does not have the table."""
-        return None
-
-    def _find_forwarder(self, cube: str) -> WriteForwarder | None:
-        """Return the sender of the writes through a cube of the database, if other nodes need them too."""
-        return None
-
-    def _take_over(self, cubes: Sequence[Cube]) -> Mapping[str, Queryable]:
-        """Return the cubes that answer instead of some cubes of the database, by name."""
-        return {}

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
@@ -13,10 +13,11 @@ from app_framework.database import Database
 from app_framework.database.errors import ModelError, ModelProblem
 from app_framework.errors import near_matches
 from app_framework.olap.aggregates.limits import AggregateLimits
-from app_framework.olap.builder.advice import list_warnings
-from app_framework.olap.cube import ROWS_MAX, Cube
+from app_framework.olap.builder.admission import CheckModels, admit_models, log_warnings
+from app_framework.olap.catalog import Catalog, CubeSource
+from app_framework.olap.cube import Cube
 from app_framework.olap.errors import UnknownCubeError
-from app_framework.olap.manager import Catalog, CubeSource, Queryable
+from app_framework.olap.interfaces import ROWS_MAX, Queryable
 from app_framework.olap.model.aggregation import AGGREGATIONS, Aggregations
 from app_framework.olap.model.definition import CatalogDefinition, CubeDefinition, ModelDefinition
 from app_framework.olap.planner.rewrites import Rewrites
@@ -28,8 +29,6 @@ if TYPE_CHECKING:
     from app_framework.security.cube_rules import CubeRules
 
 DEFAULT_CATALOG = "Catalog"
-CheckModels = Callable[[Sequence["CubeModel"]], Sequence[ModelProblem]]
-"""Returns problems of complete models."""
 
 _log = logging.getLogger(__name__)
 
@@ -257,53 +256,35 @@ def build_cubes(
     Raises:
         ModelError: a cube has problems; the error has those of all cubes.
     """
-    definitions = tuple(definitions)
-    known = tuple(known)
     replaced = tuple(replaced)
-    if flat := [definition.name for definition in definitions if definition.flat]:
-        _log.warning("`facts: flat` has no effect and can be removed from the cubes: %s", ", ".join(flat))
+    models = admit_models(
+        definitions,
+        database,
+        aggregations=aggregations,
+        outside=outside,
+        known=known,
+        replaced=[cube.model for cube in replaced],
+        check=check,
+    )
     if database is None:
-        needless = "needs a database, and there is none: add a section `database`."
-        nowhere = [ModelProblem(d.path, "NO_DATABASE", f"cube {d.name!r} {needless}", of_key=True) for d in definitions]
-        if problems := [*known, *nowhere]:
-            raise ModelError(problems)
         return []
-    from app_framework.olap.builder.cube_builder import ModelBuilder
-
-    old = frozenset(constraint for cube in replaced for constraint in cube.model.promises)
-    while True:
-        seen = database.version
-        builder = ModelBuilder(database, aggregations)
-        models = builder.build(definitions)
-        problems = [*known, *builder.problems]
-        problems += () if problems else check(models)
-        if problems:
-            raise ModelError(problems)
-        rows = {model.name: outside.rows_of(model) for model in models} if outside is not None else {}
-        # If a commit has violated the model in the meantime, building it again finds the reason.
-        promises = frozenset(each for model in models for each in model.promises)
-        if database.exchange_promises(old, promises | (outside.promises if outside is not None else set()), seen):
-            break
-    before = {cube.name: cube for cube in replaced}
-    cubes = [
-        same
-        if (same := before.get(model.name)) is not None and same.is_of(model)
-        else Cube(
-            model,
-            database,
-            node=node,
-            rows_max=rows_max,
-            limits=limits,
-            aggregations=aggregations,
-            outside=rows.get(model.name),
-            rewrites=rewrites,
-        )
-        for model in models
-    ]
-    for cube in cubes:
-        if cube not in replaced:
-            for warning in list_warnings(cube.model):
-                _log.warning("cube %r, %s", cube.name, warning)
+    previous = {cube.name: cube for cube in replaced}
+    cubes = []
+    for model, outside_rows in models:
+        cube = previous.get(model.name)
+        if cube is None or not cube.is_of(model):
+            cube = Cube(
+                model,
+                database,
+                node=node,
+                rows_max=rows_max,
+                limits=limits,
+                aggregations=aggregations,
+                outside=outside_rows,
+                rewrites=rewrites,
+            )
+            log_warnings(model)
+        cubes.append(cube)
     return cubes
 
 

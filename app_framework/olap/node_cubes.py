@@ -20,6 +20,7 @@ from operator import itemgetter
 from typing import TYPE_CHECKING, Any, NoReturn, Self, TypeVar
 
 from app_framework._internal.current_user import NoUser, acting_as, find_user
+from app_framework._internal.marks import write_marks
 from app_framework._internal.text import json_text
 from app_framework._internal.text.json_values import to_json_value
 from app_framework.client.access.cubes import ARROW, XLSX, CubeAccess
@@ -33,7 +34,7 @@ from app_framework.client.errors import MissingLibraryError, ProblemError
 from app_framework.client.text import missing_text
 from app_framework.errors import FrameworkError, UserError
 from app_framework.olap.errors import INVALID_REQUEST, QueryError, QueryProblem, WriteRefusedError
-from app_framework.olap.freshness import catch_up, list_marks, write_marks
+from app_framework.olap.freshness import catch_up, list_marks
 from app_framework.olap.local_writes import check_local_write
 from app_framework.olap.scenarios.local_branches import change_local_branch
 
@@ -42,7 +43,8 @@ if TYPE_CHECKING:
     from app_framework.olap.cellset import CellSet
     from app_framework.olap.continuous.service import AnswerMessage, ContinuousQueries, FailureMessage
     from app_framework.olap.execution.drillthrough import RowSet
-    from app_framework.olap.manager import Manager, Question
+    from app_framework.olap.interfaces import Question
+    from app_framework.olap.manager import Manager
     from app_framework.security.principal import Principal
 
 T = TypeVar("T")

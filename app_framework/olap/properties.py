@@ -9,7 +9,7 @@ from pydantic import WithJsonSchema
 
 from app_framework.boot import ConfigProperties, DataSize, Deprecated, Duration, Field
 from app_framework.olap.aggregates.limits import AggregateLimits
-from app_framework.olap.cube import ROWS_MAX
+from app_framework.olap.interfaces import ROWS_MAX
 from app_framework.olap.manager import BATCH_MAX
 from app_framework.olap.model import descriptions
 from app_framework.olap.model.aggregation import AGGREGATIONS, FORMULA

@@ -31,7 +31,7 @@ from app_framework.olap.query import CubeQuery, FilterShapeError, In, is_period,
 if TYPE_CHECKING:
     from app_framework._internal.clock import Clock
     from app_framework.olap.cellset import CellSet
-    from app_framework.olap.manager import Queryable
+    from app_framework.olap.interfaces import Queryable
     from app_framework.olap.model.cube_model import CubeModel
 
 Filters = Mapping[str, object]

@@ -7,8 +7,10 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from app_framework.olap.access.cube_proxies import BranchGuard, find_branch_refusal, hide_branches
+from app_framework.olap.catalog import Catalog
 from app_framework.olap.cube import Cube
-from app_framework.olap.manager import Catalog, Manager, Queryable, Question
+from app_framework.olap.interfaces import Queryable, Question
+from app_framework.olap.manager import Manager
 from app_framework.olap.model.hidden_columns import list_unused_columns
 from app_framework.security.cube_rules import WHOLE, UserValues
 

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
     from app_framework.database.model.rows import ArrowBatch, ArrowStream
     from app_framework.database.versions.history import DataView
-    from app_framework.olap.manager import Queryable
+    from app_framework.olap.interfaces import Queryable
     from app_framework.verify.columns import NaiveColumn
     from app_framework.verify.naive_model import NaiveModel
     from app_framework.verify.raw_rows import RawRows

@@ -38,7 +38,7 @@ from app_framework.verify.statement import NaiveStatement
 
 if TYPE_CHECKING:
     from app_framework.olap.cellset import CellSet
-    from app_framework.olap.manager import Queryable
+    from app_framework.olap.interfaces import Queryable
     from app_framework.verify.naive_model import NaiveLevel
 
 ROWS_FILE, SQL_FILE = "rows.parquet", "number.sql"

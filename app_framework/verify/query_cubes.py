@@ -19,7 +19,7 @@ from app_framework.verify.gathered_rows import gather
 
 if TYPE_CHECKING:
     from app_framework.distribution import QueryCube
-    from app_framework.olap.manager import Queryable
+    from app_framework.olap.interfaces import Queryable
     from app_framework.verify.laws.counterparts import Variant
     from app_framework.verify.raw_rows import RawRows
 

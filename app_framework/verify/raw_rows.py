@@ -33,7 +33,7 @@ from app_framework.verify.trees.tree_model import NaiveTreeModel
 if TYPE_CHECKING:
     from app_framework.database.model.rows import ArrowBatch, ArrowStream, Row
     from app_framework.distribution import QueryCube
-    from app_framework.olap.manager import Queryable
+    from app_framework.olap.interfaces import Queryable
     from app_framework.olap.model.definition import CubeDefinition, PeriodTraits
 
 THREADS = 2

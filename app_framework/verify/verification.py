@@ -33,7 +33,7 @@ from app_framework.verify.statement import NaiveStatement, Question, names_in
 if TYPE_CHECKING:
     from app_framework.distribution import QueryCube
     from app_framework.olap.cellset import CellSet
-    from app_framework.olap.manager import Queryable
+    from app_framework.olap.interfaces import Queryable
 
 SECONDS = 60.0
 MEMBERS_MAX = 800

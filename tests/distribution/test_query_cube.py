@@ -26,7 +26,7 @@ from app_framework.messaging import MemoryNetwork, Messenger
 from app_framework.olap import Catalog, Cube, CubeDefinition, CubeQuery, Drillthrough, Manager
 from app_framework.olap.continuous.service import AnswerMessage, ContinuousQueries, FailureMessage
 from app_framework.olap.errors import UnknownLevelError, UnknownMeasureError
-from app_framework.olap.manager import Queryable
+from app_framework.olap.interfaces import Queryable
 from app_framework.olap.partial import PartialAnswer, PartialExecutor, PartialQuery
 from app_framework.testing import CubeTester, DataNode, DistributionTestHelper, QueryNode
 from app_framework.testing.virtual_time import until

@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from app_framework.messaging import Messenger
     from app_framework.messaging.bus import Message
     from app_framework.olap.cube import Cube
-    from app_framework.olap.manager import Queryable
+    from app_framework.olap.interfaces import Queryable
     from app_framework.security.cube_rules import CubeRules
 
 T = TypeVar("T")

@@ -15,7 +15,7 @@ from app_framework.security.cube_rules import WHOLE, ReadablePart
 if TYPE_CHECKING:
     from app_framework.database import CommitListener
     from app_framework.distribution.copies.cube_copies import CubeCopies
-    from app_framework.olap.manager import Queryable
+    from app_framework.olap.interfaces import Queryable
     from app_framework.olap.query import CubeQuery
 
 _AWAITED = ("query", "query_arrow", "query_stream", "drillthrough")

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from app_framework.olap.errors import QueryProblem
     from app_framework.olap.execution.cellstream import CellStream
     from app_framework.olap.execution.drillthrough import Drillthrough, RowSet
-    from app_framework.olap.manager import Queryable
+    from app_framework.olap.interfaces import Queryable
     from app_framework.security.cube_rules import ReadablePart
 
 T = TypeVar("T")

@@ -6,9 +6,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from app_framework._internal.marks import write_marks
 from app_framework.distribution.discovery.description import without_members
 from app_framework.distribution.querying.scatter_gather import GatheredAnswer, NodeWork, labels_of
-from app_framework.olap.freshness import write_marks
 from app_framework.olap.restricted_cube import without_statement
 
 if TYPE_CHECKING:

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
 from inspect import isawaitable
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any, Protocol, cast
 
 from app_framework.database.errors import NoSuchBranchError
 from app_framework.database.versions.branches import MASTER
@@ -15,40 +15,51 @@ from app_framework.olap.access.reads import READS, CubeProxy, find_request
 from app_framework.olap.errors import UNKNOWN_BRANCH, QueryError, QueryProblem
 
 if TYPE_CHECKING:
-    from app_framework.olap.manager import Manager, Queryable
+    from app_framework.olap.interfaces import Queryable
     from app_framework.security.closed_tables import ClosedBranches
 
 _CHECKS = frozenset({"check", "check_drillthrough"})
 _WRITES = frozenset({"insert", "delete"})
 
 
+class VisibleCubes(Protocol):
+    """The cubes that one user may read."""
+
+    @property
+    def cubes(self) -> Mapping[str, Queryable]:
+        """The cubes by name."""
+
+    def cube(self, name: str) -> Queryable:
+        """Return a cube, or raise `UnknownCubeError`."""
+
+
 class _CallerCube(CubeProxy):
     """A cube that has the rights of its caller at each use."""
 
-    __slots__ = ("_af_manager", "_af_name")
+    __slots__ = ("_af_for_caller", "_af_name")
 
-    def __init__(self, manager: Manager, name: str) -> None:
-        self._af_manager = manager
+    def __init__(self, for_caller: Callable[[], VisibleCubes], name: str) -> None:
+        self._af_for_caller = for_caller
         self._af_name = name
 
     def _af_find(self) -> Queryable:
-        return self._af_manager._for_caller().cube(self._af_name)
+        return self._af_for_caller().cube(self._af_name)
 
 
 class CallerCubes(Mapping[str, "Queryable"]):
     """The cubes of a manager, or some of them. A component may keep one: each use has the rights of its caller."""
 
-    def __init__(self, manager: Manager, among: Mapping[str, Queryable]) -> None:
-        self._manager = manager
+    def __init__(self, for_caller: Callable[[], VisibleCubes], among: Mapping[str, Queryable]) -> None:
+        self._for_caller = for_caller
         self._among = among
 
     def __getitem__(self, name: str) -> Queryable:
-        if name not in self._among or name not in self._manager._for_caller().cubes:
+        if name not in self._among or name not in self._for_caller().cubes:
             raise KeyError(name)
-        return cast("Queryable", _CallerCube(self._manager, name))
+        return cast("Queryable", _CallerCube(self._for_caller, name))
 
     def __iter__(self) -> Iterator[str]:
-        return (name for name in self._manager._for_caller().cubes if name in self._among)
+        return (name for name in self._for_caller().cubes if name in self._among)
 
     def __len__(self) -> int:
         return sum(1 for _ in self)

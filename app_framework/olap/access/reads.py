@@ -7,7 +7,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from app_framework.olap.manager import Queryable
+    from app_framework.olap.interfaces import Queryable
 
 READS: Mapping[str, str | None] = {
     **dict.fromkeys(("query", "query_arrow", "query_stream", "query_sync", "explain", "explain_sync"), "query"),

@@ -27,10 +27,11 @@ from app_framework.olap.function_run import running_functions
 from app_framework.olap.planner.statement import Statement, write_sql
 
 if TYPE_CHECKING:
-    from app_framework.database import RowStream
+    from app_framework.database import Database, RowStream
     from app_framework.database.engine.duckdb import Cursor
     from app_framework.database.versions.history import DataView
-    from app_framework.olap.cube import Cube
+    from app_framework.olap.calendars.versions import ModelVersions
+    from app_framework.olap.model.cube_model import CubeModel
     from app_framework.olap.planner.plan import QueryPlan
     from app_framework.olap.planner.stages import AggregateRows
     from app_framework.olap.query import CubeQuery
@@ -40,11 +41,25 @@ T = TypeVar("T")
 Fetch = Callable[[str, Sequence[object], int | None], T]
 
 
+class CubeAttributes(Protocol):
+    """The attributes of a cube that its reader needs."""
+
+    model: CubeModel
+    database: Database
+    node: str
+    rows_max: int
+
+    @property
+    def name(self) -> str:
+        """The name of the cube."""
+
+
 class CubeReader(ABC):
     """Reads the rows of one cube, wherever they are."""
 
-    def __init__(self, cube: Cube) -> None:
+    def __init__(self, cube: CubeAttributes, models: ModelVersions) -> None:
         self._cube = cube
+        self._models = models
         self._database = cube.database
         has_tree = any(join.flat for join in cube.model.joins.joins.values())
         self._nodes = NodeFinder(cube.database) if has_tree else None
@@ -67,7 +82,7 @@ class CubeReader(ABC):
         """
         rows_max = self._cube.rows_max
         if plan._roles is not None:
-            self._cube._models.check(cursor, view, query.branch, plan._roles)
+            self._models.check(cursor, view, query.branch, plan._roles)
         with ExitStack() as inputs:
             plan = self.find_nodes(cursor, view, plan, query)
             plan, caches = self._optimize(inputs, cursor, view, plan, query.branch, attempt)

@@ -7,7 +7,6 @@ from contextlib import AbstractContextManager, nullcontext
 from typing import TYPE_CHECKING
 
 from app_framework.database.errors import EngineError
-from app_framework.olap.cube import ROWS_MAX
 from app_framework.olap.errors import (
     INVALID_QUERY,
     MeasureOverflowError,
@@ -15,6 +14,7 @@ from app_framework.olap.errors import (
     QueryProblem,
 )
 from app_framework.olap.function_run import running_functions
+from app_framework.olap.interfaces import ROWS_MAX
 from app_framework.olap.planner.cells import TOO_MANY_MEMBERS
 from app_framework.olap.planner.statement import write_sql
 

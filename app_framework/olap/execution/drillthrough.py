@@ -15,6 +15,7 @@ from itertools import islice
 from types import TracebackType
 from typing import TYPE_CHECKING, Protocol, TypeVar, runtime_checkable
 
+from app_framework._internal.marks import write_marks
 from app_framework.database.engine.query_pool import PendingResult
 from app_framework.database.expressions.parser import UnresolvedNameError
 from app_framework.database.model.datatype import BIGINT, VARCHAR, DataType
@@ -32,7 +33,6 @@ from app_framework.olap.errors import (
     QueryProblem,
     TooLargeError,
 )
-from app_framework.olap.freshness import write_marks
 from app_framework.olap.model.aggregation import summand
 from app_framework.olap.model.cube_model import AggregateMeasure, CubeModel
 from app_framework.olap.model.dimension import NATURAL, Join, JoinTree, LevelOrder, Path

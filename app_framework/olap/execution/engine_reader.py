@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack
 from typing import TYPE_CHECKING
 
@@ -14,7 +14,7 @@ from app_framework.olap.errors import (
     QueryProblem,
 )
 from app_framework.olap.execution.attempt import Attempt
-from app_framework.olap.execution.cube_reader import CubeReader, PlanCache
+from app_framework.olap.execution.cube_reader import CubeAttributes, CubeReader, PlanCache
 from app_framework.olap.execution.drillthrough import RowPlan, RowSet, open_rows
 from app_framework.olap.planner.statement import Statement
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from app_framework.database import RowStream
     from app_framework.database.engine.duckdb import Cursor
     from app_framework.database.versions.history import DataView
-    from app_framework.olap.cube import Cube
+    from app_framework.olap.calendars.versions import ModelVersions
     from app_framework.olap.execution.external_engine import OutsideRows
     from app_framework.olap.model.cube_model import CubeModel
     from app_framework.olap.planner.plan import QueryPlan
@@ -33,8 +33,15 @@ if TYPE_CHECKING:
 class EngineReader(CubeReader):
     """Reads tables of an engine. Those of the same names on this node are empty, so no statement may read them."""
 
-    def __init__(self, cube: Cube, rows: OutsideRows) -> None:
-        super().__init__(cube)
+    def __init__(
+        self,
+        cube: CubeAttributes,
+        models: ModelVersions,
+        rows: OutsideRows,
+        model_for: Callable[[CubeQuery], CubeModel],
+    ) -> None:
+        super().__init__(cube, models)
+        self._model_for = model_for
         self._rows = rows
 
     @override
@@ -89,6 +96,3 @@ class EngineReader(CubeReader):
     def _admit_statement(self, cursor: Cursor, view: DataView, statement: Statement) -> int:
         self._rows.check(cursor, statement.text)
         return self._rows.version
-
-    def _model_for(self, query: CubeQuery) -> CubeModel:
-        return self._cube._model_for(self._cube._dates.expand(query).query)[0]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, nullcontext
 from functools import partial
 from typing import TYPE_CHECKING
@@ -18,7 +18,7 @@ from app_framework.olap.errors import (
     QueryProblem,
 )
 from app_framework.olap.execution.attempt import Attempt
-from app_framework.olap.execution.cube_reader import CubeReader, PlanCache
+from app_framework.olap.execution.cube_reader import CubeAttributes, CubeReader, PlanCache
 from app_framework.olap.execution.drillthrough import RowPlan, RowSet, open_rows
 from app_framework.olap.execution.kept_calendars import CalendarReader, KeptCalendars
 from app_framework.olap.execution.kept_keys import KeptKeys, KeyReader, has_few_keys, list_key_columns
@@ -31,7 +31,9 @@ if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
     from app_framework.database.versions.history import DataView
     from app_framework.olap.aggregates.aggregate import Aggregate
-    from app_framework.olap.cube import Cube
+    from app_framework.olap.aggregates.store import AggregateStore
+    from app_framework.olap.calendars.versions import ModelVersions
+    from app_framework.olap.optimizer.optimizer import Optimizer
     from app_framework.olap.optimizer.statistics import Run
     from app_framework.olap.planner.plan import QueryPlan
     from app_framework.olap.query import CubeQuery
@@ -40,13 +42,21 @@ if TYPE_CHECKING:
 class LocalReader(CubeReader):
     """Reads the tables and aggregates of this node."""
 
-    def __init__(self, cube: Cube) -> None:
-        super().__init__(cube)
-        self.optimizer = cube._optimizer
+    def __init__(
+        self,
+        cube: CubeAttributes,
+        models: ModelVersions,
+        optimizer: Optimizer,
+        bitmaps_from: int | None,
+        find_aggregates: Callable[[], AggregateStore | None],
+    ) -> None:
+        super().__init__(cube, models)
+        self.optimizer = optimizer
+        self._find_aggregates = find_aggregates
         self.keys = KeptKeys(cube.database)
         self._trees = KeptTrees(cube.database)
         self._calendars = KeptCalendars(cube.database)
-        rows_min = BITMAPS_FROM if cube._bitmaps_from is None else cube._bitmaps_from
+        rows_min = BITMAPS_FROM if bitmaps_from is None else bitmaps_from
         self._bitmaps = DistinctBitmaps(rows_min, cube.database)
 
     @override
@@ -121,7 +131,7 @@ class LocalReader(CubeReader):
         """Return the plan over the rows of a view, or over aggregates that cover it."""
         plan = plan.at(view.sources)
         # Aggregates group by the calendar of UTC.
-        if not plan.time_zone and (aggregates := self._cube._answering) is not None:
+        if not plan.time_zone and (aggregates := self._find_aggregates()) is not None:
             return aggregates.routed(plan, view, run, among)
         return nullcontext(plan)
 
@@ -144,7 +154,7 @@ class LocalReader(CubeReader):
             return inputs.enter_context(cache.prepare(plan))
 
         if plan.calculations is not None and plan.calculations.calendars and not plan.measured:
-            among = [*(self._cube._answering or ())] if attempt.among is None else attempt.among
+            among = [*(self._find_aggregates() or ())] if attempt.among is None else attempt.among
             route = partial(self.route, view=view, run=cursor.rows, among=among)
             plain = use(CalendarReader(self._calendars, cursor, view, branch, route), plan.at(view.sources))
         else:

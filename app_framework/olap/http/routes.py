@@ -16,13 +16,14 @@ from starlette.requests import Request
 from starlette.responses import Response, StreamingResponse
 from starlette.websockets import WebSocket
 
+from app_framework._internal.marks import write_marks
 from app_framework.database.versions.branches import MASTER
 from app_framework.errors import ServiceUnavailableError, UserError, near_matches
 from app_framework.olap import CellSet, CellStream, CubeQuery, Manager, QueryError, RowSet
 from app_framework.olap.change_explanation import ChangeQuestion, explain_change
 from app_framework.olap.errors import INVALID_REQUEST, QueryProblem, TooManyQuestionsError
 from app_framework.olap.execution import arrow
-from app_framework.olap.freshness import catch_up, has_same_rows, is_repeatable, list_marks, read_state, write_marks
+from app_framework.olap.freshness import catch_up, has_same_rows, is_repeatable, list_marks, read_state
 from app_framework.olap.http import query_address
 from app_framework.olap.http.answer_cache import AnswerCache, EncodedAnswer, ParsedQuery, QueryCache
 from app_framework.olap.http.branch_routes import add_branches

@@ -21,6 +21,7 @@ from app_framework.database.versions.branches import MASTER
 from app_framework.errors import ServiceUnavailableError, UserError
 from app_framework.olap.access.cube_proxies import find_branch_refusal
 from app_framework.olap.base_cube import BaseCube, as_base
+from app_framework.olap.batch import answer_all
 from app_framework.olap.cellset import CellSet
 from app_framework.olap.cube import MEMBERS_MAX, Cube, milliseconds_since
 from app_framework.olap.errors import UNKNOWN_BRANCH, UNKNOWN_VERSION, QueryError, QueryProblem
@@ -28,8 +29,8 @@ from app_framework.olap.execution.arrow import cell_stream
 from app_framework.olap.execution.cellstream import CellStream
 from app_framework.olap.execution.drillthrough import Drillthrough, RowSet
 from app_framework.olap.freshness import catch_up, read_state
+from app_framework.olap.interfaces import Queryable
 from app_framework.olap.long_queries import is_long, read_ahead
-from app_framework.olap.manager import Queryable, answer_all
 from app_framework.olap.query import CubeQuery, In
 from app_framework.olap.scenarios.level import BRANCH_LEVEL, BRANCHES_MAX, uses_branch_level
 from app_framework.olap.scenarios.splitting import (

@@ -17,9 +17,11 @@ from typing import Any, TypedDict, TypeVar, Unpack
 from app_framework.client.query_document import Names, json_value, names, read_order
 from app_framework.database.versions.branches import MASTER
 from app_framework.errors import did_you_mean, near_matches
+from app_framework.olap.catalog import Catalog
 from app_framework.olap.cellset import CellColumn, CellSet, same_value
 from app_framework.olap.execution.drillthrough import Drillthrough, RowSet
-from app_framework.olap.manager import Catalog, Manager, Queryable
+from app_framework.olap.interfaces import Queryable
+from app_framework.olap.manager import Manager
 from app_framework.olap.node_cubes import to_answer
 from app_framework.olap.query import CubeQuery, Order, Top, Totals, Unavailable
 

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, cast
 
 from app_framework.olap.cube import Cube
-from app_framework.olap.manager import Queryable
+from app_framework.olap.interfaces import Queryable
 from app_framework.testing.cubes.results import Asking
 from app_framework.verify import Report, verify as verified
 

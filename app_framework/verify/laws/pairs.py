@@ -25,7 +25,7 @@ from app_framework.verify.raw_rows import RawRows, list_levels
 from app_framework.verify.statement import NaiveStatement, Question, names_in
 
 if TYPE_CHECKING:
-    from app_framework.olap.manager import Queryable
+    from app_framework.olap.interfaces import Queryable
 
 SHIFTED = "A shifted measure shows what the measure shows for the earlier period"
 RIVALS = "Ranks and best members consider every member for which the measure has a value"

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from app_framework.database.model.rows import Row
     from app_framework.database.versions.history import DataView
     from app_framework.distribution import QueryCube
-    from app_framework.olap.manager import Queryable
+    from app_framework.olap.interfaces import Queryable
     from app_framework.olap.model.definition import CubeDefinition, TreeDefinition
 
 

@@ -12,7 +12,7 @@ from app_framework.distribution.placement import cube as _placed  # noqa: F401 -
 from app_framework.olap import restricted_cube as _restricted  # noqa: F401
 from app_framework.olap.access.reads import READS
 from app_framework.olap.base_cube import BaseCube
-from app_framework.olap.manager import Queryable
+from app_framework.olap.interfaces import Queryable
 from app_framework.olap.scenarios import side_by_side as _side_by_side  # noqa: F401
 
 OTHER_METHODS = {

@@ -9,7 +9,7 @@ import pytest
 
 from app_framework.database import Database, Source, Table
 from app_framework.olap import Cube, CubeDefinition, CubeQuery, QueryError
-from app_framework.olap.manager import Queryable
+from app_framework.olap.interfaces import Queryable
 from app_framework.security.cube_rules import ReadablePart
 from app_framework.verify.proof import prove
 

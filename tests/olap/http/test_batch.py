@@ -16,9 +16,9 @@ from app_framework.database import Database
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.olap import CellSet, CubeQuery, Manager
 from app_framework.olap.autoconfigure import OlapAutoConfiguration
+from app_framework.olap.batch import ABREAST, answer_all
 from app_framework.olap.http import routes as cubes
 from app_framework.olap.http.answer_cache import AnswerCache
-from app_framework.olap.manager import ABREAST, answer_all
 from app_framework.testing import Client, ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
 from app_framework.web.content import encoding
