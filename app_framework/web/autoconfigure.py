@@ -213,7 +213,7 @@ class WebAutoConfiguration(RequestComponents):
         """The ASGI application of this node."""
         from app_framework.web.application.login import ApplicationLogin
         from app_framework.web.application.ownership import Owners
-        from app_framework.web.serving.guard import RequestGuard
+        from app_framework.web.serving.guard import LoopbackGuard, RequestGuard
         from app_framework.web.serving.handler_threads import limit_threads
         from app_framework.web.serving.request_context import is_unanswered
         from app_framework.web.serving.request_middleware import MiddlewareSettings
@@ -253,6 +253,7 @@ class WebAutoConfiguration(RequestComponents):
         if authenticator is not None:
             _warn_of_incomplete_rules(rules)
         cors = _cors_policy(properties, is_secured=authenticator is not None)
+        loopback_guard = LoopbackGuard(f"{registry.base_path}/health", registry.additional_paths)
         settings = MiddlewareSettings(
             guard=RequestGuard((*properties.allowed_hosts, *_own_names(context.environment)), cors),
             cors=cors,
@@ -269,6 +270,7 @@ class WebAutoConfiguration(RequestComponents):
             application_login=ApplicationLogin(authenticator, every) if authenticator else None,
             sessions=sessions,
             readable=None if authenticator else rules,
+            loopback_guard=None if authenticator else loopback_guard,
             audit=Audit(rules, audited.cubes(cube_rules), writes=audited.writes == "all"),
             create_transaction=next(
                 (context.definitions[name].provides.for_request for name in context.wiring.in_every_unit), None

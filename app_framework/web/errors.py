@@ -4,6 +4,7 @@ UserError
 ├── RequestError             the request itself is wrong; `code` says how
 │   ├── InvalidBodyError     INVALID_REQUEST: not JSON, or not of the shape
 │   ├── ForeignRequestError  FORBIDDEN: an unknown Host, or a foreign Origin on an unsafe method
+│   ├── LoopbackOnlyError    FORBIDDEN: a node without users is called on another address than loopback
 │   ├── NotAcceptableError   NOT_ACCEPTABLE: the client accepts none of the offered media types
 │   ├── NotInWorkbookError   TOO_LARGE: the answer does not fit into a workbook
 │   ├── StreamIdError        NOT_FOUND or ALREADY_EXISTS: the id of a continuous query
@@ -79,6 +80,21 @@ class ForeignRequestError(RequestError):
                 f"{subject} not from this node; if its pages should be allowed, add it to server.cors.allowed-origins"
             )
         return f"{subject} not from this node; if it should be allowed, add its name to server.allowed-hosts"
+
+
+@dataclass(eq=False)
+class LoopbackOnlyError(RequestError):
+    """Raised when a node without users or tokens is called on an address that other machines can reach."""
+
+    code = "FORBIDDEN"
+    address: str  # the local address of the connection
+
+    def __str__(self) -> str:
+        return (
+            f"the connection arrived on {self.address}, but without users or tokens a node serves its own endpoints "
+            "only on the loopback interface. To reach them from other machines, give it users (security.users) or "
+            "tokens, or let it listen on 127.0.0.1 behind a proxy that authenticates"
+        )
 
 
 @dataclass(eq=False)

@@ -1,4 +1,4 @@
-"""Checks of the ``Host`` and ``Origin`` headers against requests of foreign web pages, and headers of proxies.
+"""Checks of the address, ``Host`` and ``Origin`` against other machines and foreign web pages, and headers of proxies.
 
 A browser lets any page send a POST to a loopback address (cross-site request forgery). A page can also read answers of
 this node if the owner of its domain points that domain at 127.0.0.1 (DNS rebinding). The first attack shows in
@@ -11,18 +11,23 @@ this node if the owner of its domain points that domain at 127.0.0.1 (DNS rebind
 from __future__ import annotations
 
 import contextlib
+import logging
 import re
 from collections.abc import Iterable, Sequence
+from functools import lru_cache
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 from typing import TYPE_CHECKING
 
 from app_framework._internal.loopback import is_loopback
-from app_framework.web.errors import ForeignRequestError
+from app_framework.web.application.paths import covers
+from app_framework.web.errors import ForeignRequestError, LoopbackOnlyError
 
 if TYPE_CHECKING:
     from starlette.types import Scope
 
     from app_framework.web.serving.cors import CorsPolicy
+
+_logger = logging.getLogger("app_framework.web.server")  # the name that users configure
 
 SAFE_METHODS = frozenset({"GET", "HEAD", "OPTIONS", "TRACE"})
 _DEFAULT_PORTS = {"http": 80, "https": 443}
@@ -96,6 +101,50 @@ class RequestGuard:
             return True
         same_port = _explicit(port, scheme) == _explicit(host_port, scheme)
         return same_port and self._is_own(name, port, own_address)
+
+
+class LoopbackGuard:
+    """Keeps other machines from the endpoints of a node without users or tokens, whichever server listens for it.
+
+    It goes by the local address of the connection, which the operating system reports. The address of the client can
+    come from a header. Test clients have a name in that place, and Unix sockets have a path or nothing.
+
+    Args:
+        health_path: the path of the health endpoint, which every machine may read with the paths below it.
+        probes: further paths of that endpoint.
+    """
+
+    def __init__(self, health_path: str, probes: Iterable[str]) -> None:
+        self._health_path = health_path
+        self._probes = frozenset(probes)
+        self._has_warned = False
+
+    def check(self, own_address: str | None, method: str, path: str) -> None:
+        """Refuse a request for an endpoint of the node.
+
+        Raises:
+            LoopbackOnlyError: if it has arrived on another address than loopback, and is not a health probe.
+        """
+        if own_address is None or not _is_network_address(own_address):
+            return
+        if method in ("GET", "HEAD") and (path in self._probes or covers([self._health_path], path)):
+            return
+        error = LoopbackOnlyError(own_address)
+        if not self._has_warned:
+            self._has_warned = True
+            _logger.warning("a request was refused: %s. The application's routes and health checks are served", error)
+        raise error
+
+
+@lru_cache(maxsize=64)  # parsing addresses is slow
+def _is_network_address(text: str) -> bool:
+    """Return whether a text is an IP address that other machines may reach.
+
+    >>> [_is_network_address(text) for text in ("10.0.0.5", "0.0.0.0", "::ffff:127.0.0.1", "testserver")]
+    [True, True, False, False]
+    """
+    address = _address(text.strip("[]"))
+    return address is not None and not address.is_loopback
 
 
 def split_host(authority: str) -> tuple[str, int | None]:

@@ -72,6 +72,7 @@ class RequestContext:
         reads: the reads of cubes, for the audit log.
         destination: the owner of the request.
         decided_for: the method and the path by which the owner was decided.
+        own_address: the local address of the connection, before any middleware could change it.
         middleware: the request middleware that serves it.
         state: that of the node's ASGI application, which a mounted one hides in the scope.
         wrong_password: the failed login of a request that was passed on without a user.
@@ -99,6 +100,7 @@ class RequestContext:
         "is_long_poll",
         "login",
         "middleware",
+        "own_address",
         "principal",
         "reads",
         "refusal",
@@ -137,6 +139,7 @@ class RequestContext:
         self.destination: Destination = NODE
         self.decided_for = ("", "")
         self.middleware: RequestMiddleware | None = None
+        self.own_address: str | None = None
         self.state: Any = None
         self.wrong_password: UnauthenticatedError | None = None
         self.cors_headers: Sequence[tuple[bytes, bytes]] = ()

@@ -52,7 +52,7 @@ from app_framework.web.errors import (
 from app_framework.web.logins.guarded_socket import GuardedSocket
 from app_framework.web.problems import Problem, explained, problem_of, refuse_websocket
 from app_framework.web.request_scope.time_limits import TimeLimits
-from app_framework.web.serving.guard import SAFE_METHODS, RequestGuard
+from app_framework.web.serving.guard import SAFE_METHODS, LoopbackGuard, RequestGuard
 from app_framework.web.serving.request_audit import RequestAudit
 from app_framework.web.serving.request_context import SERVED_REQUEST, WELL_FORMED_ID, RequestContext
 from app_framework.web.serving.request_log import (
@@ -121,6 +121,7 @@ class MiddlewareSettings:
     # the access rules of a node without logins. They name what may be read under any host name, such as health. None if
     # users have to log in.
     readable: AccessRules | None = None
+    loopback_guard: LoopbackGuard | None = None  # refuses other machines; None if users have to log in
     audit: Audit = field(default_factory=Audit)  # writes refused requests and administrative ones to the audit log
     open_requests: OpenRequests = field(default_factory=OpenRequests)  # the requests that are being answered
     cors: CorsPolicy | None = None  # the rules for pages of other sites; None without `server.cors`
@@ -271,6 +272,8 @@ class RequestMiddleware:
         context = scope[REQUEST_CONTEXT] = RequestContext(_request_id(headers, self._ids), send)
         context.middleware, context.state = self, getattr(scope.get("app"), "state", None)
         context.create_transaction = self._settings.create_transaction
+        if server := scope.get("server"):
+            context.own_address = server[0]
         return context
 
     def _decide(self, scope: Scope, path: str, headers: dict[bytes, bytes], context: RequestContext) -> None:
@@ -344,13 +347,20 @@ class RequestMiddleware:
     async def _authorize(self, scope: Scope, path: str, headers: dict[bytes, bytes], context: RequestContext) -> None:
         """Refuse requests of foreign pages, and those without the role that the path needs."""
         self._decide(scope, path, headers, context)
-        _check_port(path, context)
+        self._check_listener(scope["method"], path, context)
         if scope["method"] not in SAFE_METHODS:
             self._check(scope, headers)
         elif self._settings.readable is not None:
             self._check_read(scope, headers, self._own_rules(context) or self._settings.readable)
         if self._settings.authorization is not None:
             context.principal = await self._admit(self._settings.authorization, scope["method"], path, headers, context)
+
+    def _check_listener(self, method: str, path: str, context: RequestContext) -> None:
+        """Refuse a request for the node that has arrived on a port or an address where the node does not serve it."""
+        if context.destination.is_elsewhere:
+            raise HTTPException(404, f"{path} is served on the management port (management.server.port).")
+        if context.destination.is_node and self._settings.loopback_guard is not None:
+            self._settings.loopback_guard.check(context.own_address, method, path)
 
     def _own_rules(self, context: RequestContext) -> AccessRules | None:
         """Return the access rules of the application, if it owns a request."""
@@ -384,7 +394,7 @@ class RequestMiddleware:
         """Return whether a WebSocket may be opened. If not, the reason is in the context of the request."""
         try:
             self._decide(scope, routed_path(scope), headers, context)
-            _check_port(routed_path(scope), context)
+            self._check_listener(WEBSOCKET, routed_path(scope), context)
             self._settings.check_restored(routed_path(scope))
             self._check(scope, headers)
             if self._settings.authorization is not None:
@@ -519,12 +529,6 @@ class BehindMiddleware:
             await self._app(scope, receive, send)
         else:
             await scope[REQUEST_CONTEXT].middleware.pass_on(scope, receive, send, self._app, is_admitted=True)
-
-
-def _check_port(path: str, context: RequestContext) -> None:
-    """Refuse a request to the main port for a path that the node reserves."""
-    if context.destination.is_elsewhere:
-        raise HTTPException(404, f"{path} is served on the management port (management.server.port).")
 
 
 def _read_headers(scope: Scope) -> dict[bytes, bytes]:
