@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
 from typing import Literal
 
 from pydantic import model_validator
 
 from app_framework.boot import ConfigPath, ConfigProperties, Duration, Field, SecretStr
 from app_framework.boot.config.properties import HostAddress
+from app_framework.cluster import defaults
 from app_framework.messaging.subject import NODE_NAME
 from app_framework.security.tls import TlsFiles
 
@@ -75,17 +77,24 @@ class ClusterSslProperties(ConfigProperties):
 class ClusterTimings(ConfigProperties):
     """Times of heartbeats, leases and operations."""
 
-    heartbeat: Duration = Field(default="500ms", description="Interval between two heartbeats of a node.")
+    heartbeat: Duration = Field(
+        default=timedelta(seconds=defaults.HEARTBEAT_S), description="Interval between two heartbeats of a node."
+    )
     suspect: Duration = Field(
-        default="2500ms",
+        default=timedelta(seconds=defaults.SUSPECT_S),
         description="Time without a heartbeat of the leader after which other nodes check its connection.",
     )
-    inactive: Duration = Field(default="4s", description="Time without a heartbeat after which a node is INACTIVE.")
+    inactive: Duration = Field(
+        default=timedelta(seconds=defaults.INACTIVE_S),
+        description="Time without a heartbeat after which a node is INACTIVE.",
+    )
     lease: Duration = Field(
-        default="10s", description="Time without a renewal of the leader's lease after which another node takes over."
+        default=timedelta(seconds=defaults.LEASE_S),
+        description="Time without a renewal of the leader's lease after which another node takes over.",
     )
     command: Duration = Field(
-        default="5s", description="Timeout for an operation that needs the leader and a majority."
+        default=timedelta(seconds=defaults.COMMAND_TIMEOUT_S),
+        description="Timeout for an operation that needs the leader and a majority.",
     )
 
 
@@ -122,11 +131,11 @@ class ClusterProperties(ConfigProperties, prefix="cluster"):
         "nodes only join a running cluster.",
     )
     join_timeout: Duration = Field(
-        default="10s",
+        default=timedelta(seconds=defaults.JOIN_TIMEOUT_S),
         description="How long startup waits until the node is ACTIVE. Then the node serves what it can "
         "without the cluster.",
     )
-    voters_max: Literal[3, 5] = Field(default=5, description="Maximum number of voting nodes.")
+    voters_max: Literal[3, 5] = Field(default=defaults.VOTERS_MAX, description="Maximum number of voting nodes.")
     secret: SecretStr | None = Field(
         default=None, description="Shared secret of all nodes of the cluster, with at least 16 characters."
     )

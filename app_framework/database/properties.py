@@ -24,6 +24,7 @@ ENTRY_KEY = "key"
 
 EVERY_MIN_S = 0.1
 """The shortest time between two looks at a relational database."""
+_LIMITS = DatabaseLimits()
 
 Files = ConfigGlob | tuple[ConfigGlob, ...] | None
 KeptPeriod = Annotated[str, AfterValidator(lambda text: parse_kept_period(text).words)]
@@ -347,7 +348,10 @@ class VersionsProperties(ConfigProperties):
     """The versions of the data that can be read."""
 
     keep: int = Field(
-        default=10, ge=1, le=10_000, description="Number of data versions that can be read, including the newest."
+        default=_LIMITS.versions_kept,
+        ge=1,
+        le=10_000,
+        description="Number of data versions that can be read, including the newest.",
     )
 
 
@@ -360,7 +364,7 @@ class RejectsProperties(ConfigProperties):
         description="Maximum size of all files with rejected rows. Beyond it, commits with rejected rows are refused.",
     )
     max_rows: int = Field(
-        default=100_000,
+        default=_LIMITS.rejected_rows_max,
         ge=1,
         description="Maximum number of rejected rows in one commit. Beyond it, the commit is refused.",
     )
@@ -412,31 +416,35 @@ class DatabaseProperties(ConfigProperties, prefix="database"):
         "`engines` have tables, because queries mostly wait for them.",
     )
     queue_size: int = Field(
-        default=64,
+        default=_LIMITS.queue_size,
         ge=0,
         description="Maximum number of waiting queries. Additional ones are rejected with 429 OVERLOADED.",
     )
     query_timeout: Duration = Field(
-        default="30s",
+        default=timedelta(seconds=_LIMITS.query_timeout_s),
         gt=timedelta(0),
         description="Timeout for a query without a `timeout` of its own, including the time in the queue. Also for "
         "drillthroughs, members, query cubes, and each query that an SQL statement sends to a cube.",
     )
     max_streams: int = Field(
-        default=16,
+        default=_LIMITS.streams_max,
         ge=1,
         description="Maximum number of streamed answers at the same time. Additional ones are rejected with 429 "
         "OVERLOADED. A query cube has its whole answer before it sends it, which does not count.",
     )
     commit_queue_size: int = Field(
-        default=256, ge=0, description="Maximum number of waiting commits. Additional ones are rejected with 429."
+        default=_LIMITS.commit_queue_size,
+        ge=0,
+        description="Maximum number of waiting commits. Additional ones are rejected with 429.",
     )
     commit_timeout: Duration = Field(
-        default="2m",
+        default=timedelta(seconds=_LIMITS.commit_timeout_s),
         description="Timeout for a commit, including the time in the queue. A write through a query cube has at most a "
         "minute. Feeds have their own timeout, and copies of `sql` and deletions by `keep` may take longer.",
     )
-    max_branches: int = Field(default=16, ge=0, le=1_000, description="Maximum number of branches besides `master`.")
+    max_branches: int = Field(
+        default=_LIMITS.branches_max, ge=0, le=1_000, description="Maximum number of branches besides `master`."
+    )
     confirm_date: date | None = Field(
         default=None,
         description="Today's date. It confirms the clock when `keep` has stopped deleting, for example after more "

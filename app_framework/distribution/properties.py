@@ -172,20 +172,30 @@ class DistributionLimitsProperties(ConfigProperties):
         ge=1,
         description="Maximum size of the uncompressed values in a table without a source that has `copies: all`.",
     )
-    heartbeat: Duration = Field(default="500ms", description="Interval between two heartbeats of a data cube.")
+    heartbeat: Duration = Field(
+        default=timedelta(seconds=_LIMITS.heartbeat_s), description="Interval between two heartbeats of a data cube."
+    )
     suspect: Duration = Field(
-        default="2s", description="Time without a heartbeat after which a data cube gets no queries."
+        default=timedelta(seconds=_LIMITS.suspect_s),
+        description="Time without a heartbeat after which a data cube gets no queries.",
     )
     discovery_timeout: Duration = Field(
-        default="60s", description="Timeout for fetching the model and the members of a data cube."
+        default=timedelta(seconds=_LIMITS.discovery_timeout_s),
+        description="Timeout for fetching the model and the members of a data cube.",
     )
     discovery_concurrency: int = Field(
         default=_LIMITS.discovery_concurrency,
         ge=1,
         description="Number of data cubes whose members are fetched at the same time.",
     )
-    announcement: Duration = Field(default="5s", description="How long a query waits for the members of a new commit.")
-    mask: Duration = Field(default="10s", description="How long masking waits until all query cubes have confirmed it.")
+    announcement: Duration = Field(
+        default=timedelta(seconds=_LIMITS.announcement_s),
+        description="How long a query waits for the members of a new commit.",
+    )
+    mask: Duration = Field(
+        default=timedelta(seconds=_LIMITS.mask_s),
+        description="How long masking waits until all query cubes have confirmed it.",
+    )
     deltas: int = Field(
         default=_LIMITS.deltas_kept,
         ge=0,

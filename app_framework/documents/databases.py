@@ -32,6 +32,7 @@ from app_framework.cluster.store.deletions import (
 )
 from app_framework.cluster.store.interface import FollowedStore
 from app_framework.cluster.store.records import KnownEntries
+from app_framework.documents import defaults
 from app_framework.documents.database import DocumentDatabase
 from app_framework.documents.errors import (
     DatabaseExistsError,
@@ -232,7 +233,7 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
         self,
         name: str,
         *,
-        replication_factor: int = 1,
+        replication_factor: int = defaults.REPLICATION_FACTOR,
         nodes: Sequence[str] = (),
         settings: Mapping[str, Any] | None = None,
         is_dynamic: bool = False,
@@ -264,7 +265,7 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
         name: str,
         make_file: Callable[[Path, str], Mapping[str, bytes]],
         *,
-        replication_factor: int = 1,
+        replication_factor: int = defaults.REPLICATION_FACTOR,
         settings: Mapping[str, Any] | None = None,
         is_dynamic: bool = False,
     ) -> DatabaseRecord:

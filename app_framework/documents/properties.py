@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from datetime import timedelta
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from pydantic import field_validator
 
 from app_framework.boot import ConfigProperties, DataSize, Duration, Field
+from app_framework.documents import defaults
 from app_framework.documents.limits import DocumentLimits
 
 if TYPE_CHECKING:
@@ -36,7 +38,9 @@ def check_names(declared: Named, kind: str) -> Named:
 class DocumentDatabaseProperties(ConfigProperties):
     """A document database that is created if it does not exist."""
 
-    replication_factor: int = Field(1, ge=1, le=100, description="The number of nodes that have a copy.")
+    replication_factor: int = Field(
+        defaults.REPLICATION_FACTOR, ge=1, le=100, description="The number of nodes that have a copy."
+    )
     nodes: tuple[str, ...] = Field((), description="The nodes that get a copy. Without any, the cluster chooses them.")
     dynamic_distribution: bool = Field(
         False, description="Whether another node gets a copy when one is gone for `supervisor.replace-after`."
@@ -79,15 +83,19 @@ class DocumentLimitProperties(ConfigProperties):
 class SupervisorProperties(ConfigProperties):
     """Times after which the cluster changes the copies of a database."""
 
-    report_interval: Duration = Field("1s", description="Interval at which a node reports to the supervisor.")
+    report_interval: Duration = Field(
+        timedelta(seconds=defaults.REPORT_INTERVAL_S), description="Interval at which a node reports to the supervisor."
+    )
     preferred_after: Duration = Field(
-        "5s", description="How long a database's preferred node may be unresponsive before another node is preferred."
+        timedelta(seconds=defaults.PREFERRED_AFTER_S),
+        description="How long a database's preferred node may be unresponsive before another node is preferred.",
     )
     rehab_after: Duration = Field(
-        "60s", description="How long a copy may be unresponsive before it has to catch up to serve clients again."
+        timedelta(seconds=defaults.REHAB_AFTER_S),
+        description="How long a copy may be unresponsive before it has to catch up to serve clients again.",
     )
     replace_after: Duration = Field(
-        "15m",
+        timedelta(seconds=defaults.REPLACE_AFTER_S),
         description="How long a node may be unresponsive before another node gets a copy, with `dynamic-distribution`.",
     )
 

@@ -15,6 +15,8 @@ if TYPE_CHECKING:
 
     from app_framework.engines.translation import EngineQuery, EngineTable, Translator
 
+REFRESH_S = 60.0
+
 
 @dataclass(frozen=True, slots=True)
 class EngineSettings:
@@ -23,7 +25,7 @@ class EngineSettings:
     name: str  # its name in the section `engines`
     url: str
     password: str = ""
-    refresh_s: float = 60.0  # the age of an answer after which it is computed again
+    refresh_s: float = REFRESH_S  # the age of an answer after which it is computed again
     rows_read_max: int = 0  # the largest number of rows that one query may read; 0 for any
 
 

@@ -9,7 +9,7 @@ from pydantic import field_validator, model_validator
 
 from app_framework._internal.installation import install_command
 from app_framework.boot import ConfigProperties, Duration, Field, SecretStr
-from app_framework.engines.engine import EngineSettings
+from app_framework.engines.engine import REFRESH_S, EngineSettings
 
 SECTION = "engines"
 
@@ -27,7 +27,7 @@ class EngineProperties(ConfigProperties):
         default=None, description="Password of the user in `url`, or the token of the Connect server."
     )
     refresh: Duration = Field(
-        default="1m",
+        default=timedelta(seconds=REFRESH_S),
         gt=timedelta(0),
         description="How long results are cached. Changes in the engine become visible after this time.",
     )

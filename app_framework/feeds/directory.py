@@ -24,6 +24,7 @@ from app_framework.database.model.changes import Commit, Insert, OnError
 from app_framework.database.model.schema import TableSchema
 from app_framework.database.versions.receipt import Receipt
 from app_framework.errors import FrameworkError, UserError, plain_words
+from app_framework.feeds import defaults
 from app_framework.feeds.batch import UNREADABLE_NUMBER
 from app_framework.feeds.feed import FeedState
 from app_framework.feeds.folder import Folder, ScannedFile
@@ -39,10 +40,12 @@ class DirectoryRules:
     """The settings of a feed of files."""
 
     format: FileFormat | None = None  # the format of all files; None to derive it from their names
-    on_error: OnError = "refuse"  # whether an invalid row refuses the whole file, or is written to the rejected rows
-    afterwards: Afterwards = "move"  # whether a committed file is moved to ``done`` or stays
-    interval_s: float = 1.0  # the time between two scans of the directory
-    commit_timeout_s: float = 600.0  # the time limit for the commit of one file
+    on_error: OnError = (
+        defaults.ON_ERROR
+    )  # whether an invalid row refuses the whole file, or is written to the rejected rows
+    afterwards: Afterwards = defaults.AFTERWARDS  # whether a committed file is moved to ``done`` or stays
+    interval_s: float = defaults.INTERVAL_S  # the time between two scans of the directory
+    commit_timeout_s: float = defaults.COMMIT_TIMEOUT_S  # the time limit for the commit of one file
     settings: FileSettings = RECOGNISED  # how to read the files, where their content is ambiguous
 
 

@@ -14,6 +14,7 @@ from typing import IO, Literal
 from app_framework._internal.deprecation import deprecated, renamed_argument
 from app_framework.database.files.formats import format_of
 from app_framework.database.files.source_file import LOCK
+from app_framework.feeds import defaults
 
 Order = Literal["name", "time"]
 PIECE_BYTES = 1 << 20
@@ -71,11 +72,11 @@ class Folder:
     def __init__(
         self,
         path: Path,
-        pattern: str = "*",
+        pattern: str = defaults.PATTERN,
         *,
-        order: Order = "name",
+        order: Order = defaults.ORDER,
         needs_suffix: bool = True,
-        files_max: int = 100_000,
+        files_max: int = defaults.FILES_MAX,
     ) -> None:
         self.path = path
         self.pattern = pattern

@@ -8,8 +8,10 @@ from typing import Literal
 from pydantic import model_validator
 
 from app_framework.boot import ConfigPath, ConfigProperties, DataSize, Duration, Field
+from app_framework.boot.config.properties import format_size
 from app_framework.database.files.formats import FileFormat
 from app_framework.database.properties import FileProperties, KeptPeriod
+from app_framework.feeds import defaults
 from app_framework.olap.execution.row_formats import ROW_FORMATS
 
 _OF_DIRECTORIES = ("pattern", "order", "afterwards", "keep", "interval", "max_files", *FileProperties.model_fields)
@@ -33,33 +35,39 @@ class FeedProperties(FileProperties):
         description="Format of files or messages. Default: for files by their suffix, for messages `json`.",
     )
     on_error: Literal["refuse", "reject"] = Field(
-        default="refuse",
+        default=defaults.ON_ERROR,
         description="How to handle an invalid row: reject the whole file or message, or skip only that row and store "
         "it with the rejected rows.",
     )
     commit_timeout: Duration = Field(
-        default="10m", description="Timeout for one commit, including the time in the queue."
+        default=timedelta(seconds=defaults.COMMIT_TIMEOUT_S),
+        description="Timeout for one commit, including the time in the queue.",
     )
     pattern: str = Field(
-        default="*", pattern=r"^[^/]+$", description="Pattern for file names, as in a shell: `*.csv`. It has no `/`."
+        default=defaults.PATTERN,
+        pattern=r"^[^/]+$",
+        description="Pattern for file names, as in a shell: `*.csv`. It has no `/`.",
     )
     order: Literal["name", "time"] = Field(
-        default="name", description="Order of the files: by name, or the oldest first."
+        default=defaults.ORDER, description="Order of the files: by name, or the oldest first."
     )
     afterwards: Literal["move", "keep"] = Field(
-        default="move", description="Whether processed files are moved to the folders `done` and `failed`, or stay."
+        default=defaults.AFTERWARDS,
+        description="Whether processed files are moved to the folders `done` and `failed`, or stay.",
     )
     keep: KeptPeriod | None = Field(
         default=None,
         description="Period for which committed files stay in `done`, such as `last 30 days`. Default: forever.",
     )
     interval: Duration = Field(
-        default="1s",
+        default=timedelta(seconds=defaults.INTERVAL_S),
         gt=timedelta(0),
         description="Interval at which the directory is read. A file is complete when it has not changed in between.",
     )
     max_files: int = Field(
-        default=100_000, ge=1, description="Maximum number of files in the directory. With more, none is committed."
+        default=defaults.FILES_MAX,
+        ge=1,
+        description="Maximum number of files in the directory. With more, none is committed.",
     )
     messenger: str = Field(
         default="", description="Messenger to use, such as `in-memory` or `nats`. Default: that of the node."
@@ -67,14 +75,21 @@ class FeedProperties(FileProperties):
     queue_group: str = Field(
         default="", description="Queue group. Each message goes to only one of the feeds with the same group."
     )
-    max_rows: int = Field(default=10_000, ge=1, description="Approximate maximum number of rows in one commit.")
+    max_rows: int = Field(
+        default=defaults.ROWS_MAX, ge=1, description="Approximate maximum number of rows in one commit."
+    )
     max_delay: Duration = Field(
-        default="50ms", description="How long a message waits for others, to be committed together."
+        default=timedelta(seconds=defaults.DELAY_MAX_S),
+        description="How long a message waits for others, to be committed together.",
     )
     max_messages: int = Field(
-        default=10_000, ge=1, description="Maximum number of waiting messages. Additional ones are rejected or dropped."
+        default=defaults.MESSAGES_MAX,
+        ge=1,
+        description="Maximum number of waiting messages. Additional ones are rejected or dropped.",
     )
-    max_bytes: DataSize = Field(default="64MB", description="Maximum size of all waiting messages.")
+    max_bytes: DataSize = Field(
+        default=format_size(defaults.BYTES_MAX), description="Maximum size of all waiting messages."
+    )
 
     @model_validator(mode="after")
     def _one_origin(self) -> FeedProperties:

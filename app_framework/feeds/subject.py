@@ -20,6 +20,7 @@ from app_framework.database.errors import InvalidRowsError, TooManyCommitsError
 from app_framework.database.model.changes import Insert, OnError
 from app_framework.database.model.schema import TableSchema
 from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError
+from app_framework.feeds import defaults
 from app_framework.feeds.batch import CommittedMessage, MessageResult, PendingMessage, decoded, inserts_of
 from app_framework.feeds.declaration_checks import NEEDS_KEY
 from app_framework.feeds.feed import FeedState
@@ -73,14 +74,16 @@ class SubjectRules:
     """The settings of a feed of messages."""
 
     format: RowFormat = "json"  # the format of all messages
-    on_error: OnError = "refuse"  # whether an invalid row refuses the whole message, or is written to the rejected rows
+    on_error: OnError = (
+        defaults.ON_ERROR
+    )  # whether an invalid row refuses the whole message, or is written to the rejected rows
     # The queue group. Each message goes to only one node whose feed has the same group. If it is empty, each node
     # receives all messages.
     queue_group: str = ""
-    rows_max: int = 10_000  # the approximate maximum of rows in one commit. Messages are never split.
-    delay_max_s: float = 0.05  # the maximum time that a message waits for others in the same commit
-    messages_max: int = 10_000  # the maximum number of waiting messages
-    bytes_max: int = 64 << 20  # the maximum total size of waiting messages
+    rows_max: int = defaults.ROWS_MAX  # the approximate maximum of rows in one commit. Messages are never split.
+    delay_max_s: float = defaults.DELAY_MAX_S  # the maximum time that a message waits for others in the same commit
+    messages_max: int = defaults.MESSAGES_MAX  # the maximum number of waiting messages
+    bytes_max: int = defaults.BYTES_MAX  # the maximum total size of waiting messages
     commit_timeout_s: float = 120.0  # the time limit for a commit
 
 

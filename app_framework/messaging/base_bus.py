@@ -15,6 +15,7 @@ from functools import partial
 from typing import Any, Generic, TypeVar
 
 from app_framework._internal.current_user import keep_user
+from app_framework.messaging import defaults
 from app_framework.messaging.bus import Bus, BusEvent, EventKind, Handler, Message, Subscription
 from app_framework.messaging.errors import DeadlineExceededError, DisconnectedError, PayloadTooLargeError
 from app_framework.messaging.subject import check_pattern, check_queue, check_subject, headers_size
@@ -47,7 +48,7 @@ class BaseBus(Bus, Generic[S]):
         """Call `listener` with every event of the connection, on the event loop that is running now, if any."""
         self._listeners.append((keep_user(listener), running_loop()))
 
-    async def drain(self, timeout_s: float = 5.0) -> None:
+    async def drain(self, timeout_s: float = defaults.DRAIN_TIMEOUT_S) -> None:
         """End all subscriptions, handle waiting messages within the time limit, and close; see `Bus.drain`."""
         ends = [asyncio.ensure_future(each.unsubscribe()) for each in tuple(self._subscriptions)]
         try:

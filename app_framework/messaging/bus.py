@@ -11,6 +11,8 @@ from dataclasses import dataclass, field
 from types import MappingProxyType
 from typing import Literal, Protocol
 
+from app_framework.messaging import defaults
+
 NO_HEADERS: Mapping[str, str] = MappingProxyType({})
 
 EventKind = Literal["disconnected", "reconnected", "slow-consumer", "lame-duck", "closed", "error"]
@@ -89,7 +91,7 @@ class Bus(Protocol):
         """
 
     async def subscribe(
-        self, subject: str, handler: Handler, *, queue: str = "", pending_max: int = 65_536
+        self, subject: str, handler: Handler, *, queue: str = "", pending_max: int = defaults.PENDING_MAX
     ) -> Subscription:
         """Call a handler with every message on a subject, one after the other. This begins before the next `publish`.
 
@@ -119,7 +121,7 @@ class Bus(Protocol):
     def listen(self, listener: Callable[[BusEvent], None]) -> None:
         """Call `listener` with every event of the connection."""
 
-    async def drain(self, timeout_s: float = 5.0) -> None:
+    async def drain(self, timeout_s: float = defaults.DRAIN_TIMEOUT_S) -> None:
         """End all subscriptions, handle the waiting messages, send what is buffered, and close.
 
         Raises:

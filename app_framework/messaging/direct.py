@@ -21,6 +21,7 @@ from hmac import compare_digest
 from typing import Any, TypeVar
 
 from app_framework.errors import FrameworkError, UserError
+from app_framework.messaging import defaults
 from app_framework.messaging.errors import DeadlineExceededError, MessengerError, RemoteError, StreamBrokenError
 from app_framework.security.tls import RenewedCertificate, TlsFiles
 
@@ -68,12 +69,12 @@ class DirectStreams:
 
     def __init__(
         self,
-        host: str = "127.0.0.1",
+        host: str = defaults.DIRECT_ADDRESS,
         port: int = 0,
         *,
         advertise: str = "",
-        tickets_max: int = 256,
-        ttl_s: float = 30.0,
+        tickets_max: int = defaults.TICKETS_MAX,
+        ttl_s: float = defaults.TICKET_LIFETIME_S,
         tls: TlsFiles | None = None,
     ) -> None:
         if host in {"", "0.0.0.0", "::"} and not advertise:  # noqa: S104 - it is refused here

@@ -22,6 +22,7 @@ import itertools
 from collections.abc import Collection, Mapping
 from typing import ClassVar
 
+from app_framework.messaging import defaults
 from app_framework.messaging.base_bus import BaseBus, QueuedSubscription
 from app_framework.messaging.bus import NO_HEADERS, Handler, Message
 from app_framework.messaging.errors import DisconnectedError
@@ -203,7 +204,7 @@ class MemoryBus(BaseBus["MemorySubscription"]):
             await asyncio.sleep(0)
 
     async def subscribe(
-        self, subject: str, handler: Handler, *, queue: str = "", pending_max: int = 65_536
+        self, subject: str, handler: Handler, *, queue: str = "", pending_max: int = defaults.PENDING_MAX
     ) -> MemorySubscription:
         """Call a handler with every message on a subject, on the event loop that is running now."""
         self._check_subscription(subject, queue)

@@ -19,6 +19,7 @@ import logging
 from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Callable, Mapping, Sequence
 from typing import Self
 
+from app_framework.messaging import defaults
 from app_framework.messaging.bus import NO_HEADERS, Bus, BusEvent, Handler, Message, Subscription
 from app_framework.messaging.direct import (
     BadTicketError,
@@ -305,7 +306,7 @@ class Messenger:
         """Call `listener` with every event of the connection."""
         self.bus.listen(listener)
 
-    async def drain(self, timeout_s: float = 5.0) -> None:
+    async def drain(self, timeout_s: float = defaults.DRAIN_TIMEOUT_S) -> None:
         """Accept no more calls and messages, finish the current ones and the running downloads, and close.
 
         Raises:

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, ClassVar
 
 from app_framework._internal.backoff import backoff
 from app_framework._internal.system.authorities import describe_certificate_error
+from app_framework.messaging import defaults
 from app_framework.messaging.base_bus import LAST_FLUSH_S, PENDING_BYTES_MAX, BaseBus
 from app_framework.messaging.bus import NO_HEADERS, Handler, Message
 from app_framework.messaging.connection import NO_TLS, NatsConnection
@@ -135,7 +136,7 @@ class NatsBus(BaseBus["NatsSubscription"]):
             raise asyncio.CancelledError  # nats-py suppresses it while waiting for its buffer
 
     async def subscribe(
-        self, subject: str, handler: Handler, *, queue: str = "", pending_max: int = 65_536
+        self, subject: str, handler: Handler, *, queue: str = "", pending_max: int = defaults.PENDING_MAX
     ) -> NatsSubscription:
         """Call a handler with every message on a subject, also after the bus has moved to other servers."""
         self._check_subscription(subject, queue)

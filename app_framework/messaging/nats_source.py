@@ -11,6 +11,7 @@ from pathlib import Path
 
 from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework._internal.files.disk import replace_file
+from app_framework.messaging import defaults
 from app_framework.messaging.connection import NatsConnection, ServerInfo, server_info
 from app_framework.messaging.credentials import NatsCredentials
 from app_framework.messaging.errors import NatsServerError
@@ -35,11 +36,11 @@ class EmbeddedNats:
     _: KW_ONLY
     name: str  # the name of the server
     port: int = 0  # the port for clients; 0 for a free one, which is then kept
-    message_bytes_max: int = 1 << 20  # the maximum size of a message
+    message_bytes_max: int = defaults.NATS_MESSAGE_BYTES_MAX  # the maximum size of a message
     _server: NatsServer | None = field(default=None, init=False)
     _tasks: BackgroundTasks = field(default_factory=lambda: BackgroundTasks("the nats-server"), init=False)
 
-    async def start(self, timeout_s: float = 20.0) -> None:
+    async def start(self, timeout_s: float = defaults.NATS_START_TIMEOUT_S) -> None:
         """Start the server. If another process uses the stored port, a new one is chosen.
 
         Raises:
@@ -111,7 +112,11 @@ class ExternalNats:
     """
 
     def __init__(
-        self, connection: NatsConnection, *, timeout_s: float = 10.0, minimum: tuple[int, int, int] = MESSAGING_VERSION
+        self,
+        connection: NatsConnection,
+        *,
+        timeout_s: float = defaults.NATS_CONNECT_TIMEOUT_S,
+        minimum: tuple[int, int, int] = MESSAGING_VERSION,
     ) -> None:
         self._minimum = minimum
         self._connection = connection

@@ -10,12 +10,15 @@ from typing import Annotated
 from pydantic import AfterValidator, model_validator
 
 from app_framework.boot import ConfigPath, ConfigProperties, DataSize, Duration, Environment, Field, SecretStr
-from app_framework.boot.config.properties import HostAddress
+from app_framework.boot.config.properties import HostAddress, format_size
+from app_framework.messaging import defaults
 from app_framework.messaging.connection import DEFAULT_PORT, NatsConnection
 from app_framework.messaging.errors import InvalidSubjectError
+from app_framework.messaging.rpc import MessengerLimits
 from app_framework.messaging.subject import check_subject
 from app_framework.security.properties import SslProperties
 
+_LIMITS = MessengerLimits()
 _logger = logging.getLogger(__name__)
 _URL = re.compile(r"((?:nats|tls)://)?([A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\])(?::(\d{1,5}))?/?\Z")
 
@@ -58,7 +61,7 @@ class DirectProperties(ConfigProperties):
         description="Whether large payloads use direct connections. Otherwise they are sent in frames over NATS.",
     )
     address: HostAddress = Field(
-        default="127.0.0.1",
+        default=defaults.DIRECT_ADDRESS,
         description="Address on which this node listens for downloads of large payloads. Default in a cluster: the one "
         "on which its NATS servers listen.",
     )
@@ -68,8 +71,12 @@ class DirectProperties(ConfigProperties):
         description="Host name for other nodes, if they reach this one under another name. Default in a cluster: the "
         "name under which they reach its NATS servers.",
     )
-    max_tickets: int = Field(default=256, ge=1, description="Maximum number of payloads that wait for their download.")
-    ticket_lifetime: Duration = Field(default="30s", description="Time within which a download must begin.")
+    max_tickets: int = Field(
+        default=defaults.TICKETS_MAX, ge=1, description="Maximum number of payloads that wait for their download."
+    )
+    ticket_lifetime: Duration = Field(
+        default=timedelta(seconds=defaults.TICKET_LIFETIME_S), description="Time within which a download must begin."
+    )
 
 
 class DurableProperties(ConfigProperties):
@@ -115,33 +122,44 @@ class MessagingProperties(ConfigProperties, prefix="messaging"):
         "also called `netty`, reaches all nodes, and is the default in a cluster. Starters can add others.",
     )
     request_timeout: Duration = Field(
-        default="30s",
+        default=timedelta(seconds=_LIMITS.serve_timeout_s),
         description="Timeout for `Messages.request` without `timeout_s`, and for serving a call that names no timeout.",
     )
-    max_requests: int = Field(default=100_000, ge=1, description="Maximum number of requests that wait for answers.")
-    max_streams: int = Field(
-        default=1024, ge=1, description="Maximum number of streamed answers that are read at the same time."
+    max_requests: int = Field(
+        default=_LIMITS.requests_open_max, ge=1, description="Maximum number of requests that wait for answers."
     )
-    concurrency: int = Field(default=16, ge=1, description="Maximum number of running calls of one service.")
+    max_streams: int = Field(
+        default=_LIMITS.streams_open_max,
+        ge=1,
+        description="Maximum number of streamed answers that are read at the same time.",
+    )
+    concurrency: int = Field(
+        default=_LIMITS.concurrency_max, ge=1, description="Maximum number of running calls of one service."
+    )
     queue_size: int = Field(
-        default=1024,
+        default=_LIMITS.waiting_max,
         ge=0,
         description="Maximum number of waiting calls of one service. Additional ones are rejected with OVERLOADED.",
     )
     max_pending: int = Field(
-        default=65_536,
+        default=defaults.PENDING_MAX,
         ge=1,
         description="Maximum number of waiting messages of one subscription. Additional ones are dropped.",
     )
     stream_window: DataSize = Field(
-        default="2MiB", ge=1, description="Amount of data that may be sent ahead of the reader of a streamed answer."
+        default=format_size(_LIMITS.window_bytes),
+        ge=1,
+        description="Amount of data that may be sent ahead of the reader of a streamed answer.",
     )
     stream_idle: Duration = Field(
-        default="5s",
+        default=timedelta(seconds=_LIMITS.idle_s),
         description="Time without a message of the sender after which a streamed answer fails. Without data, a sender "
         "reports every second that it is alive.",
     )
-    drain_timeout: Duration = Field(default="5s", description="How long to wait for running calls at shutdown.")
+    drain_timeout: Duration = Field(
+        default=timedelta(seconds=defaults.DRAIN_TIMEOUT_S),
+        description="How long to wait for running calls at shutdown.",
+    )
     direct: DirectProperties = Field(default=DirectProperties(), description="Direct connections for large payloads.")
     forward: dict[str, tuple[Annotated[str, AfterValidator(_subject)], ...]] = Field(
         default_factory=dict,
@@ -195,15 +213,18 @@ class NatsProperties(ConfigProperties, prefix="nats"):
         description="Port of the node's own server. With 0, and in a cluster, it chooses a free port and keeps it.",
     )
     max_message_size: DataSize = Field(
-        default="1MiB",
+        default=format_size(defaults.NATS_MESSAGE_BYTES_MAX),
         gt=1024,
         le=8 << 20,
         description="Maximum size of a message on the node's own server. The servers of a cluster always allow 1MiB.",
     )
     connect_timeout: Duration = Field(
-        default="10s", description="Timeout for the first connection to a server, after which startup fails."
+        default=timedelta(seconds=defaults.NATS_CONNECT_TIMEOUT_S),
+        description="Timeout for the first connection to a server, after which startup fails.",
     )
-    start_timeout: Duration = Field(default="20s", description="Startup timeout for the embedded server.")
+    start_timeout: Duration = Field(
+        default=timedelta(seconds=defaults.NATS_START_TIMEOUT_S), description="Startup timeout for the embedded server."
+    )
 
     @model_validator(mode="after")
     def _one_source(self) -> NatsProperties:
@@ -267,9 +288,9 @@ def warn_of_unused_settings(nats: NatsProperties, *, in_cluster: bool) -> None:
         reason = "the servers of a cluster choose their ports and allow 1MiB"
     else:
         return
-    defaults = NatsProperties()
+    unset = NatsProperties()
     for name in unused:
-        if getattr(nats, name) != getattr(defaults, name):
+        if getattr(nats, name) != getattr(unset, name):
             _logger.warning("nats.%s has no effect, because %s", name.replace("_", "-"), reason)
 
 

@@ -14,6 +14,7 @@ from dataclasses import KW_ONLY, dataclass, field
 from typing import Protocol
 
 from app_framework._internal.trace import TRACEPARENT, TRACESTATE, current_traceparent, current_tracestate
+from app_framework.messaging import defaults
 from app_framework.messaging.bus import NO_HEADERS, Bus, Message
 from app_framework.messaging.errors import (
     DeadlineExceededError,
@@ -125,15 +126,15 @@ class MessengerLimits:
     streams_open_max: int = 1_024
     concurrency_max: int = 16
     waiting_max: int = 1_024
-    pending_max: int = 65_536
+    pending_max: int = defaults.PENDING_MAX
     window_bytes: int = 2 << 20
     frame_bytes_max: int = 256 << 10
     idle_s: float = 5.0
     beat_s: float = 1.0
     serve_timeout_s: float = 30.0
     error_chars_max: int = 2_000
-    tickets_max: int = 256
-    ticket_lifetime_s: float = 30.0
+    tickets_max: int = defaults.TICKETS_MAX
+    ticket_lifetime_s: float = defaults.TICKET_LIFETIME_S
 
 
 class Receiver(Protocol):

@@ -23,6 +23,7 @@ from app_framework._internal.files.disk import replace_file, size_of
 from app_framework._internal.system.locks import try_lock
 from app_framework._internal.system.processes import CAN_RELOAD, ChildProcess
 from app_framework._internal.system.sockets import is_port_free
+from app_framework.messaging import defaults
 from app_framework.messaging.connection import NatsConnection
 from app_framework.messaging.errors import NatsServerError
 from app_framework.messaging.server_binary import MESSAGING_VERSION, MINIMUM_VERSION, check_version, server_version
@@ -69,7 +70,7 @@ class NatsServer:
         state = f"pid={self.pid} {self.client_url}" if self.running else "stopped"
         return f"<NatsServer {self.settings.name!r} {state}>"
 
-    async def start(self, timeout_s: float = 20.0) -> None:
+    async def start(self, timeout_s: float = defaults.NATS_START_TIMEOUT_S) -> None:
         """Start the server, and return when clients can connect. JetStream groups may still be electing their leaders.
 
         Raises:
@@ -217,7 +218,7 @@ class NatsServer:
             await asyncio.sleep(_POLL_S)
 
 
-async def keep_running(server: NatsServer, start_timeout_s: float = 20.0) -> None:
+async def keep_running(server: NatsServer, start_timeout_s: float = defaults.NATS_START_TIMEOUT_S) -> None:
     """Start a server again whenever it ends, until cancelled.
 
     The pauses grow while it does not stay. It is never given up, because the cause may be a full disk.

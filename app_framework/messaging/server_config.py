@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from app_framework.messaging import defaults
 from app_framework.messaging.credentials import NatsCredentials
 from app_framework.messaging.server_binary import is_older
 from app_framework.security.tls import TlsFiles
@@ -60,7 +61,7 @@ class NatsServerSettings:
     route_advertise: str = ""
     jetstream: bool = False
     tags: tuple[str, ...] = ()
-    message_bytes_max: int = 1 << 20
+    message_bytes_max: int = defaults.NATS_MESSAGE_BYTES_MAX
     pending_bytes_max: int = 128 << 20
     store_bytes_max: int = 2 << 30
     memory_bytes_max: int = 64 << 20

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from datetime import timedelta
 from typing import Annotated, Any
 
 from pydantic import WithJsonSchema
 
 from app_framework.boot import ConfigProperties, DataSize, Deprecated, Duration, Field
+from app_framework.olap import defaults
 from app_framework.olap.aggregates.limits import AggregateLimits
 from app_framework.olap.interfaces import ROWS_MAX
 from app_framework.olap.manager import BATCH_MAX
@@ -133,8 +135,13 @@ class ManagerProperties(ConfigProperties):
 class FollowProperties(ConfigProperties):
     """The limits of continuous queries."""
 
-    max_rows: int = Field(default=50_000, ge=1, description="Largest answer to a continuous query, in rows.")
-    pace: Duration = Field(default="100ms", description="Shortest time between two runs of a continuous query.")
+    max_rows: int = Field(
+        default=defaults.FOLLOW_ROWS_MAX, ge=1, description="Largest answer to a continuous query, in rows."
+    )
+    pace: Duration = Field(
+        default=timedelta(seconds=defaults.FOLLOW_PACE_S),
+        description="Shortest time between two runs of a continuous query.",
+    )
 
 
 class AggregatesProperties(ConfigProperties):

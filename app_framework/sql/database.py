@@ -22,6 +22,7 @@ from sqlalchemy.orm import Session, sessionmaker
 from sqlalchemy.pool import AsyncAdaptedQueuePool, PoolProxiedConnection
 
 from app_framework._internal.files.cuttable_sqlite import CuttableConnection
+from app_framework.sql import defaults
 from app_framework.sql.connection_guard import GUARD
 from app_framework.sql.copying.sqlite_source import require_file
 from app_framework.sql.dialects import mysql
@@ -54,11 +55,11 @@ class DatabaseSettings:
 
     section: str  # the section of the configuration, for messages and metrics: ``sql`` or ``sql.databases.crm``
     url: URL
-    pool_size: int = 10  # the number of connections of each engine
-    pool_timeout_s: float = 10.0  # how long work waits for a free connection
-    slow_s: float = 1.0  # statements that take longer are logged; 0 for none
+    pool_size: int = defaults.POOL_SIZE  # the number of connections of each engine
+    pool_timeout_s: float = defaults.POOL_TIMEOUT_S  # how long work waits for a free connection
+    slow_s: float = defaults.SLOW_STATEMENT_S  # statements that take longer are logged; 0 for none
     creates_file: bool = True  # whether a missing SQLite file is created
-    migration_lock_wait_s: float = 120.0  # how long a blocked migration keeps trying
+    migration_lock_wait_s: float = defaults.MIGRATION_LOCK_WAIT_S  # how long a blocked migration keeps trying
 
 
 def read_address(address: str, password: str | None = None, folder: Path = Path()) -> URL:

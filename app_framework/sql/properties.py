@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
 from typing import Annotated, Literal
 
 from pydantic import AfterValidator, model_validator
 
 from app_framework.boot import ConfigPath, ConfigProperties, Duration, Field, SecretStr
+from app_framework.sql import defaults
 
 SECTION = "sql"
 MAIN = "sql"
@@ -32,12 +34,12 @@ class ConnectionProperties(ConfigProperties):
     )
     password: SecretStr | None = Field(default=None, description="Password of the user in `url`.")
     pool_size: int = Field(
-        default=10,
+        default=defaults.POOL_SIZE,
         ge=1,
         description="Maximum number of connections per node, counted separately for sync and async functions.",
     )
     pool_timeout: Duration = Field(
-        default="10s",
+        default=timedelta(seconds=defaults.POOL_TIMEOUT_S),
         description="Time to wait for a free connection, after which a request gets 503, and for a new one.",
     )
     disposable: bool = Field(
@@ -55,10 +57,12 @@ class ConnectionProperties(ConfigProperties):
         "`migrations/crm` for the database `crm`.",
     )
     migration_lock_wait: Duration = Field(
-        default="2m", description="How long a migration keeps trying to lock tables that other transactions use."
+        default=timedelta(seconds=defaults.MIGRATION_LOCK_WAIT_S),
+        description="How long a migration keeps trying to lock tables that other transactions use.",
     )
     slow_statement: Duration = Field(
-        default="1s", description="Statements that take longer are logged, without their parameters; 0 logs none."
+        default=timedelta(seconds=defaults.SLOW_STATEMENT_S),
+        description="Statements that take longer are logged, without their parameters; 0 logs none.",
     )
 
 

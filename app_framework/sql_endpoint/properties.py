@@ -6,9 +6,10 @@ from datetime import timedelta
 from typing import Literal
 
 from app_framework.boot import ConfigProperties, DataSize, Duration, Field
-from app_framework.boot.config.properties import HostAddress
+from app_framework.boot.config.properties import HostAddress, format_size
 from app_framework.security.properties import SslProperties
 from app_framework.security.tls import TlsFiles
+from app_framework.sql_endpoint import defaults
 
 SECTION = "sql-endpoint"
 
@@ -29,7 +30,7 @@ class SqlEndpointProperties(ConfigProperties, prefix=SECTION):
         "tokens; without, it is 127.0.0.1.",
     )
     port: int = Field(
-        default=5432,
+        default=defaults.PORT,
         ge=0,
         le=65535,
         description="Port to listen on; 0 takes any free one. Unless set, a free port is used if 5432 is taken.",
@@ -44,11 +45,16 @@ class SqlEndpointProperties(ConfigProperties, prefix=SECTION):
         "text otherwise. `scram-sha-256` never asks for clear text, and `password` always does.",
     )
     max_connections: int = Field(
-        default=100, ge=1, description="Most connected users; a further one is refused with SQLSTATE 53300."
+        default=defaults.CONNECTIONS_MAX,
+        ge=1,
+        description="Most connected users; a further one is refused with SQLSTATE 53300.",
     )
-    login_timeout: Duration = Field(default="30s", description="Time in which a client must have logged in.")
+    login_timeout: Duration = Field(
+        default=timedelta(seconds=defaults.LOGIN_TIMEOUT_S), description="Time in which a client must have logged in."
+    )
     max_message_size: DataSize = Field(
-        default="16MB", description="Largest message of a client, such as a statement with its parameters."
+        default=format_size(defaults.MESSAGE_BYTES_MAX),
+        description="Largest message of a client, such as a statement with its parameters.",
     )
     max_buffered_size: DataSize = Field(
         default="1GB",
@@ -56,29 +62,34 @@ class SqlEndpointProperties(ConfigProperties, prefix=SECTION):
         "completely, cursors included; a further one is refused with SQLSTATE 53200.",
     )
     max_statement_size: DataSize = Field(
-        default="1MB",
+        default=format_size(defaults.STATEMENT_BYTES_MAX),
         gt=0,
         description="Largest text of a statement, and largest size of its parameters. Also for `/sql`.",
     )
     max_statement_tokens: int = Field(
-        default=100_000,
+        default=defaults.STATEMENT_TOKENS_MAX,
         ge=1,
         description="Most words, values and signs of a statement. A value in a list counts twice, with its comma, "
         "and so does a value of a parameter. Also for `/sql`.",
     )
     max_result_size: DataSize = Field(
-        default="256MB", gt=0, description="Largest result of a statement. Also for `/sql`."
+        default=format_size(defaults.RESULT_BYTES_MAX),
+        gt=0,
+        description="Largest result of a statement. Also for `/sql`.",
     )
     statement_timeout: Duration = Field(
-        default="5m",
+        default=timedelta(seconds=defaults.STATEMENT_TIMEOUT_S),
         gt=timedelta(0),
         description="Time after which a statement is cancelled. A client can set a shorter `statement_timeout`. Also "
         "for `/sql`. Each of its queries to a cube also has `database.query-timeout`.",
     )
-    max_statements: int = Field(default=1000, ge=1, description="Most prepared statements of a connection.")
-    max_cursors: int = Field(default=100, ge=1, description="Most open cursors of a connection.")
+    max_statements: int = Field(
+        default=defaults.STATEMENTS_MAX, ge=1, description="Most prepared statements of a connection."
+    )
+    max_cursors: int = Field(default=defaults.CURSORS_MAX, ge=1, description="Most open cursors of a connection.")
     patience: Duration = Field(
-        default="5m", description="Time for a client to receive a part of an answer; the connection is closed after it."
+        default=timedelta(seconds=defaults.PATIENCE_S),
+        description="Time for a client to receive a part of an answer; the connection is closed after it.",
     )
 
     @property

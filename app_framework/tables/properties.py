@@ -11,6 +11,7 @@ from app_framework.boot import ConfigProperties, Field
 from app_framework.boot.config.properties import parse_duration
 from app_framework.documents.properties import check_names
 from app_framework.errors import UserError
+from app_framework.tables import defaults
 
 if TYPE_CHECKING:
     from app_framework.tables.record import TableSettings
@@ -19,29 +20,32 @@ if TYPE_CHECKING:
 class KeyedTableProperties(ConfigProperties):
     """A keyed table that is created if it does not exist."""
 
-    copies: int = Field(2, ge=1, le=100, description="The number of nodes that have each entry.")
-    partitions: int = Field(64, ge=1, le=1024, description="The number of parts into which the keys are divided.")
+    copies: int = Field(defaults.COPIES, ge=1, le=100, description="The number of nodes that have each entry.")
+    partitions: int = Field(
+        defaults.PARTITIONS, ge=1, le=1024, description="The number of parts into which the keys are divided."
+    )
     ack: Literal["all"] | int = Field(
-        "all", description="The copies that have a write when it is acknowledged. Fewer need `on-split: available`."
+        defaults.ACK,
+        description="The copies that have a write when it is acknowledged. Fewer need `on-split: available`.",
     )
     on_split: Literal["consistent", "available"] = Field(
-        "consistent",
+        defaults.ON_SPLIT,
         description="Which side of a network partition stays available: the one with a majority of the "
         "cluster, or both. "
         "Then, entries that both have changed are in conflict.",
     )
     policy: Literal["partitioned", "consensus"] = Field(
-        "partitioned", description="`consensus` stores a small table in the consensus store."
+        defaults.POLICY, description="`consensus` stores a small table in the consensus store."
     )
     columns: dict[str, str] = Field(
         default_factory=dict, description="Types by field, if all values are objects with the same fields."
     )
     conflicts: Any = Field(
-        "manual",
+        defaults.CONFLICTS,
         description="With `on-split: available`: manual, latest, {node: A}, {union: value} or {function: NAME}.",
     )
     storage: Literal["disk", "memory"] = Field(
-        "disk", description="Entries in `memory` are lost when all nodes with a copy have stopped."
+        defaults.STORAGE, description="Entries in `memory` are lost when all nodes with a copy have stopped."
     )
 
     purge: bool = Field(False, description="Whether this node accepts `purge`, which removes all entries.")

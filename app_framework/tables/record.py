@@ -15,6 +15,7 @@ from typing import Any, Literal
 from zlib import crc32
 
 from app_framework.documents.errors import DatabaseChangeError
+from app_framework.tables import defaults
 from app_framework.tables.columns import TableColumns
 from app_framework.tables.errors import TableSettingsError
 from app_framework.tables.history import ReplicaId
@@ -28,20 +29,20 @@ PREFIX = "documents.tables"
 class TableSettings:
     """The settings of a keyed table."""
 
-    copies: int = 2  # the number of nodes that have each entry, if the cluster has as many
-    partitions: int = 64  # the number of parts into which the keys are divided. It cannot be changed.
+    copies: int = defaults.COPIES  # the number of nodes that have each entry, if the cluster has as many
+    partitions: int = defaults.PARTITIONS  # the number of parts into which the keys are divided. It cannot be changed.
     # ``disk``, or ``memory`` for entries that are lost when all nodes with a copy have stopped
-    storage: Literal["disk", "memory"] = "disk"
+    storage: Literal["disk", "memory"] = defaults.STORAGE
     # The number of copies that must have a write before it is acknowledged, or ``all``.
-    ack: int | Literal["all"] = "all"
+    ack: int | Literal["all"] = defaults.ACK
     # ``consistent`` if only the side of a split network goes on that reaches the consensus store, ``available`` if both
     # sides do. Entries that both have changed are then in conflict.
-    on_split: Literal["consistent", "available"] = "consistent"
+    on_split: Literal["consistent", "available"] = defaults.ON_SPLIT
     # ``partitioned``, or ``consensus`` for a small table in the consensus store
-    policy: Literal["partitioned", "consensus"] = "partitioned"
+    policy: Literal["partitioned", "consensus"] = defaults.POLICY
     # The type of each field, if all values are objects with the same fields.
     columns: Mapping[str, str] = field(default_factory=dict)
-    conflicts: Any = "manual"  # how conflicts of an ``available`` table are resolved; see document databases
+    conflicts: Any = defaults.CONFLICTS  # how conflicts of an ``available`` table are resolved; see document databases
 
     @property
     def engine(self) -> Literal["owned", "available", "consensus"]:

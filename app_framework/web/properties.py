@@ -3,36 +3,40 @@
 from __future__ import annotations
 
 import re
+from datetime import timedelta
 from ipaddress import ip_network
 from typing import Annotated, Literal
 
 from pydantic import AfterValidator, model_validator
 
 from app_framework.boot import ConfigProperties, DataSize, Duration, Field
-from app_framework.boot.config.properties import HostAddress
+from app_framework.boot.config.properties import HostAddress, format_size
 from app_framework.errors import UserError
 from app_framework.security.properties import SslProperties
+from app_framework.web import defaults
 
 
 class StreamsProperties(ConfigProperties):
     """Continuous queries over WebSocket."""
 
     max_connections: int = Field(
-        default=100,
+        default=defaults.STREAM_CONNECTIONS_MAX,
         ge=1,
         description="Maximum number of connections that follow queries, and separately of those that follow documents. "
         "Additional ones get 429 OVERLOADED.",
     )
     max_queries: int = Field(
-        default=32,
+        default=defaults.STREAM_QUERIES_MAX,
         ge=1,
         description="Maximum number of queries that one connection follows. Additional ones get OVERLOADED.",
     )
     max_message_size: DataSize = Field(
-        default="256KB", description="Maximum size of a client message. Larger ones get TOO_LARGE and are not read."
+        default=format_size(defaults.STREAM_MESSAGE_BYTES_MAX),
+        description="Maximum size of a client message. Larger ones get TOO_LARGE and are not read.",
     )
     patience: Duration = Field(
-        default="30s", description="Time for a client to receive a message; the connection is closed after it."
+        default=timedelta(seconds=defaults.STREAM_PATIENCE_S),
+        description="Time for a client to receive a message; the connection is closed after it.",
     )
 
 
@@ -159,7 +163,7 @@ class ServerProperties(ConfigProperties, prefix="server"):
         description="Address to listen on; `::` stands for all, of IPv4 and IPv6. Anything but loopback needs users or "
         "tokens; without, it is 127.0.0.1.",
     )
-    port: int = Field(default=8080, ge=0, le=65535, description="Port to listen on; 0 takes any free one.")
+    port: int = Field(default=defaults.PORT, ge=0, le=65535, description="Port to listen on; 0 takes any free one.")
     allowed_hosts: tuple[str, ...] = Field(
         default=(),
         description="Additional names or addresses of this node, with or without a port, such as the `Host` "
@@ -188,12 +192,15 @@ class ServerProperties(ConfigProperties, prefix="server"):
         description="Maximum size of the request line and headers. Larger requests get 431.",
     )
     header_timeout: Duration = Field(
-        default="30s", description="Timeout for receiving the request headers. Slower requests get 408."
+        default=timedelta(seconds=defaults.HEADER_TIMEOUT_S),
+        description="Timeout for receiving the request headers. Slower requests get 408.",
     )
     request_timeout: Duration = Field(
         default="2m", description="Timeout for starting a response. Slower requests get 504 TIMEOUT."
     )
-    keep_alive: Duration = Field(default="75s", description="How long an idle connection is kept open.")
+    keep_alive: Duration = Field(
+        default=timedelta(seconds=defaults.KEEP_ALIVE_S), description="How long an idle connection is kept open."
+    )
     max_requests: int = Field(
         default=1000, ge=1, description="Maximum number of concurrent requests. Additional ones get 429 OVERLOADED."
     )

@@ -15,6 +15,7 @@ from app_framework.boot.actuator.endpoint import (
     UnknownNameError,
     WriteRefusedError,
 )
+from app_framework.boot.management import defaults
 from app_framework.boot.management.redaction import Redactor
 from app_framework.errors import FrameworkError
 
@@ -82,7 +83,7 @@ class EndpointRegistry:
         self,
         endpoints: Iterable[Endpoint],
         *,
-        base_path: str = "/actuator",
+        base_path: str = defaults.BASE_PATH,
         exposure: Exposure | None = None,
         access: EndpointAccess | None = None,
         additional_paths: Mapping[str, tuple[str, str]] | None = None,

@@ -281,6 +281,17 @@ def parse_size(text: str | int) -> int:
     return int(number) * factor if number.isdigit() else round(float(number) * factor)
 
 
+def format_size(size: int) -> str:
+    """Return the shortest exact text for a number of bytes, which `parse_size` can read.
+
+    >>> [format_size(size) for size in (512, 16_000_000, 2 << 20)]
+    ['512B', '16MB', '2MiB']
+    """
+    units = ("B", "KB", "KiB", "MB", "MiB", "GB", "GiB", "TB", "TiB")
+    factors = {unit: _SIZES[unit.lower()] for unit in units}
+    return min((f"{size // factor}{unit}" for unit, factor in factors.items() if size % factor == 0), key=len)
+
+
 def _never_negative(value: timedelta) -> timedelta:
     if value < timedelta(0):
         raise ValueError("must not be negative")

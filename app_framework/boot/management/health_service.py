@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 
 from app_framework._internal.concurrency.daemon_threads import DaemonThread
 from app_framework._internal.current_user import as_application
+from app_framework.boot.management import defaults
 from app_framework.boot.management.health import (
     HTTP_STATUSES,
     STATUS_ORDER,
@@ -86,9 +87,9 @@ class HealthService:
         groups: Mapping[str, HealthGroup] | None = None,
         *,
         whole: HealthGroup | None = None,
-        timeout_s: float = 10.0,
+        timeout_s: float = defaults.HEALTH_TIMEOUT_S,
         timeouts_s: Mapping[str, float] | None = None,
-        slow_s: float = 10.0,
+        slow_s: float = defaults.SLOW_INDICATOR_S,
         redactor: Redactor | None = None,
     ) -> None:
         self._whole = whole or HealthGroup()

@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, TextIO
 from app_framework._internal.clock import RetentionClock, SystemClock
 from app_framework._internal.system.locks import lock_for_renaming
 from app_framework._internal.text.progress import clear
+from app_framework.boot.management import defaults
 from app_framework.boot.management.log_buffer import LogBuffer
 from app_framework.boot.management.log_console import KeptHandler
 from app_framework.boot.management.log_context import LogOwner, current_log_owner, set_log_owner
@@ -100,8 +101,8 @@ class LoggingSystem:
         console: StructuredFormat | None = None,
         file: Path | None = None,
         file_format: StructuredFormat | None = None,
-        file_size_max: int = 10 * 1024 * 1024,
-        file_history_max: int = 7,
+        file_size_max: int = defaults.LOG_FILE_BYTES_MAX,
+        file_history_max: int = defaults.LOG_FILE_HISTORY_MAX,
     ) -> None:
         self.owner = owner
         self.groups = {**LOG_GROUPS, **{name: tuple(members) for name, members in (groups or {}).items()}}

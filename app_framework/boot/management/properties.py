@@ -8,7 +8,8 @@ from typing import Annotated, Any
 from pydantic import AfterValidator, BeforeValidator, WithJsonSchema
 
 from app_framework.boot.actuator.endpoint import Access, Show
-from app_framework.boot.config.properties import ConfigPath, ConfigProperties, DataSize, Duration, Field
+from app_framework.boot.config.properties import ConfigPath, ConfigProperties, DataSize, Duration, Field, format_size
+from app_framework.boot.management import defaults
 from app_framework.boot.management.health import STATUS_ORDER, Status
 from app_framework.boot.management.log_format import LEVELS, StructuredFormat, parse_level
 from app_framework.boot.management.meters import SERIES_MAX
@@ -35,7 +36,7 @@ class WebExposureProperties(ConfigProperties):
 class WebEndpointsProperties(ConfigProperties):
     """The actuator over HTTP."""
 
-    base_path: str = Field(default="/actuator", description="Path prefix of the endpoints.")
+    base_path: str = Field(default=defaults.BASE_PATH, description="Path prefix of the endpoints.")
     exposure: WebExposureProperties = WebExposureProperties()
 
 
@@ -110,7 +111,8 @@ class HealthLoggingProperties(ConfigProperties):
     """The log messages of the health endpoint."""
 
     slow_indicator_threshold: Duration = Field(
-        default=timedelta(seconds=5), description="Duration after which a slow indicator is logged."
+        default=timedelta(seconds=defaults.SLOW_INDICATOR_S),
+        description="Duration after which a slow indicator is logged.",
     )
 
 
@@ -134,7 +136,8 @@ class HealthEndpointProperties(EndpointProperties):
     group: dict[str, HealthGroupProperties] = Field(default={}, description="Groups of indicators, by name.")
     status: StatusProperties = StatusProperties()
     timeout: Duration = Field(
-        default=timedelta(seconds=10), description="Timeout for an indicator, after which it is DOWN."
+        default=timedelta(seconds=defaults.HEALTH_TIMEOUT_S),
+        description="Timeout for an indicator, after which it is DOWN.",
     )
     logging: HealthLoggingProperties = HealthLoggingProperties()
     probes: HealthProbesProperties = HealthProbesProperties()
@@ -206,11 +209,13 @@ class WatchdogProperties(ConfigProperties):
 
     enabled: bool = Field(default=True, description="Whether a blocked event loop is detected.")
     lag_limit: Duration = Field(
-        default=timedelta(seconds=10),
+        default=timedelta(seconds=defaults.WATCHDOG_LAG_LIMIT_S),
         description="How long the event loop may be blocked before liveness is BROKEN.",
     )
     interval: Duration = Field(
-        default=timedelta(milliseconds=500), gt=timedelta(0), description="Interval between two checks."
+        default=timedelta(seconds=defaults.WATCHDOG_INTERVAL_S),
+        gt=timedelta(0),
+        description="Interval between two checks.",
     )
 
 
@@ -256,8 +261,12 @@ class LogFileProperties(ConfigProperties):
         description="Log file, written in addition to standard error. A relative path starts at the file that "
         "contains the setting.",
     )
-    max_size: DataSize = Field(default="10MB", description="Size at which the file is rotated.")
-    max_history: int = Field(default=7, ge=1, description="Number of rotated files that are kept.")
+    max_size: DataSize = Field(
+        default=format_size(defaults.LOG_FILE_BYTES_MAX), description="Size at which the file is rotated."
+    )
+    max_history: int = Field(
+        default=defaults.LOG_FILE_HISTORY_MAX, ge=1, description="Number of rotated files that are kept."
+    )
 
 
 class StructuredFormatProperties(ConfigProperties):

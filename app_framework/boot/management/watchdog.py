@@ -17,6 +17,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from enum import Enum
 
+from app_framework.boot.management import defaults
 from app_framework.boot.management.availability import APPLICATION, Availability
 
 _log = logging.getLogger(__name__)
@@ -105,8 +106,8 @@ class Watchdog:
         self,
         availability: Availability,
         *,
-        limit_s: float = 10.0,
-        interval_s: float = 0.5,
+        limit_s: float = defaults.WATCHDOG_LAG_LIMIT_S,
+        interval_s: float = defaults.WATCHDOG_INTERVAL_S,
         monotonic_s: Callable[[], float] = time.monotonic,
     ) -> None:
         self._availability = availability

@@ -29,6 +29,7 @@ from app_framework.cluster.store.snapshot import Snapshot
 from app_framework.errors import FrameworkError
 from app_framework.messaging.connection import NatsConnection
 from app_framework.messaging.credentials import NatsCredentials
+from app_framework.messaging.defaults import NATS_START_TIMEOUT_S
 from app_framework.messaging.errors import (
     DeadlineExceededError,
     DisconnectedError,
@@ -78,7 +79,7 @@ class EmbeddedBackend(ClusterBackend):
         host: str = "127.0.0.1",
         advertise: str = "",
         certificate: NodeCertificate | None = None,
-        start_timeout_s: float = 20.0,
+        start_timeout_s: float = NATS_START_TIMEOUT_S,
     ) -> None:
         self._directory = directory
         self._binary = binary

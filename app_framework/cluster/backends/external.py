@@ -14,6 +14,7 @@ from app_framework.cluster.state.voters import Observation
 from app_framework.cluster.store.jetstream import JetStreamConsensusStore
 from app_framework.errors import FrameworkError
 from app_framework.messaging.connection import NatsConnection, server_info
+from app_framework.messaging.defaults import NATS_CONNECT_TIMEOUT_S
 from app_framework.messaging.denials import trouble_of
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.nats_bus import NatsBus
@@ -42,7 +43,7 @@ class ExternalBackend(ClusterBackend):
     starts_with_quorum = True
     manages_servers = False
 
-    def __init__(self, connection: NatsConnection, connect_timeout_s: float = 10.0) -> None:
+    def __init__(self, connection: NatsConnection, connect_timeout_s: float = NATS_CONNECT_TIMEOUT_S) -> None:
         self._connection = connection
         self._connect_timeout_s = connect_timeout_s
         self._cluster_uid = ""

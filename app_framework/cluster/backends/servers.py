@@ -12,6 +12,7 @@ from pathlib import Path
 from app_framework._internal.files.data_files import Evidence, delete_data
 from app_framework.cluster.errors import brief
 from app_framework.messaging.credentials import NatsCredentials
+from app_framework.messaging.defaults import NATS_START_TIMEOUT_S
 from app_framework.messaging.errors import NatsServerError
 from app_framework.messaging.server import NatsServer, free_port, keep_running
 from app_framework.messaging.server_config import NatsServerSettings, bracketed
@@ -46,7 +47,7 @@ class ServerSet:
         advertise: str,
         ports: Mapping[str, int],
         tls: TlsFiles | None = None,
-        start_timeout_s: float = 20.0,
+        start_timeout_s: float = NATS_START_TIMEOUT_S,
     ) -> None:
         self._directory = directory
         self._binary = binary

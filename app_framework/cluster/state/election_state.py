@@ -29,6 +29,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
+from app_framework.cluster import defaults
 from app_framework.cluster.state.view import NodeState
 
 
@@ -37,9 +38,9 @@ class ElectionRules:
     """Times of the leader election."""
 
     # The time without a renewal after which a lease is over. It is longer than an election of JetStream (4 to 9 s).
-    ttl_s: float = 10.0
+    ttl_s: float = defaults.LEASE_S
     renew_s: float = 3.0  # the time between two renewals
-    suspect_s: float = 2.5  # the time without a heartbeat after which the leader's route is probed
+    suspect_s: float = defaults.SUSPECT_S  # the time without a heartbeat after which the leader's route is probed
     stagger_s: float = 0.4  # how much longer each further voter waits than the one before it
     retry_s: float = 0.25  # the time between two attempts
     margin_s: float = 0.5  # how much earlier the leader considers its own lease over than the other nodes do

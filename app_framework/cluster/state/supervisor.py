@@ -14,6 +14,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from app_framework.cluster import defaults
 from app_framework.cluster.state.registry import Command, CommandType, Member, Registry
 
 
@@ -21,7 +22,7 @@ from app_framework.cluster.state.registry import Command, CommandType, Member, R
 class SupervisorRules:
     """Times after which the state of a node changes."""
 
-    inactive_s: float = 4.0  # the time without a heartbeat after which a node is INACTIVE
+    inactive_s: float = defaults.INACTIVE_S  # the time without a heartbeat after which a node is INACTIVE
     active_s: float = 1.5  # the largest age of a heartbeat that makes a node ACTIVE
 
 

@@ -20,10 +20,9 @@ from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass
 
+from app_framework.cluster import defaults
 from app_framework.cluster.state.quorum import tolerated_failures
 from app_framework.cluster.state.registry import Member, Registry, ServerKind, VoteServer
-
-VOTERS_MAX = 5
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,7 +110,7 @@ Step = (
 )  # fmt: skip
 
 
-def wanted_voters(registry: Registry, voters_max: int = VOTERS_MAX) -> tuple[Member, ...]:
+def wanted_voters(registry: Registry, voters_max: int = defaults.VOTERS_MAX) -> tuple[Member, ...]:
     """Return the members whose servers should vote: 1, 3 or 5 of those that may, or two with a witness beside one.
 
     A member that votes already keeps its vote even while it is down, because moving copies while a node is away loses
@@ -126,7 +125,7 @@ def wanted_voters(registry: Registry, voters_max: int = VOTERS_MAX) -> tuple[Mem
     return tuple(ranked[:most])
 
 
-def next_step(registry: Registry, seen: Observation, voters_max: int = VOTERS_MAX) -> Step:
+def next_step(registry: Registry, seen: Observation, voters_max: int = defaults.VOTERS_MAX) -> Step:
     """Return the next step from the present servers to the wanted ones."""
     wanted = wanted_voters(registry, voters_max)
     voters = {server.node: server for server in registry.servers if server.kind == "voter"}

@@ -15,6 +15,7 @@ from starlette.responses import Response
 from typing_extensions import TypedDict
 
 from app_framework.cluster.http.forwarder import DatabaseForwarder
+from app_framework.documents import defaults
 from app_framework.documents.databases import DocumentDatabases
 from app_framework.documents.http import (
     attachments,
@@ -62,7 +63,7 @@ class NewDatabase(RequestBody):
     """A database to create."""
 
     name: str = Field(description="1 to 63 letters, digits, `-` and `_`.", examples=["Spade"])
-    replication_factor: int = Field(1, description="The number of copies.")
+    replication_factor: int = Field(defaults.REPLICATION_FACTOR, description="The number of copies.")
     members: list[str] = Field([], description="Names of nodes; without them, the cluster chooses.")
     settings: Object | None = Field(None, description="As in `PUT /databases/{database}/settings`.")
     dynamic_distribution: bool = Field(False, description="Whether another node gets a copy when one is gone for long.")

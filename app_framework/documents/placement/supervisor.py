@@ -13,6 +13,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 
+from app_framework.documents import defaults
 from app_framework.documents.model.change_vector import EMPTY, ChangeVector
 from app_framework.documents.placement.record import DatabaseRecord, DatabaseReplica, loads
 from app_framework.documents.placement.reports import NodeReport, ReplicaReport
@@ -25,10 +26,14 @@ NEW_LOG = ""
 class ReplicaRules:
     """Times after which the replicas of a database change."""
 
-    report_s: float = 1.0  # the time between two reports of a node
-    preferred_s: float = 5.0  # the time without an answer after which the preferred node moves to the end
-    rehab_s: float = 60.0  # the time without an answer after which a replica is not a member any more
-    replace_s: float = 900.0  # the time without an answer after which another node gets a replica instead
+    report_s: float = defaults.REPORT_INTERVAL_S  # the time between two reports of a node
+    preferred_s: float = (
+        defaults.PREFERRED_AFTER_S
+    )  # the time without an answer after which the preferred node moves to the end
+    rehab_s: float = defaults.REHAB_AFTER_S  # the time without an answer after which a replica is not a member any more
+    replace_s: float = (
+        defaults.REPLACE_AFTER_S
+    )  # the time without an answer after which another node gets a replica instead
 
     @property
     def fresh_s(self) -> float:

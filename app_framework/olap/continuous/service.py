@@ -21,6 +21,7 @@ from datetime import date
 from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework.database.commits.commit_listener import CommitListener, CommitNews
 from app_framework.errors import ServiceUnavailableError, UserError
+from app_framework.olap import defaults
 from app_framework.olap.cellset import CellSet
 from app_framework.olap.continuous.state import (
     Answered,
@@ -74,8 +75,8 @@ PASSING = frozenset({"OVERLOADED", "TIMEOUT"})
 class FollowLimits:
     """The limits of continuous queries."""
 
-    rows_max: int = 50_000  # the largest number of rows in the answer
-    pace_s: float = 0.1  # the shortest time between two runs of a query
+    rows_max: int = defaults.FOLLOW_ROWS_MAX  # the largest number of rows in the answer
+    pace_s: float = defaults.FOLLOW_PACE_S  # the shortest time between two runs of a query
 
 
 @dataclass(eq=False)

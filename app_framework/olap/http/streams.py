@@ -13,6 +13,12 @@ from typing import TYPE_CHECKING
 from app_framework.boot import Lifecycle, Metrics
 from app_framework.errors import UserError
 from app_framework.web.access import principal_of
+from app_framework.web.defaults import (
+    STREAM_CONNECTIONS_MAX,
+    STREAM_MESSAGE_BYTES_MAX,
+    STREAM_PATIENCE_S,
+    STREAM_QUERIES_MAX,
+)
 from app_framework.web.errors import StoppingError, TooManyFollowedError
 from app_framework.web.serving.server import PHASE as SERVER_PHASE
 
@@ -31,10 +37,10 @@ STOP_S = 2.0
 class StreamSettings:
     """The limits of connections."""
 
-    connections_max: int = 100  # the most open connections
-    queries_max: int = 32  # the most queries of one connection
-    message_bytes_max: int = 256 * 1024  # the largest message from a client
-    patience_s: float = 30.0  # the time that a client has to receive a message
+    connections_max: int = STREAM_CONNECTIONS_MAX  # the most open connections
+    queries_max: int = STREAM_QUERIES_MAX  # the most queries of one connection
+    message_bytes_max: int = STREAM_MESSAGE_BYTES_MAX  # the largest message from a client
+    patience_s: float = STREAM_PATIENCE_S  # the time that a client has to receive a message
 
 
 @dataclass(eq=False, repr=False)

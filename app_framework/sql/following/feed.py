@@ -44,8 +44,8 @@ class FollowSettings:
     """The settings of a table that follows."""
 
     table: str  # the followed table, as `follows` names it
-    keep_s: float = 86_400.0  # the time for which records are kept
-    compare_every_s: float = 3_600.0  # the time between two comparisons with the source; 0 for none
+    keep_s: float  # the time for which records are kept
+    compare_every_s: float  # the time between two comparisons with the source; 0 for none
 
 
 @dataclass(frozen=True, slots=True)

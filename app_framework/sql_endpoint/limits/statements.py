@@ -8,6 +8,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 
 from app_framework.database.bounds.tokens import STATEMENT_PARTS, BoundExceededError, check_tokens
+from app_framework.sql_endpoint import defaults
 from app_framework.sql_endpoint.errors import TOO_LARGE, SqlError
 from app_framework.sql_endpoint.syntax.script import SqlText, count_tokens, statements
 from app_framework.sql_endpoint.syntax.syntax_tree import Node, nodes
@@ -27,10 +28,12 @@ _LESS = "Send fewer values, or split the statement."
 class StatementLimits:
     """The limits of each statement, over the PostgreSQL protocol and over HTTP."""
 
-    bytes_max: int = 1_000_000  # the size of its text, and of its parameters
-    tokens_max: int = 100_000  # the words, values and signs of its text, and the values of its parameters
-    result_bytes_max: int = 256_000_000
-    timeout_s: float = 300.0
+    bytes_max: int = defaults.STATEMENT_BYTES_MAX  # the size of its text, and of its parameters
+    tokens_max: int = (
+        defaults.STATEMENT_TOKENS_MAX
+    )  # the words, values and signs of its text, and the values of its parameters
+    result_bytes_max: int = defaults.RESULT_BYTES_MAX
+    timeout_s: float = defaults.STATEMENT_TIMEOUT_S
 
     def split(self, text: str) -> list[SqlText]:
         """Return the statements of a text. A long text takes a while, so call this in a thread then.

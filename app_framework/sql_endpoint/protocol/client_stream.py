@@ -9,6 +9,7 @@ import ssl
 from dataclasses import dataclass
 
 from app_framework._internal.loopback import is_loopback
+from app_framework.sql_endpoint import defaults
 from app_framework.sql_endpoint.errors import PROTOCOL_VIOLATION, TOO_LARGE, SqlError
 from app_framework.sql_endpoint.protocol.messages import malformed
 
@@ -29,8 +30,8 @@ _KINDS = frozenset(b"QPBDEHSCXFdcfp")
 class StreamLimits:
     """The limits of each connection."""
 
-    message_bytes_max: int = 16_000_000  # the largest message of a client
-    patience_s: float = 60.0  # the time in which a client must receive something of what was sent
+    message_bytes_max: int = defaults.MESSAGE_BYTES_MAX  # the largest message of a client
+    patience_s: float = defaults.PATIENCE_S  # the time in which a client must receive something of what was sent
 
 
 class ClientStream:

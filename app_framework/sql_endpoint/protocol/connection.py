@@ -15,6 +15,7 @@ from typing import Protocol, runtime_checkable
 
 import pyarrow as pa
 
+from app_framework.sql_endpoint import defaults
 from app_framework.sql_endpoint.errors import (
     INTERRUPTED,
     PROTOCOL_VIOLATION,
@@ -97,7 +98,7 @@ class ConnectionSetup:
     memory: AnswerMemory
     limits: SessionLimits = field(default_factory=SessionLimits)
     stream_limits: StreamLimits = field(default_factory=StreamLimits)
-    login_timeout_s: float = 30.0  # the time until a user must have logged in
+    login_timeout_s: float = defaults.LOGIN_TIMEOUT_S  # the time until a user must have logged in
     # Records the seconds of a statement, and `SUCCESS` or `ERROR`.
     record: Callable[[float, str], None] = lambda _seconds, _outcome: None
 

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, TypeAlias
 
 from app_framework.boot import AddressBound, Events, Lifecycle
 from app_framework.security.tls import RenewedCertificate, TlsFiles
+from app_framework.sql_endpoint import defaults
 from app_framework.sql_endpoint.errors import INTERRUPTED, TOO_MANY_CONNECTIONS, SqlError
 from app_framework.web.errors import PortInUseError
 from app_framework.web.serving.server import PHASE, bind, in_url
@@ -54,9 +55,9 @@ class SqlServer(Lifecycle):
         events: Events,
         *,
         address: str = "127.0.0.1",
-        port: int = 5432,
+        port: int = defaults.PORT,
         may_move: bool = False,
-        connections_max: int = 100,
+        connections_max: int = defaults.CONNECTIONS_MAX,
         drain_s: float = 30.0,
         tls: TlsFiles | None = None,
     ) -> None:

@@ -9,6 +9,7 @@ from typing import Literal, TypeAlias
 import pyarrow as pa
 
 from app_framework.errors import FrameworkError
+from app_framework.sql_endpoint import defaults
 from app_framework.sql_endpoint.errors import (
     FAILED_TRANSACTION,
     NO_TRANSACTION,
@@ -74,8 +75,8 @@ class TransactionState:
 class SessionLimits:
     """The limits of each connection."""
 
-    statements_max: int = 1000  # the most prepared statements
-    cursors_max: int = 100  # the most cursors and portals
+    statements_max: int = defaults.STATEMENTS_MAX  # the most prepared statements
+    cursors_max: int = defaults.CURSORS_MAX  # the most cursors and portals
     statement: StatementLimits = field(default_factory=StatementLimits)
 
 

@@ -8,6 +8,7 @@ from typing import Annotated, Any, Literal, NotRequired, Self
 from pydantic import AfterValidator, Field, WithJsonSchema, model_validator
 from typing_extensions import TypedDict
 
+from app_framework.tables import defaults
 from app_framework.tables.access.checks import BODY_BYTES_MAX, OPERATIONS_MAX, TAG_CHARS_MAX, TAGS_MAX
 from app_framework.tables.errors import TableSettingsError
 from app_framework.tables.operations import mistake_in_key
@@ -48,24 +49,26 @@ class Table(_TableBody):
     """A keyed table. Its entries are divided among the nodes of the cluster by key."""
 
     name: str = Field(description="1 to 63 letters, digits, `-` and `_`.", examples=["prices"])
-    copies: int = Field(2, ge=1, le=COPIES_MAX, description="The number of nodes that have each entry.")
-    partitions: int = Field(64, ge=1, le=PARTITIONS_MAX, description="The number of parts. It cannot be changed.")
-    storage: Literal["disk", "memory"] = "disk"
+    copies: int = Field(defaults.COPIES, ge=1, le=COPIES_MAX, description="The number of nodes that have each entry.")
+    partitions: int = Field(
+        defaults.PARTITIONS, ge=1, le=PARTITIONS_MAX, description="The number of parts. It cannot be changed."
+    )
+    storage: Literal["disk", "memory"] = defaults.STORAGE
     ack: Literal["all"] | Annotated[int, Field(ge=1, le=COPIES_MAX)] = Field(
-        "all", description="The number of copies that must have a write before it is acknowledged."
+        defaults.ACK, description="The number of copies that must have a write before it is acknowledged."
     )
     on_split: Literal["consistent", "available"] = Field(
-        "consistent",
+        defaults.ON_SPLIT,
         description="Which sides of a network partition stay available: the one with a majority, or all. `available` "
         "has conflicts.",
     )
     policy: Literal["partitioned", "consensus"] = Field(
-        "partitioned", description="`consensus` for a small table that all voters have."
+        defaults.POLICY, description="`consensus` for a small table that all voters have."
     )
     columns: dict[str, str] = Field(
         {}, description="The type of each field, if all values are objects.", examples=[{"price": "decimal(12,2)"}]
     )
-    conflicts: Any = Field("manual", description="The strategy for conflicts, as in a document database.")
+    conflicts: Any = Field(defaults.CONFLICTS, description="The strategy for conflicts, as in a document database.")
 
     def to_settings(self) -> TableSettings:
         """Return the settings, if they fit together."""

@@ -24,6 +24,7 @@ from app_framework._internal.listening import ALL_ADDRESSES
 from app_framework._internal.loopback import is_loopback
 from app_framework.boot import AddressBound, Events, Lifecycle, Ready
 from app_framework.security.tls import RenewedCertificate, TlsFiles
+from app_framework.web import defaults
 from app_framework.web.application.paths import on_management_port
 from app_framework.web.errors import AddressUnavailableError, PortInUseError
 
@@ -76,11 +77,11 @@ class WebServer(Lifecycle):
         events: Events,
         *,
         address: str = LOOPBACK,
-        port: int = 8080,
-        keep_alive_s: float = 75.0,
+        port: int = defaults.PORT,
+        keep_alive_s: float = defaults.KEEP_ALIVE_S,
         drain_s: float = 30.0,
         header_bytes_max: int = 64 * 1024,
-        header_timeout_s: float = 30.0,
+        header_timeout_s: float = defaults.HEADER_TIMEOUT_S,
         open_requests: OpenRequests | None = None,
         tls: TlsFiles | None = None,
         nodes: TlsFiles | None = None,

@@ -146,9 +146,9 @@ def _websocket_protocol(*args: Any, **options: Any) -> asyncio.Protocol:
 class HeadLimits:
     """The limits of request heads."""
 
-    bytes_max: int = 64 * 1024  # the largest head, which is target and headers together
+    bytes_max: int  # the largest head, which is target and headers together
     # The time until the head is complete, from the connection or from the first byte of a later request.
-    timeout_s: float = 30.0
+    timeout_s: float
 
 
 class BoundedHeads(HttpToolsProtocol):

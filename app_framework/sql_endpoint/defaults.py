@@ -1,0 +1,13 @@
+"""Defaults that the properties share with the classes that use them. Every start loads this, so keep it light."""
+
+PORT = 5432
+CONNECTIONS_MAX = 100
+LOGIN_TIMEOUT_S = 30.0
+MESSAGE_BYTES_MAX = 16_000_000
+STATEMENT_BYTES_MAX = 1_000_000
+STATEMENT_TOKENS_MAX = 100_000
+RESULT_BYTES_MAX = 256_000_000
+STATEMENT_TIMEOUT_S = 300.0
+STATEMENTS_MAX = 1_000
+CURSORS_MAX = 100
+PATIENCE_S = 300.0
