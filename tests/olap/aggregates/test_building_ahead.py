@@ -15,12 +15,12 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
-from app_framework.database import Database, DatabaseLimits, Insert, Source, Table
+from app_framework.database import Database, DatabaseLimits, Delete, Insert, Source, Table
 from app_framework.database.database import core_of
 from app_framework.database.engine.duckdb import Cursor
+from app_framework.database.model.changes import Condition
 from app_framework.olap import AggregateLimits, Cube, CubeDefinition, CubeQuery, Rewrites
 from app_framework.olap.aggregates import build_queue, kept
-from app_framework.olap.optimizer import statistics
 from app_framework.testing.virtual_time import until
 from tests.olap.aggregates.live_shop import DIMENSIONS, MEASURES, REFERENCES, TABLES as LIVE_TABLES, LiveShop
 from tests.olap.aggregates.sales import SALES, TABLES, sale, scan
@@ -125,14 +125,14 @@ def test_levels_that_depend_on_each_other_are_counted_together(inline: Database)
 
 
 @pytest.mark.slow
-def test_members_that_a_sample_of_sorted_rows_misses_are_counted(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(statistics, "SAMPLE_ROWS", 40_000)
-    numbers = range(240_000)
-    columns = {"day": [n // 120 for n in numbers], "size": [n % 10 for n in numbers]}
+@pytest.mark.parametrize("has_deletions", [False, True])
+def test_members_that_a_sample_of_sorted_rows_misses_are_estimated(tmp_path: Path, *, has_deletions: bool) -> None:
+    numbers = range(1_000_000)
+    columns = {"day": [n // 2_000 for n in numbers], "size": [n % 199 for n in numbers]}
     pq.write_table(pa.table(columns), tmp_path / "sales.parquet")
     with Database.open(tables=[Table("sales", Source.of(parquet=tmp_path / "sales.parquet"))], inline=True) as database:
+        if has_deletions:
+            database.commit([Delete("sales", Condition("size = 0"))])
         cube = Cube.of(define(day="day", size="size"), database)
         assert (ask(cube, "day"), cube.aggregates.refused) == (["day"], {})
 
