@@ -149,6 +149,7 @@ class Client:
         self._pid = 0
         self.cluster = Cluster(self)
         self.cubes = Cubes(HttpCubeAccess(self))
+        self._cube_access = self.cubes._access
         self.tables = Tables(HttpTableAccess(self))
         self.tasks = Tasks(self)
 

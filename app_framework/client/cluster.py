@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from app_framework.client.client import Client
+    from app_framework.client.sender import Sender
 
 
 class Cluster:
@@ -16,7 +16,7 @@ class Cluster:
         client: sends the requests.
     """
 
-    def __init__(self, client: Client) -> None:
+    def __init__(self, client: Sender) -> None:
         self._client = client
 
     def status(self) -> dict[str, Any]:

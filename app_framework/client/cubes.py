@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
 from app_framework._internal.deprecation import renamed_argument
-from app_framework.client.access.cubes import CubeAccess
+from app_framework.client.access.cubes import CubeAccess, CubeClient
 from app_framework.client.access.modes import blocking, complete
 from app_framework.client.async_cubes import AsyncCube, AsyncCubes, with_parameters_of, write_query
 from app_framework.client.description import (
@@ -27,7 +27,6 @@ from app_framework.client.text import terminal_width
 from app_framework.errors import plain_words
 
 if TYPE_CHECKING:
-    from app_framework.client.client import Client
     from app_framework.client.distribution import CubeDistribution
 
 
@@ -40,7 +39,7 @@ class Cubes(Mapping[str, "Cube"]):
         client: sends the requests.
     """
 
-    def __init__(self, client: Client | CubeAccess) -> None:
+    def __init__(self, client: CubeClient | CubeAccess) -> None:
         self._access: CubeAccess = _find_access(client)
         self._twin = AsyncCubes(self._access)
 
@@ -117,7 +116,7 @@ class Cube:
         name: the name of the cube.
     """
 
-    def __init__(self, client: Client | CubeAccess, name: str) -> None:
+    def __init__(self, client: CubeClient | CubeAccess, name: str) -> None:
         self._access = _find_access(client)
         self._twin = AsyncCube(self._access, name)
         self.name = name
@@ -201,5 +200,5 @@ def or_reason(title: str, show: Callable[[], str], quote: Callable[[str], str] =
         return quote(f"<{title}: {plain_words(error)}>")
 
 
-def _find_access(client: Client | CubeAccess) -> CubeAccess:
-    return client.with_mode(is_blocking=True) if isinstance(client, CubeAccess) else client.cubes._access
+def _find_access(client: CubeClient | CubeAccess) -> CubeAccess:
+    return client.with_mode(is_blocking=True) if isinstance(client, CubeAccess) else client._cube_access

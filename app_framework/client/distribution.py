@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from app_framework.client.client import Client
+    from app_framework.client.sender import Sender
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +43,7 @@ class CubeDistribution:
         path: the path of the cube.
     """
 
-    def __init__(self, client: Client, path: str) -> None:
+    def __init__(self, client: Sender, path: str) -> None:
         self._client = client
         self._path = f"{path}/distribution"
 

@@ -10,15 +10,12 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Mapping
 from operator import attrgetter
-from typing import TYPE_CHECKING, Any, Self
+from typing import Any, Self
 from urllib.parse import unquote
 
-from app_framework.client.access.cubes import CubeAccess
+from app_framework.client.access.cubes import CubeAccess, CubeClient
 from app_framework.client.access.modes import blocking, complete
 from app_framework.client.answer import Answer
-
-if TYPE_CHECKING:
-    from app_framework.client.client import Client
 
 _read_content = attrgetter("columns", "rows", "grouping", "partial", "missing", "left_out", "periods")
 """Returns the parts that make an answer a new one."""
@@ -133,8 +130,8 @@ class Following:
         question: the query as a JSON document.
     """
 
-    def __init__(self, client: Client | CubeAccess, path: str, question: Mapping[str, Any]) -> None:
-        access = client if isinstance(client, CubeAccess) else client.cubes._access
+    def __init__(self, client: CubeClient | CubeAccess, path: str, question: Mapping[str, Any]) -> None:
+        access = client if isinstance(client, CubeAccess) else client._cube_access
         self._twin = complete(AsyncFollowing(access, unquote(path.rpartition("/")[2]), question).__aenter__())
 
     @property

@@ -16,7 +16,7 @@ from urllib.parse import quote
 from app_framework._internal.text.json_text import parse, write
 
 if TYPE_CHECKING:
-    from app_framework.client.client import Client
+    from app_framework.client.sender import Sender
 
 Refusals = list[dict[str, Any]]
 """Documents with the answers of the receiver that has refused them."""
@@ -29,7 +29,7 @@ class Tasks:
         client: sends the requests.
     """
 
-    def __init__(self, client: Client) -> None:
+    def __init__(self, client: Sender) -> None:
         self._client = client
 
     def __getitem__(self, database: str) -> TasksOfDatabase:
@@ -48,7 +48,7 @@ class TasksOfDatabase:
         database: the name of the database.
     """
 
-    def __init__(self, client: Client, database: str) -> None:
+    def __init__(self, client: Sender, database: str) -> None:
         self.database = database
         self._client = client
 

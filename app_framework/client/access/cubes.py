@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from abc import abstractmethod
 from collections.abc import AsyncGenerator, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Protocol
 
 from app_framework.client.access.modes import Access
 from app_framework.errors import UserError
@@ -70,3 +70,9 @@ class CubeAccess(Access):
     def link_studio(self, cube: str, /) -> str:
         """Return the address of a cube's page, or an empty text."""
         return ""
+
+
+class CubeClient(Protocol):
+    """A `Client`, as the constructors of its cubes see it."""
+
+    _cube_access: CubeAccess

@@ -22,7 +22,7 @@ from app_framework.client.node_choice import MAYBE_WRITTEN
 from app_framework.errors import ServiceUnavailableError
 
 if TYPE_CHECKING:
-    from app_framework.client.client import Client
+    from app_framework.client.sender import Sender
 
 TRAVEL_S = 5.0
 """Seconds to wait for an answer beyond the time limit of the node."""
@@ -34,7 +34,7 @@ DISPLAY_S = 3.0
 class HttpCubeAccess(CubeAccess):
     """Sends the requests for cubes through a client."""
 
-    def __init__(self, client: Client) -> None:
+    def __init__(self, client: Sender) -> None:
         self._client = client
         self._written = WrittenVersions()
 

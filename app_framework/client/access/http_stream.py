@@ -22,7 +22,7 @@ from app_framework.errors import ServiceUnavailableError
 if TYPE_CHECKING:
     from websockets.asyncio.client import ClientConnection
 
-    from app_framework.client.client import Client
+    from app_framework.client.sender import Sender
 
 OPEN_S = 10.0
 """Seconds to wait for a connection before the next node is tried."""
@@ -33,7 +33,7 @@ _ID = "1"
 class AnswerStream:
     """One continuous query. If the connection is lost, it is registered again."""
 
-    def __init__(self, client: Client, path: str, query: Mapping[str, Any]) -> None:
+    def __init__(self, client: Sender, path: str, query: Mapping[str, Any]) -> None:
         self._client = client
         self._path = path
         self._query = query

@@ -15,7 +15,7 @@ from app_framework.client.access.tables import TableAccess
 from app_framework.client.errors import ProblemError
 
 if TYPE_CHECKING:
-    from app_framework.client.client import Client
+    from app_framework.client.sender import Sender
 
 OWNERS_AGE_S = 30.0
 """The time after which the owners of partitions are read again."""
@@ -26,7 +26,7 @@ MOVED_AGE_S = 1.0
 class HttpTableAccess(TableAccess):
     """Sends the requests for keyed tables through a client, straight to the node that owns a key."""
 
-    def __init__(self, client: Client) -> None:
+    def __init__(self, client: Sender) -> None:
         self._client = client
         self._find_owners = lru_cache(maxsize=1_000)(partial(_Owners, client))
 
@@ -112,7 +112,7 @@ class HttpTableAccess(TableAccess):
 class _Owners:
     """The URL of the owner of each partition of a table."""
 
-    def __init__(self, client: Client, table: str) -> None:
+    def __init__(self, client: Sender, table: str) -> None:
         self._client = client
         self._path = f"{_path_of(table)}/partitions"
         self._owners: Sequence[str] = ()
