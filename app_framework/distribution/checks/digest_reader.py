@@ -12,7 +12,7 @@ from app_framework.distribution.protocol.data_cube_client import DataCubeFailedE
 from app_framework.olap.partial.query import PartialCuboid, PartialQuery, Table
 
 if TYPE_CHECKING:
-    from app_framework.distribution.discovery.data_cube_registry import DataCubeRegistry
+    from app_framework.distribution.discovery.registry_reader import RegistryReader
     from app_framework.distribution.protocol.contribution import Contribution
 
 State = tuple[str, int]
@@ -23,7 +23,7 @@ State = tuple[str, int]
 class DigestReader:
     """Reads digests of the data that a query reads. Those of facts have only the rows that its user may read."""
 
-    registry: DataCubeRegistry
+    registry: RegistryReader
     deadline_s: float
     branch: str = MASTER
     versions: Mapping[str, int] = field(default_factory=dict)  # the requested versions by node

@@ -428,3 +428,11 @@ def _write_time(join: Join, name: str) -> str:
         return "0::DOUBLE"
     column = _write_column(join, name)
     return f"{column}::DOUBLE" if join.table.columns[name].type.numeric else f"epoch({column})"
+
+
+@dataclass(frozen=True, slots=True)
+class Contradiction:
+    """The result of a comparison of the digests of a joined table."""
+
+    nodes: tuple[str, ...] = ()  # two nodes that contradict each other, or none
+    is_initial: bool = False  # whether they started with the same table, which had the key

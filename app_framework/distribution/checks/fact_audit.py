@@ -6,7 +6,7 @@ Queries wait for them and share them. They also run in the background, because a
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
@@ -15,13 +15,14 @@ from app_framework._internal.concurrency.background import loop_time_s
 from app_framework.database.errors import QueryTimeoutError
 from app_framework.distribution.checks.missed_writes import MissedWriteCheck
 from app_framework.distribution.checks.replicas import compare_replicas, list_shared
-from app_framework.distribution.discovery.write_tracker import SAVE_S
+from app_framework.distribution.discovery.view import Differences
+from app_framework.distribution.discovery.write_tracker import SAVE_S, WriteTracker
 from app_framework.distribution.protocol.data_cube_client import DataCubeFailedError, VersionMovedError
 from app_framework.errors import FrameworkError, UserError
 
 if TYPE_CHECKING:
     from app_framework._internal.concurrency.background import BackgroundTasks
-    from app_framework.distribution.discovery.data_cube_registry import DataCubeRegistry
+    from app_framework.distribution.discovery.registry_reader import RegistryReader
     from app_framework.distribution.discovery.write_record import MissedWrites
 
 PAUSE_FACTOR = 10
@@ -48,8 +49,10 @@ class _Schedule:
 class FactAudit:
     """The checks of one query cube. They read all rows, whoever waits for them."""
 
-    registry: DataCubeRegistry
+    registry: RegistryReader
+    writes: WriteTracker
     tasks: BackgroundTasks
+    show_differences: Callable[[Differences], None]  # puts the result of a comparison into the view
     _replicas: _Schedule = field(default_factory=_Schedule)
     _missed: _Schedule = field(default_factory=_Schedule)
 
@@ -107,9 +110,7 @@ class FactAudit:
                 state = self._read_state()
                 shared = [*list_shared(registry.view.newest)]
                 differences, is_complete = await compare_replicas(registry, began_s + limits.discovery_timeout_s)
-                if differences != registry.view.differences:
-                    registry.show(differences=differences)
-                    registry.report_change()
+                self.show_differences(differences)
                 self._replicas.checked = state if is_complete else None
                 if shared == [*list_shared(registry.view.newest)]:  # otherwise, a copy may have begun meanwhile
                     break
@@ -145,7 +146,7 @@ class FactAudit:
                     deadline_s = loop_time_s() + registry.context.limits.discovery_timeout_s
                     if await MissedWriteCheck(registry, view, cube, deadline_s).is_unaffected(missed[id_]):
                         async with asyncio.timeout(SAVE_S):
-                            await registry.writes.clear_missed(cube.id, missed[id_])
+                            await self.writes.clear_missed(cube.id, missed[id_])
             self._missed.checked = state
         if self._list_missed().keys() & missed.keys():
             self._missed.pause(began_s)

@@ -13,7 +13,15 @@ from contextlib import ExitStack
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from app_framework.distribution.checks.digests import LOOKED_UP, ROWS, TABLE, UNMATCHED, USED, request_digest
+from app_framework.distribution.checks.digests import (
+    LOOKED_UP,
+    ROWS,
+    TABLE,
+    UNMATCHED,
+    USED,
+    Contradiction,
+    request_digest,
+)
 from app_framework.distribution.errors import PartTooLargeError
 from app_framework.distribution.querying.scatter_gather import all_of
 
@@ -21,7 +29,7 @@ if TYPE_CHECKING:
     from app_framework.database import Database
     from app_framework.database.engine.duckdb import Cursor
     from app_framework.distribution.checks.digest_reader import State
-    from app_framework.distribution.discovery.data_cube_registry import DataCubeRegistry
+    from app_framework.distribution.discovery.registry_reader import RegistryReader
     from app_framework.distribution.protocol.contribution import JoinedTable
     from app_framework.olap.partial.query import PartialCuboid, Table
 
@@ -67,14 +75,6 @@ class TableCopy:
         return self.described.changed if self.is_newest else self.state
 
 
-@dataclass(frozen=True, slots=True)
-class Contradiction:
-    """The result of a comparison."""
-
-    nodes: tuple[str, ...] = ()  # two nodes that contradict each other, or none
-    is_initial: bool = False  # whether they started with the same table, which had the key
-
-
 def started_equal(tables: Sequence[JoinedTable]) -> bool:
     """Return whether a table had rows, and the same ones, when its nodes started."""
     return all(each.at_start and each.at_start == tables[0].at_start for each in tables)
@@ -84,7 +84,7 @@ def started_equal(tables: Sequence[JoinedTable]) -> bool:
 class TableComparison:
     """Compares some columns of the copies of one table. Lookups read the first copy."""
 
-    registry: DataCubeRegistry
+    registry: RegistryReader
     database: Database  # runs the statements over digests
     path: str
     columns: tuple[str, ...]

@@ -17,7 +17,7 @@ from app_framework.olap.query import NotIn
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
-    from app_framework.distribution.discovery.data_cube_registry import DataCubeRegistry
+    from app_framework.distribution.discovery.registry_reader import RegistryReader
     from app_framework.distribution.discovery.view import View
     from app_framework.distribution.discovery.write_record import MissedWrites
     from app_framework.distribution.protocol.contribution import Contribution
@@ -30,7 +30,7 @@ BUCKETS_MAX = 40
 class MissedWriteCheck:
     """The check of one data cube, in a view whose replicas are compared."""
 
-    registry: DataCubeRegistry
+    registry: RegistryReader
     view: View
     cube: Contribution
     deadline_s: float

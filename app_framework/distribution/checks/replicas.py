@@ -21,7 +21,7 @@ from app_framework.olap.partial.tree_shapes import read_members
 from app_framework.olap.query import MEMBERS_MAX, In
 
 if TYPE_CHECKING:
-    from app_framework.distribution.discovery.data_cube_registry import DataCubeRegistry
+    from app_framework.distribution.discovery.registry_reader import RegistryReader
     from app_framework.distribution.protocol.contribution import Contribution
 
 SETTLE_S = 1.0
@@ -30,7 +30,7 @@ _Digests = Mapping[object, tuple[int, str]]
 """The number of facts and their digest, by member."""
 
 
-async def compare_replicas(registry: DataCubeRegistry, deadline_s: float) -> tuple[Differences, bool]:
+async def compare_replicas(registry: RegistryReader, deadline_s: float) -> tuple[Differences, bool]:
     """Return the members in which replicas differ, and whether all running ones have answered.
 
     The differences of a replica that does not answer stay as they were.

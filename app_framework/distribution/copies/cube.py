@@ -86,7 +86,7 @@ class CopiedCube(CubeProxy):
         # A marked answer is better than none, if this thread cannot wait for a current copy.
         must_stay = method.endswith("_sync") and not copies.cluster.can_block and copies.is_caught_up
         if copies.answers_here(read) or (must_stay and copies.node in copies.list_allowed(read)):
-            return getattr(self._local, method)(read and keep_own_version(read, copies), *args, **kwargs)
+            return getattr(self._local, method)(read and keep_own_version(read, copies.node), *args, **kwargs)
         return getattr(self._remote, method)(read, *args, **kwargs)
 
     def _has_same_rows(self, query: CubeQuery, old: Mapping[str, int], new: Mapping[str, int]) -> Any:
@@ -99,7 +99,9 @@ class CopiedCube(CubeProxy):
         return cast("Any", self._local)._open_batch(queries) if all(map(self._reads_here, queries)) else None
 
     def _reads_here(self, query: Read | None = None) -> bool:
-        return self._copies.answers_here(query) and (query is None or keep_own_version(query, self._copies) is query)
+        return self._copies.answers_here(query) and (
+            query is None or keep_own_version(query, self._copies.node) is query
+        )
 
     @property
     def _af_base_cube(self) -> CopiedCube:

@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Coroutine, Iterable, Mapping, Sequence
 from functools import cached_property
 from hashlib import blake2b
 from pathlib import PureWindowsPath
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 from app_framework._internal.recent import RecentValues
 from app_framework.database.database import core_of
 from app_framework.database.files.source_file import is_remote
-from app_framework.distribution.copies.messages import CubeStatus, NodeStatus, Read
+from app_framework.distribution.copies.messages import CubeStatus, NodeStatus, Read, Request
 from app_framework.distribution.errors import NoCopyError
 from app_framework.distribution.placement.copies import ABSENT, BEHIND, LOADING
 from app_framework.distribution.query_cube import QueryCube
@@ -20,13 +20,16 @@ from app_framework.olap.interfaces import Queryable
 from app_framework.olap.manager import SEEN_MAX
 from app_framework.olap.model.cube_model import digest_model
 from app_framework.olap.protected_tables import tables_behind
-from app_framework.security.cube_rules import WHOLE, ReadablePart
+from app_framework.security.cube_rules import WHOLE, CubeRules, ReadablePart
 
 if TYPE_CHECKING:
-    from app_framework.distribution.copies.cluster_copies import ClusterCopies
+    from app_framework.database import CommitListener
+    from app_framework.distribution.limits import DistributionLimits
     from app_framework.distribution.shared.records import NodeRecord
+    from app_framework.messaging import Messenger
     from app_framework.olap.cube import Cube
 
+T = TypeVar("T")
 STATES = ("current", "behind", "old")
 """The states of a copy that can answer, the best one first. Its other states are `loading` and `unlisted`.
 
@@ -37,6 +40,35 @@ OTHER_RULES = "has another model and other `security.cube-rules`"
 FILES_SHOWN_MAX = 3
 _FAULTS = {"current": "", "behind": BEHIND, "old": BEHIND, "loading": LOADING}
 _UNLISTED = "is not among the `nodes` in its own configuration"
+
+
+class CopyHost(Protocol):
+    """The node that has the copies, and its knowledge of the other nodes. `ClusterCopies` implements this protocol."""
+
+    node: str
+    messenger: Messenger
+    limits: DistributionLimits
+    rules: CubeRules
+    followed: Collection[str]
+    cubes: Mapping[str, CubeCopies]
+    statuses: Mapping[str, NodeStatus]
+    read_records: Callable[[], Mapping[str, NodeRecord]]
+
+    @property
+    def can_block(self) -> bool:
+        """Whether the current thread can wait for another node."""
+
+    def read_status(self) -> NodeStatus:
+        """Return the status of this node."""
+
+    def add_listener(self, cube: str, listener: CommitListener) -> None:
+        """Notify a listener when another node answers for a cube, and when that node commits."""
+
+    async def forward(self, copies: CubeCopies, request: Request, read: Read) -> tuple[Mapping[str, Any], bytes]:
+        """Return the response of one node with a copy."""
+
+    def run_from_thread(self, work: Coroutine[Any, Any, T]) -> T:
+        """Run a coroutine in the event loop of the node, and block this thread until it ends."""
 
 
 class CubeCopies:
@@ -52,7 +84,7 @@ class CubeCopies:
         nodes: the nodes that store all of these.
     """
 
-    def __init__(self, local: Queryable, facts: Sequence[Cube], cluster: ClusterCopies) -> None:
+    def __init__(self, local: Queryable, facts: Sequence[Cube], cluster: CopyHost) -> None:
         self.local = local
         self.facts = facts
         self.cluster = cluster

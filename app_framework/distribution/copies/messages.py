@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import astuple, dataclass, field, replace
 from datetime import date, datetime, time
 from decimal import Decimal
-from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
+from typing import Any, TypeAlias, TypeVar
 from uuid import UUID
 
 from app_framework.olap.cellset import CellColumn, CellSet
@@ -18,9 +18,6 @@ from app_framework.olap.planner.statement import Statement
 from app_framework.olap.query import CubeQuery
 from app_framework.security.closed_tables import ClosedTables
 from app_framework.security.cube_rules import ReadablePart, UserValues
-
-if TYPE_CHECKING:
-    from app_framework.distribution.copies.cube_copies import CubeCopies
 
 Read: TypeAlias = CubeQuery | Drillthrough
 R = TypeVar("R", bound=Read)
@@ -84,12 +81,12 @@ class Request:
         return Request(sent["cube"], sent["kind"], sent["document"], part, sent["model"], sent["rules"])
 
 
-def keep_own_version(read: R, copies: CubeCopies) -> R:
+def keep_own_version(read: R, node: str) -> R:
     """Return a request without the versions of other copies. The `versions` of a write name them all."""
     versions = read.version
-    if versions is None or isinstance(versions, int) or len(versions) < 2 or copies.node not in versions:
+    if versions is None or isinstance(versions, int) or len(versions) < 2 or node not in versions:
         return read
-    return replace(read, version={copies.node: versions[copies.node]})
+    return replace(read, version={node: versions[node]})
 
 
 def write_cells(cells: CellSet) -> list[bytes]:

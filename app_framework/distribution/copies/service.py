@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
-from app_framework.distribution.copies.cube_copies import OTHER_RULES, STATES, CubeCopies
+from app_framework.distribution.copies.cube_copies import OTHER_RULES, STATES, CopyHost, CubeCopies
 from app_framework.distribution.copies.messages import (
     Request,
     keep_own_version,
@@ -26,11 +26,10 @@ from app_framework.olap.long_queries import LONG_BYTES, run_aside
 from app_framework.olap.query import CubeQuery
 
 if TYPE_CHECKING:
-    from app_framework.distribution.copies.cluster_copies import ClusterCopies
     from app_framework.messaging import Call
 
 
-async def answer_call(cluster: ClusterCopies, call: Call) -> bytes:
+async def answer_call(cluster: CopyHost, call: Call) -> bytes:
     """Answer a forwarded read with the local cube. It is never forwarded again."""
     data = b"".join([piece async for piece in ANSWERS.unpack(cluster.messenger, call.data)])
     is_long = len(data) > LONG_BYTES
@@ -62,9 +61,9 @@ async def _read(copies: CubeCopies, request: Request, *, is_long: bool) -> list[
         cell, problems = await run_aside(lambda: read_drillthrough(request.document), if_long=is_long)
         if problems:
             raise QueryError.of(problems)
-        with await cube.drillthrough(keep_own_version(cell, copies)) as rows:
+        with await cube.drillthrough(keep_own_version(cell, copies.node)) as rows:
             return await asyncio.to_thread(write_rows, rows, check_size)
-    query = await run_aside(lambda: keep_own_version(CubeQuery.parse(request.document), copies), if_long=is_long)
+    query = await run_aside(lambda: keep_own_version(CubeQuery.parse(request.document), copies.node), if_long=is_long)
     if request.kind == "explain":
         return [write_line(explanation=await cube.explain(query))]
     if request.kind == "query":

@@ -47,6 +47,7 @@ from app_framework.distribution.discovery.required_data_cubes import (
 )
 from app_framework.distribution.discovery.view import (
     MEMBERS_LISTED_MAX,
+    Differences,
     Topology,
     UnreadCube,
     View,
@@ -77,7 +78,7 @@ from app_framework.olap.query import member_json
 from app_framework.olap.scenarios.level import BRANCH_LEVEL
 
 if TYPE_CHECKING:
-    from app_framework.distribution.checks.joined_tables import Contradiction
+    from app_framework.distribution.checks.digests import Contradiction
     from app_framework.distribution.discovery.write_record import WriteRecord
     from app_framework.distribution.model.federated_model import FederatedModel
     from app_framework.distribution.querying.routing import DistributingLevel, Members
@@ -151,7 +152,7 @@ class DataCubeRegistry:
         self._query_cube = context.name
         self._tasks = BackgroundTasks(f"query cube {context.name!r}", expected=(MessengerError,))
         self.writes = WriteTracker(context, self._tasks, self._show_lacking)
-        self.audit = FactAudit(self, self._tasks)
+        self.audit = FactAudit(self, self.writes, self._tasks, self._show_differences)
         self._requirements = RequirementsWatch(
             context, topology.gate.applications, required, self._requirements_changed, self.writes.note_entry
         )
@@ -368,6 +369,11 @@ class DataCubeRegistry:
     def _show_lacking(self, lacking: Mapping[str, WriteRecord]) -> None:
         if lacking != self.view.lacking:
             self.show(lacking=lacking)
+            self.report_change()
+
+    def _show_differences(self, differences: Differences) -> None:
+        if differences != self.view.differences:
+            self.show(differences=differences)
             self.report_change()
 
     def _requirements_changed(self, required: Mapping[str, RequirementRecord], cubes: Mapping[str, CubeRecord]) -> None:

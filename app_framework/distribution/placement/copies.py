@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from app_framework.database.model.parts import Layout
-    from app_framework.distribution.discovery.data_cube_registry import DataCubeRegistry
+    from app_framework.distribution.discovery.registry_reader import RegistryReader
 
 ABSENT = "does not answer"
 UNKNOWN = "is not asked, because the cube is not started on this node"
@@ -56,7 +56,7 @@ class Copies:
         return f"Table {self.table!r} has {counts}: {'; '.join(f'{n} {why}' for n, why in self.faults.items())}."
 
 
-def find_faults(registry: DataCubeRegistry) -> tuple[Layout, dict[str, str]]:
+def find_faults(registry: RegistryReader) -> tuple[Layout, dict[str, str]]:
     """Return the layout that queries use now, and its nodes whose copies are lost, each with the reason."""
     view = registry.view.newest
     usable = registry.usable

@@ -35,7 +35,7 @@ from app_framework.olap.partial.plan_splitter import ApplicationModel, Replicati
 from app_framework.olap.partial.query import PartialAnswer, PartialCuboid, PartialQuery, Restriction, Table
 
 if TYPE_CHECKING:
-    from app_framework.distribution.discovery.data_cube_registry import DataCubeRegistry
+    from app_framework.distribution.discovery.registry_reader import RegistryReader
     from app_framework.distribution.model.published_model import PublishedModel
     from app_framework.olap.query import CubeQuery
 
@@ -142,7 +142,7 @@ class RoutedQuery:
 class ScatterGather:
     """Queries data cubes for one query after the other."""
 
-    registry: DataCubeRegistry  # the registry of data cubes
+    registry: RegistryReader  # the registry of data cubes
     replication: Replication  # for an application that lacks a hierarchy, the members at which its values are repeated
     # the texts that data cubes replace by numbers. Known texts are not sent again
     dictionaries: KnownDictionaries = field(default_factory=KnownDictionaries, init=False)

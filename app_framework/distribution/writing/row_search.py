@@ -14,11 +14,11 @@ from app_framework.messaging.errors import MessengerError, RemoteError
 from app_framework.olap.partial.query import PartialAnswer, Table
 
 if TYPE_CHECKING:
-    from app_framework.distribution.discovery.data_cube_registry import DataCubeRegistry
+    from app_framework.distribution.discovery.registry_reader import RegistryReader
     from app_framework.distribution.protocol.contribution import Contribution
 
 
-async def find_rows(registry: DataCubeRegistry, cube: Contribution, write: TableWrite) -> int | None:
+async def find_rows(registry: RegistryReader, cube: Contribution, write: TableWrite) -> int | None:
     """Return the `rows` of the step ``find``: 0 if there are none, and None if the data cube cannot tell.
 
     Raises:
@@ -40,7 +40,7 @@ class KeySearch:
     write: TableWrite
     keys: Table
 
-    async def find_first(self, registry: DataCubeRegistry) -> int | None:
+    async def find_first(self, registry: RegistryReader) -> int | None:
         """Return the number of the first key that the data cube has, from 1; 0 for none, None without an answer."""
         branch = self.write.branch if self.write.branch in self.cube.branches else MASTER
         body = b"".join(PartialAnswer(0, (self.keys,)).chunks())
