@@ -53,17 +53,6 @@ def acting_as(user: object) -> Iterator[None]:
         CURRENT_USER.set(outer)  # `reset` would fail when the garbage collector closes a coroutine
 
 
-def keep_user(function: Callable[P, T]) -> Callable[P, T]:
-    """Return a function that works for the present user, wherever it is called."""
-    user = CURRENT_USER.get()
-
-    def call(*args: P.args, **kwargs: P.kwargs) -> T:
-        with acting_as(user):
-            return function(*args, **kwargs)
-
-    return call
-
-
 def as_application(function: Callable[P, Coroutine[Any, Any, T]]) -> Callable[P, Coroutine[Any, Any, T]]:
     """Decorate a coroutine function that does the application's own work, whoever calls it."""
 

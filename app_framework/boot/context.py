@@ -25,6 +25,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, overload
 
 from app_framework._internal.clock import Clock, SystemClock
 from app_framework._internal.concurrency.background import BackgroundTasks
+from app_framework._internal.concurrency.context_variables import keep_context_in_executor
 from app_framework._internal.current_user import CURRENT_USER, NoUser, as_application
 from app_framework._internal.files.disk import DiskReserve
 from app_framework._internal.system.event_loops import has_imported_psycopg
@@ -192,6 +193,7 @@ class ApplicationContext:
         """
         self.prepare()
         self._core.loop = asyncio.get_running_loop()
+        keep_context_in_executor(self._core.loop)
         caller = CURRENT_USER.get()
         CURRENT_USER.set(NoUser.APPLICATION)
         self._core.variables = contextvars.copy_context().copy

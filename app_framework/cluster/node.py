@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from typing_extensions import override
 
-from app_framework._internal.current_user import keep_user
+from app_framework._internal.concurrency.context_variables import keep_context
 from app_framework._internal.features import ClusterFeatures, Feature
 from app_framework.cluster.errors import NoQuorumError
 from app_framework.cluster.event_loop import CallerLoop, ThreadLoop
@@ -271,7 +271,7 @@ class ClusterNode(ClusterService, ClusterFeatures):
 
     @override
     def listen(self, listener: Listener) -> Callable[[], None]:
-        entry = (asyncio.get_running_loop(), keep_user(listener))
+        entry = (asyncio.get_running_loop(), keep_context(listener))
         with self._lock:
             self._listeners.append(entry)
 

@@ -14,7 +14,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, Generic, TypeVar
 
-from app_framework._internal.current_user import keep_user
+from app_framework._internal.concurrency.context_variables import keep_context
 from app_framework.messaging import defaults
 from app_framework.messaging.bus import Bus, BusEvent, EventKind, Handler, Message, Subscription
 from app_framework.messaging.errors import DeadlineExceededError, DisconnectedError, PayloadTooLargeError
@@ -46,7 +46,7 @@ class BaseBus(Bus, Generic[S]):
 
     def listen(self, listener: Callable[[BusEvent], None]) -> None:
         """Call `listener` with every event of the connection, on the event loop that is running now, if any."""
-        self._listeners.append((keep_user(listener), running_loop()))
+        self._listeners.append((keep_context(listener), running_loop()))
 
     async def drain(self, timeout_s: float = defaults.DRAIN_TIMEOUT_S) -> None:
         """End all subscriptions, handle waiting messages within the time limit, and close; see `Bus.drain`."""

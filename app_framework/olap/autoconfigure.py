@@ -180,12 +180,7 @@ def _apply_component_queries(manager: Manager, context: ApplicationContext) -> N
     security = context.environment.bind(SecurityProperties)
     has_rules = manager._rules or any(each.rule().is_within("database") for each in security.access_rules)
     if security.component_queries == "as-user" and has_rules:
-        from app_framework.olap.access.caller import UserExecutor
-
-        loop = core_of(context).loop
-        manager._follow_caller(loop)
-        if loop is not None:
-            loop.set_default_executor(UserExecutor(thread_name_prefix="asyncio"))
+        manager._follow_caller(core_of(context).loop)
 
 
 def _warn_of_unrestricted_components(context: ApplicationContext) -> None:

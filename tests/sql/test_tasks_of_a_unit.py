@@ -220,6 +220,7 @@ WRITES: dict[str, Callable[[], Awaitable[object]]] = {
     "listener": lambda: CASE.notes.events.publish(Noted(CASE.name)),
     "thread": lambda: asyncio.to_thread(CASE.notes.add_blocking, CASE.name),
     "block in a thread": lambda: asyncio.to_thread(CASE.notes.add_in_blocking_block, CASE.name),
+    "executor": lambda: asyncio.get_running_loop().run_in_executor(None, CASE.notes.add_in_blocking_block, CASE.name),
     "after the commit": lambda: CASE.notes.mail(CASE.name),
 }
 

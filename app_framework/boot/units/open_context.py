@@ -11,6 +11,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
+from app_framework._internal.concurrency.context_variables import keep_context_in_executor
 from app_framework.boot.autowiring.annotations import UnresolvableHintError
 from app_framework.boot.autowiring.methods import InvalidListenerError, read_event_type
 from app_framework.boot.autowiring.parameters import Parameter
@@ -52,6 +53,7 @@ class OpenContext(ApplicationContext):
         """Create the components that are asked for until a stop is requested, and then close them."""
         self.prepare()
         self._core.loop = asyncio.get_running_loop()
+        keep_context_in_executor(self._core.loop)
         try:
             self._start_logging()
             self._core.late.define_all()

@@ -3,17 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
-from concurrent.futures import Future, ThreadPoolExecutor
-from typing import TYPE_CHECKING, ParamSpec, TypeVar
+from typing import TYPE_CHECKING
 
-from app_framework._internal.current_user import NoUser, find_user, keep_user
+from app_framework._internal.current_user import NoUser, find_user
 
 if TYPE_CHECKING:
     from app_framework.security.principal import Principal
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 
 class UnknownUserError(RuntimeError):
@@ -37,11 +32,3 @@ def find_caller(loop: asyncio.AbstractEventLoop | None) -> Principal | NoUser | 
     if user is NoUser.UNKNOWN:
         raise UnknownUserError
     return user
-
-
-class UserExecutor(ThreadPoolExecutor):
-    """The default executor of a node's event loop. That of asyncio would lose the user in `run_in_executor`."""
-
-    def submit(self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
-        """Call a function in a thread, for the current user."""
-        return super().submit(keep_user(fn), *args, **kwargs)

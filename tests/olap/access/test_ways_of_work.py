@@ -1,4 +1,4 @@
-"""With `as-user`, each way of starting work reads what the table of the reference says.
+"""With `as-user`, each way of starting work has the user and the transaction that the reference says.
 
 The rows of Ana add up to 1, and those of Gus to 100. They take turns, so that work which keeps its first user shows.
 """
@@ -17,9 +17,12 @@ from itertools import count
 from pathlib import Path
 
 import pytest
-from fastapi import APIRouter, BackgroundTasks, WebSocket
+from fastapi import APIRouter, BackgroundTasks, HTTPException, WebSocket
 from fastapi.responses import StreamingResponse
 from pydantic import BaseModel
+from sqlalchemy import Engine, text
+from sqlalchemy.ext.asyncio import AsyncSession
+from sqlalchemy.orm import Session
 from starlette.middleware import Middleware
 from starlette.middleware.base import BaseHTTPMiddleware
 from websockets.sync.client import connect
@@ -44,6 +47,7 @@ from app_framework.client import AsyncCubes, Cubes
 from app_framework.messaging import Messages, Messenger, message, on_message
 from app_framework.olap import CubeQuery, Manager
 from app_framework.security import Authenticator, Principal, Role
+from app_framework.sql import transactional
 from app_framework.testing import AsyncClient, Client, ContextRunner
 from app_framework.testing.virtual_time import until
 from app_framework.web import WebApp
@@ -68,6 +72,9 @@ security:
 """
 TENANTS = {"ana": "acme", "gus": "globex"}
 LOST, WAIT_S = "lost", 30
+AFTERWARDS = "its own, and only after a success"
+STORED = {"that of the request": [False, True], "its own": [True, True], AFTERWARDS: [False, True]}
+"""Whether the row of a way is stored after a request that fails, and after one that succeeds."""
 OUTCOMES = {"the user's rows": [1, 100], "all rows": [101, 101], "nothing": [LOST, LOST]}
 
 
@@ -76,6 +83,14 @@ def read_table():
     lines = REFERENCE.read_text(encoding="utf-8").split("| code | examples | what it reads |\n")[1].split("\n\n")[0]
     rows = [line.replace("`", "").replace("**", "").strip("| ").split(" | ") for line in lines.splitlines()[1:]]
     return {way: OUTCOMES[reads] for _, ways, reads in rows for way in ways.split(", ")}
+
+
+def read_transactions():
+    """Return the transaction of each way that a handler can take."""
+    page = REFERENCE.with_name("transactions.md").read_text(encoding="utf-8")
+    lines = page.split("| transaction | work |\n")[1].split("\n\n")[0]
+    rows = [line.replace("`", "").strip("| ").split(" | ") for line in lines.splitlines()[1:]]
+    return {way: transaction for transaction, ways in rows for way in ways.split(", ")}
 
 
 def describe_refusal(error):
@@ -142,10 +157,40 @@ class SpendEndpoint(Endpoint):
 
 
 @component
+class Trail:
+    """Stores a row wherever the total is read, while a test has set a name."""
+
+    def __init__(self, session: Session, async_session: AsyncSession) -> None:
+        self.session = session
+        self.async_session = async_session
+        self.name = ""
+        self.tasks = []
+
+    def leave(self):
+        if self.name and asyncio._get_running_loop():  # a callback on the event loop must not block
+            self.tasks.append(asyncio.create_task(self.leave_async()))
+        elif self.name:
+            transactional(self.session_insert)()
+
+    async def leave_async(self):
+        if self.name:
+            await transactional(self.async_insert)()
+
+    def session_insert(self):
+        self.session.execute(text("INSERT INTO trail VALUES (:name)"), {"name": self.name})
+
+    async def async_insert(self):
+        await self.async_session.execute(text("INSERT INTO trail VALUES (:name)"), {"name": self.name})
+
+
+@component
 class Work:
     """Reads the total wherever the framework calls a component."""
 
-    def __init__(self, manager: Manager, cubes: AsyncCubes, supervisor: TaskSupervisor, metrics: Metrics) -> None:
+    def __init__(
+        self, manager: Manager, cubes: AsyncCubes, supervisor: TaskSupervisor, metrics: Metrics, trail: Trail
+    ) -> None:
+        self.trail = trail
         self.manager, self.cubes = manager, cubes
         self.seen = {way: Future() for way in ("constructor", "@runner", "@scheduled", "@background_task", "the stop")}
         self.result = Future()
@@ -157,9 +202,11 @@ class Work:
         metrics.gauge("spend", self.read)
 
     def read(self):
+        self.trail.leave()
         return read_total(self.manager)
 
     async def query(self):
+        await self.trail.leave_async()
         try:
             return (await self.cubes["usage"].query("spend")).value
         except Exception as error:
@@ -236,11 +283,12 @@ def relay() -> Middleware:
 
 
 router = APIRouter()
-app = Application("shop", sources=[Directory, SpendEndpoint, Work, FactsHealth, relay, router])
+app = Application("shop", sources=[Directory, SpendEndpoint, Trail, Work, FactsHealth, relay, router])
 
 
 @app.unit
-def read_in_unit(cubes: Autowired[Cubes]):
+def read_in_unit(cubes: Autowired[Cubes], trail: Autowired[Trail]):
+    trail.leave()
     return attempt(lambda: cubes["usage"].query("spend").value)
 
 
@@ -332,7 +380,7 @@ IN_HANDLER = {
     "loop.call_later": lambda r: r.forget(asyncio.get_running_loop().call_later(0.001, r.work.report)),
     "asyncio.to_thread": lambda r: asyncio.to_thread(r.work.read),
     "run_in_executor(None)": lambda r: asyncio.get_running_loop().run_in_executor(None, r.work.read),
-    "copy_context().run": lambda r: r.in_pools(partial(copy_context().run, read_in_unit)),
+    "copy_context().run": lambda r: r.in_pools(partial(copy_context().run, r.work.read)),
     "messenger.subscribe": Request.subscribe,
     "messenger.serve": Request.serve,
     "messenger.listen": Request.listen,
@@ -355,6 +403,18 @@ async def take_way(way: str, context: Autowired[ApplicationContext], work: Autow
     found = await IN_HANDLER[way](Request(context, work, tasks))
     assert work.read() in (1, 100), "the request has kept its own user"
     return found
+
+
+@router.post("/write")
+async def write_and_end(way: str, fails: bool, context: Autowired[ApplicationContext], tasks: BackgroundTasks):
+    work = context[Work]
+    found = await IN_HANDLER[way](Request(context, work, tasks))
+    if read_transactions()[way] != AFTERWARDS:
+        if found is None:
+            await asyncio.wrap_future(work.result)
+        await asyncio.gather(*work.trail.tasks)
+    if fails:
+        raise HTTPException(409)
 
 
 @router.get("/stream")
@@ -458,6 +518,8 @@ def node(tmp_path_factory):
     with pytest.MonkeyPatch.context() as patch:
         announce(tmp_path_factory.mktemp("starters"), "sql", patch)
         with prepare(tmp_path_factory.mktemp("shop")).run() as context:
+            with context[Engine].begin() as connection:
+                connection.execute(text("CREATE TABLE trail (name text)"))
             yield context
 
 
@@ -478,6 +540,21 @@ def test_work_reads_what_the_reference_says(node, way):
         with Client(node, headers={"Authorization": f"Bearer {name}"}) as client:
             found.append(WAYS[way](node, client))
     assert found == read_table()[way]
+
+
+@pytest.mark.parametrize("way", sorted({*IN_HANDLER, *read_transactions()} - {"follow", "unrestricted()"}))
+def test_work_has_the_transaction_that_the_reference_says(node, way, monkeypatch):
+    def is_stored(name):
+        with node[Engine].connect() as connection:
+            return name in connection.scalars(text("SELECT name FROM trail")).all()
+
+    for status in (409, 200):
+        node[Work].result = Future()
+        monkeypatch.setattr(node[Trail], "name", f"{way} {status}")
+        with Client(node, token="ana") as client:
+            assert client.post("/write", params={"way": way, "fails": status == 409}).status_code == status
+    asyncio.run(until(lambda: is_stored(f"{way} 200")))
+    assert [is_stored(f"{way} {status}") for status in (409, 200)] == STORED[read_transactions()[way]]
 
 
 def test_the_event_loop_gives_no_rights_in_the_main_thread(node, tmp_path):
