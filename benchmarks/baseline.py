@@ -13,7 +13,7 @@ from tempfile import TemporaryDirectory
 from benchmarks.applications.installation import announce_starter
 from benchmarks.processes import ROOT
 
-RELEASE, COMMIT = "0.6.0", "b68f82db"
+RELEASE, COMMIT = "0.7.0", "1df27f17"
 
 
 @dataclass(frozen=True, slots=True)

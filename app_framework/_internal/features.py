@@ -20,8 +20,6 @@ class Feature(StrEnum):
 
 OF_STARTERS = frozenset({Feature.DOCUMENTS})
 """The features that a node has only with their starter, which provides a component of type `Feature`."""
-OF_PREVIOUS_RELEASE = frozenset({"backup-sources", "spread-values"})
-"""Features that every node has. They are only announced, because nodes of the previous release still look for them."""
 
 
 class ClusterFeatures(ABC):

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import contextlib
 import fcntl
+import hashlib
 import json
 import lzma
 import os
+import shutil
 import sqlite3
 import subprocess
 import tarfile
@@ -31,6 +33,8 @@ RELEASES = sample(1, [path.parent for path in STORED])
 """The newest release is the first: each one offers more than the one before."""
 WITH_INVENTORY = [path.parent for path in STORED if b"state/inventory.json" in lzma.decompress(path.read_bytes())]
 """The releases since 0.6, which also remember the former types of columns."""
+WITH_LOGS = [path.parent for path in STORED if b"one/opened/saved" in lzma.decompress(path.read_bytes())]
+"""The releases since 0.7, which also store the logs of written tables and the models of opened data."""
 
 START_DEADLINE_S = 120.0
 """Three nodes start at once, and other suites may run beside them."""
@@ -94,6 +98,48 @@ def test_the_folders_of_three_nodes_open(release: Path, tmp_path: Path) -> None:
         for file, lines in audited.items():
             assert any(lines in each.read_bytes() for each in file.parent.iterdir())
         assert [members(url) for url in urls.values()] == [set(folders)] * 3
+        if release in WITH_LOGS:
+            check_logs_continue(urls)
+
+
+@pytest.mark.acceptance
+@pytest.mark.parametrize("release", WITH_LOGS, indirect=True, ids=lambda path: path.name)
+def test_new_nodes_get_written_rows_from_the_backup_of_their_logs(release: Path, tmp_path: Path) -> None:
+    stored = unpacked(release / "three.tar.xz", tmp_path)
+    shutil.rmtree(stored / "backups" / "nodes" / "node-c")  # now only the logs have its rows
+    folders = {name: tmp_path / name for name in ("node-a", "node-b", "node-c")}
+    for name, folder in folders.items():
+        folder.mkdir()
+        shutil.copy(stored / name / "application.yml", folder)
+        shutil.copy(stored / name / "visits.csv", folder)
+    with started(folders, "node", "start", "--restore-from", str(stored / "backups")) as urls:
+        for case in read_cases(stored):
+            if case.get("log"):
+                wait_for_response(case, urls[case["node"]])
+        check_logs_continue(urls)
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize("release", WITH_LOGS, indirect=True, ids=lambda path: path.name)
+def test_a_saved_application_has_its_model_and_its_views(release: Path, tmp_path: Path) -> None:
+    folder = unpacked(release / "one.tar.xz", tmp_path) / "opened"
+    with started({"one": folder / "saved"}, "run", "--server.port=0") as urls:
+        assert [case for case in read_cases(folder) if not is_answered(case, urls["one"])] == []
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize("release", WITH_LOGS, indirect=True, ids=lambda path: path.name)
+def test_opening_the_same_files_finds_their_views(release, tmp_path, monkeypatch) -> None:
+    folder = unpacked(release / "one.tar.xz", tmp_path) / "opened"
+    files = ["orders.csv", "products.csv"]
+    digest = hashlib.sha256(repr([str((folder / name).resolve()) for name in files]).encode()).hexdigest()
+    views = tmp_path / "state" / "app-framework" / "views" / f"{digest[:32]}.json"
+    views.parent.mkdir(parents=True)
+    shutil.copy(folder / "views-of-af-open.json", views)
+    (folder / "application.yml").touch()
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
+    with started({"one": folder}, "open", *files, "--no-browser", "--port", "0") as urls:
+        assert [view["name"] for view in httpx.get(f"{urls['one']}/studio/views/file").json()] == ["Umsätze"]
 
 
 def unpacked(archive: Path, folder: Path) -> Path:
@@ -207,6 +253,22 @@ def restore_files(folder: Path) -> None:
         assert rows == [("written by 0001",), ("written by 0002",)]
 
 
+def check_logs_continue(urls: Mapping[str, str]) -> None:
+    """Send the same write to two nodes, and find its row once on all of them."""
+    write = {
+        "method": "POST",
+        "path": "/cubes/tallies/tables/tallies/rows",
+        "body": [{"id": 9, "region": "ost", "amount": 1}],
+        "headers": {"Idempotency-Key": "new"},
+        "status": 200,
+    }
+    query = {"method": "POST", "path": "/cubes/tallies/query", "body": {"measures": ["n", "total"]}, "status": 200}
+    assert is_answered(write, urls["node-c"])
+    assert is_answered(write, urls["node-a"])
+    for url in urls.values():
+        wait_for_response({**query, "answer": {"rows": [[4, 26]]}}, url)
+
+
 def run_af(folder: Path, *words: str) -> subprocess.CompletedProcess[str]:
     """Run a command in the folder of a node."""
     environ = environ_with_sql(folder)
@@ -217,9 +279,25 @@ def run_af(folder: Path, *words: str) -> subprocess.CompletedProcess[str]:
 
 def wrong_answers(folder: Path, urls: Mapping[str, str]) -> list[Any]:
     """Send the requests in `requests.txt`, whose right answers are known, and return those with other answers."""
+    wrong = []
+    for case in read_cases(folder):
+        if case.get("log"):
+            wait_for_response(case, urls[case["node"]])
+        elif not is_answered(case, urls[case["node"]]):
+            wrong.append(case)
+    return wrong
+
+
+def read_cases(folder: Path) -> list[dict[str, Any]]:
+    """Return the requests in `requests.txt` with their right responses."""
     cases = [json.loads(line) for line in (folder / "requests.txt").read_text(encoding="utf-8").splitlines()]
     assert cases
-    return [case for case in cases if not is_answered(case, urls[case["node"]])]
+    return cases
+
+
+def wait_for_response(case: Mapping[str, Any], url: str) -> None:
+    """Repeat a request until its response is right. A node may respond before it has caught up with a log."""
+    until(lambda: is_answered(case, url), f"{url} has caught up", lambda: str(case))
 
 
 def is_answered(case: Mapping[str, Any], url: str) -> bool:

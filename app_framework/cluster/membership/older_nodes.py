@@ -1,7 +1,7 @@
 """Refusal of nodes whose release is too old to share a cluster with this one.
 
-The answers to greetings and join requests name their release only since 0.7. A node that names none has either the
-previous release or an older one, and its heartbeats tell which. So the release is checked in three places:
+Responses to greetings and join requests name their release only since 0.7. Older nodes name it in their heartbeats.
+So the release is checked in three places:
 
 - Before a node joins, it reads `GET /api/cluster` of its peer. Then nothing has to be undone, but a login may hide it.
 - A node that enters a cluster with such members listens to their heartbeats before it votes or sends its own.

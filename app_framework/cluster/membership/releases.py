@@ -8,9 +8,9 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from functools import lru_cache
 
-from app_framework._internal.features import OF_PREVIOUS_RELEASE, OF_STARTERS, Feature
+from app_framework._internal.features import OF_STARTERS, Feature
 
-OLDEST_PEER = "0.6"
+OLDEST_PEER = "0.7"
 """The previous release. A node shares its cluster with no older one; see `older_nodes`."""
 HEADER = "Release"
 WITHOUT_HEADER = "0.1"
@@ -40,7 +40,7 @@ class MemberReleases:
 
     def __init__(self, starters: Collection[Feature], changed: Callable[[], None]) -> None:
         self.own = own_version()
-        self._features = sorted({*(frozenset(Feature) - OF_STARTERS), *starters, *OF_PREVIOUS_RELEASE})
+        self._features = sorted({*(frozenset(Feature) - OF_STARTERS), *starters})
         self._changed = changed
         self._known: Mapping[str, Release] = {}
         self._headers: dict[str, str] = {}
@@ -107,7 +107,7 @@ def read_version(headers: Mapping[str, str]) -> str:
 def is_too_old(version: str) -> bool:
     """Return whether a version is older than the previous release.
 
-    >>> [is_too_old(version) for version in ("0.5.12", "0.6.0rc1", "0.10.0", "1.0")]
+    >>> [is_too_old(version) for version in ("0.6.12", "0.7.0rc1", "0.10.0", "1.0")]
     [True, False, False, False]
     """
     theirs, oldest = ([*map(int, re.findall(r"[0-9]{1,9}", each)[:2])] for each in (version, OLDEST_PEER))

@@ -40,7 +40,7 @@ class CubeStatus:
     rules: str  # the digest of its cube rules
     sources: str  # the digest of the sources of its copied tables
     condition: str  # changes whenever the same versions give other answers or marks
-    tables: Mapping[str, str] = field(default_factory=dict)  # the digests in `sources` by table; none from release 0.6
+    tables: Mapping[str, str] = field(default_factory=dict)  # the digests in `sources` by table
 
 
 @dataclass(frozen=True, slots=True)

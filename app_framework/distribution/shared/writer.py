@@ -54,7 +54,7 @@ class _Step:
 
 
 _PROBE = _Step("release", "", "")
-"""A step without an effect. Nodes of release 0.6 answer it too."""
+"""A step without an effect."""
 
 
 class SharedTables:
