@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 
 import nats
 
-from app_framework._internal.trace import new_traceparent, with_traceparent
+from app_framework._internal.trace import with_traceparent
 from benchmarks.comparison import Case, Target
 from benchmarks.messaging import LoopThread, connect, nats_server, p50_ms, told
 from benchmarks.processes import python
@@ -22,7 +22,7 @@ ANSWERING = python("-m", "benchmarks.subjects.answering")
 @contextlib.contextmanager
 def messenger_request(block: int = BLOCK) -> Iterator[Sequence[Case]]:
     """Caller here, answerer in a process of its own, one server between them; both sides send the same headers."""
-    trace = new_traceparent()
+    trace = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
     headers = {"Af-Timeout": str(int(TIMEOUT_S * 1000)), "traceparent": trace, **STAMP}
     with contextlib.ExitStack() as stack:
         loop = stack.enter_context(contextlib.closing(LoopThread()))

@@ -8,7 +8,6 @@
 from __future__ import annotations
 
 import re
-import secrets
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
@@ -64,12 +63,3 @@ def enter_traceparent(value: str, state: str | None = None) -> None:
 def is_traceparent(value: str) -> bool:
     """Return whether the value of a header is valid. Later versions of the standard may append more fields."""
     return len(value) <= 512 and _FORM.match(value) is not None
-
-
-def new_traceparent() -> str:
-    """Return the header for a new trace, marked as sampled.
-
-    >>> is_traceparent(new_traceparent())
-    True
-    """
-    return f"00-{secrets.token_hex(16)}-{secrets.token_hex(8)}-01"

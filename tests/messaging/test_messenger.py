@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Mapping
 
 import pytest
 
-from app_framework._internal.trace import current_traceparent, new_traceparent, with_traceparent
+from app_framework._internal.trace import current_traceparent, with_traceparent
 from app_framework.errors import ServiceUnavailableError
 from app_framework.messaging.bus import Message
 from app_framework.messaging.errors import (
@@ -21,6 +21,7 @@ from app_framework.messaging.messenger import Call, Messenger
 from app_framework.testing.virtual_time import until
 from tests.messaging.conftest import Wire
 from tests.messaging.handlers import Held, echo
+from tests.messaging.traces import new_traceparent
 
 
 def test_a_request_is_answered(wire: Wire) -> None:

@@ -7,12 +7,13 @@ import asyncio
 import pytest
 from hypothesis import given, strategies as st
 
-from app_framework._internal.trace import current_traceparent, is_traceparent, new_traceparent, with_traceparent
+from app_framework._internal.trace import current_traceparent, is_traceparent, with_traceparent
 from app_framework.errors import near_matches
 from app_framework.messaging.memory import MemoryNetwork
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.messengers import Messengers, UnknownMessengerError
 from app_framework.messaging.subject import check_pattern, check_subject, headers_size, literal_prefix, matches
+from tests.messaging.traces import new_traceparent
 
 WORDS = st.text("abc1-", min_size=1, max_size=3)
 SUBJECTS = st.lists(WORDS, min_size=1, max_size=4).map(".".join)

@@ -10,11 +10,11 @@ from opentelemetry import trace
 from app_framework._internal.trace import (
     current_traceparent,
     is_traceparent,
-    new_traceparent,
     with_traceparent,
 )
 from app_framework.messaging.spans import LIBRARY, REASON_CHARACTERS_MAX, Spans
 from tests.messaging.recorded_spans import RecordedSpan, RecordedSpans, recorded_spans
+from tests.messaging.traces import new_traceparent
 
 SPANS = Spans("shop")
 

@@ -9,7 +9,7 @@ from contextlib import aclosing, suppress
 
 import pytest
 
-from app_framework._internal.trace import current_traceparent, current_tracestate, new_traceparent, with_traceparent
+from app_framework._internal.trace import current_traceparent, current_tracestate, with_traceparent
 from app_framework.errors import UserError
 from app_framework.messaging.direct import MAGIC, BadTicketError, DirectStreams, TooManyTicketsError, download_directly
 from app_framework.messaging.errors import (
@@ -24,6 +24,7 @@ from app_framework.messaging.rpc import TooManyRequestsError
 from app_framework.messaging.stream import FRAME_OVERHEAD_BYTES
 from app_framework.testing.virtual_time import until
 from tests.messaging.conftest import Wire
+from tests.messaging.traces import new_traceparent
 
 either_way = pytest.mark.parametrize("direct", [False, True], ids=["frames", "direct"])
 

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from app_framework._internal.trace import new_traceparent
 from app_framework.testing import Client, ContextRunner
 from tests.distribution.http.nodes import AUTO, MODEL
 from tests.messaging.recorded_spans import RecordedSpans, recorded_spans
+from tests.messaging.traces import new_traceparent
 
 CALLER = new_traceparent()
 

@@ -7,10 +7,11 @@ from contextlib import AbstractContextManager
 import pytest
 from opentelemetry import trace
 
-from app_framework._internal.trace import new_traceparent, with_traceparent
+from app_framework._internal.trace import with_traceparent
 from app_framework.olap import CubeQuery
 from app_framework.testing import DataNode, DistributionTestHelper, QueryNode
 from tests.messaging.recorded_spans import RecordedSpan, RecordedSpans, recorded_spans
+from tests.messaging.traces import new_traceparent
 
 OSLO: list[dict[str, object]] = [{"region": "Oslo", "revenue": 3}, {"region": "Turku", "revenue": 5}]
 BARI: list[dict[str, object]] = [{"region": "Bari", "revenue": 7}]
