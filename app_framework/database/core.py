@@ -40,7 +40,7 @@ from app_framework.database.loading.widening import Widening
 from app_framework.database.model.changes import Change, Commit, OnError
 from app_framework.database.model.rejected_rows import Rejects
 from app_framework.database.model.rows import Row
-from app_framework.database.model.schema import Reference, TableSchema
+from app_framework.database.model.schema import Reference, TableSchema, is_logged
 from app_framework.database.model.source import Source
 from app_framework.database.versions.branches import MASTER
 from app_framework.database.versions.history import UNCHANGED, DataView
@@ -48,10 +48,11 @@ from app_framework.database.versions.receipt import Receipt
 from app_framework.database.versions.row_origins import RowOrigins
 from app_framework.database.versions.savepoint import Savepoint
 from app_framework.database.versions.snapshot import Snapshots
-from app_framework.database.versions.version import Branch, Ledger
+from app_framework.database.versions.version import META, Branch, Ledger
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor, Engine
+    from app_framework.database.engine.postponed import PostponedStatements
     from app_framework.database.reading.file_table import FileReader
 
 T = TypeVar("T")
@@ -115,10 +116,10 @@ class DatabaseCore:
         self.found_version = 0  # the newest version of the file before it was opened
         self.written: set[str] = set()  # the tables with commits that no source has
         self.file_sources: Mapping[str, Source] = {}  # of the tables that are loaded from files
-        self.file_id = ""  # the id in the inventory of the node, if it is listed there
-        self.is_derived = True  # whether sources hold all rows, also those of branches
-        self.after_cube_write: Callable[[str], None] | None = None  # called with a table of master, in the event loop
-        self.record_origin: Callable[[], None] | None = None  # stores `is_derived` outside of the file
+        self._file_id = ""
+        self._is_derived = True
+        self._record_origin: Callable[[], None] | None = None  # stores `is_derived` outside of the file
+        self._cube_write_listeners: list[Callable[[str], None]] = []
         self._sourceless: frozenset[str] = frozenset()
         self._reports: list[str] = []
         self._files: FileReader | None = None
@@ -129,18 +130,63 @@ class DatabaseCore:
         engine.reopening = self._reopening
         engine.checkpointing = self.writer.checkpointing
 
-    def adopt_start(self, start: Start, opened_ms: int) -> None:
-        """Take over what the start has found and done. It began at `opened_ms`."""
+    def adopt_start(self, start: Start, opened_ms: int, ledger: PostponedStatements | None) -> None:
+        """Take over what the start has found and done. It began at `opened_ms`, and may have postponed the ledger."""
         self._reports = start.reports
         self.widenings = start.widenings
         self.found_version, self.written = start.found_version, start.written
         self.file_sources = start.file_sources
-        self.is_derived = not (start.written or start.branches)
+        self._is_derived = not (start.written or start.branches)
         self._sourceless = start.sourceless
-        self.writer.opened_ms = opened_ms
+        self.record_opening(opened_ms)
+        if ledger is not None:
+            self.snapshots.prepare_ledger = ledger.run
         self.writer.is_provisional = start.is_provisional
         for table, rows in start.loaded_rows.items():
             self.compression.count_rows(table, rows)
+
+    def record_opening(self, opened_ms: int) -> None:
+        """Record the time at which the database was opened. Later versions have larger numbers."""
+        self.writer.opened_ms = opened_ms
+
+    @property
+    def file_id(self) -> str:
+        """The id in the inventory of the node. It is empty if the file is not listed there."""
+        return self._file_id
+
+    @property
+    def is_derived(self) -> bool:
+        """Whether sources hold all rows, also those of branches."""
+        return self._is_derived
+
+    def identify_file(self, new_id: str) -> None:
+        """Read the id of the file, and wait for it. A file without an id gets the new one."""
+
+        def identify(cursor: Cursor) -> str:
+            cursor.execute(f"CREATE TABLE IF NOT EXISTS {META}.identity AS SELECT '{new_id}' AS id")
+            return str(cursor.rows(f"SELECT id FROM {META}.identity")[0][0])  # noqa: S608 (a constant)
+
+        self._file_id = self.submit_commit_job(identify).result()
+
+    def assume_written_rows(self) -> None:
+        """Assume that the file has rows that no source has, until `review_origin` finds out."""
+        self._is_derived = False
+
+    def track_origin(self, record: Callable[[], None]) -> None:
+        """Call `record` whenever `is_derived` may have changed, so that it is stored outside of the file."""
+        self._record_origin = record
+
+    def add_cube_write_listener(self, listener: Callable[[str], None]) -> None:
+        """Call `listener` in the event loop with each table of master that was written through a cube."""
+        self._cube_write_listeners.append(listener)
+
+    def time_commits(self, record: Callable[[float], None]) -> None:
+        """Call `record` with the duration of each transaction in seconds."""
+        self.writer.on_commit = record
+
+    def when_lost(self, callback: Callable[[str], None]) -> None:
+        """Call `callback` with the reason when the engine stops working for good."""
+        self.engine.when_lost = callback
 
     def begin_compression(self) -> None:
         """Compress rows in memory from now on, because the start is over. Inline, nothing runs in the background."""
@@ -240,9 +286,9 @@ class DatabaseCore:
 
     def review_origin(self, cursor: Cursor) -> None:
         """Find out whether sources hold everything that a listed file has now. Call this inside a job of the writer."""
-        if self.record_origin is None:
+        if self._record_origin is None:
             return
-        logged = [name for name, table in self.tables.items() if table._is_logged]
+        logged = [name for name, table in self.tables.items() if is_logged(table)]
         is_derived = not self.snapshots.branches and RowOrigins(cursor).is_derived(self._sourceless, logged)
         # While a start can be undone, the file also has what that start has discarded.
         self._set_derived(is_derived=is_derived and (self.is_derived or not self.writer.is_provisional))
@@ -255,8 +301,9 @@ class DatabaseCore:
 
     def note_cube_write(self, table: str, branch: str) -> None:
         """Take note of a commit that was made through a cube."""
-        if branch == MASTER and (notify := self.after_cube_write) is not None:
-            notify(table)
+        if branch == MASTER:
+            for listener in self._cube_write_listeners:
+                listener(table)
 
     def find_last_write(self, tables: Iterable[str]) -> int:
         """Return a version with all commits to some tables that no source could repeat; 0 if there were none."""
@@ -335,7 +382,7 @@ class DatabaseCore:
         """Interrupt running queries, finish writing and close the file."""
         self._background.close()
         self.commits.close()
-        if self.record_origin is not None and not self.is_derived:  # the written rows may have been deleted
+        if self._record_origin is not None and not self.is_derived:  # the written rows may have been deleted
             with suppress(DatabaseError, ResultTooLargeError), closing(self.engine.cursor()) as cursor:
                 self.review_origin(cursor)
         self._guard.close()
@@ -356,9 +403,9 @@ class DatabaseCore:
                     self._files.engine.close()
 
     def _set_derived(self, *, is_derived: bool) -> None:
-        self.is_derived = is_derived
-        if self.record_origin is not None:
-            self.record_origin()
+        self._is_derived = is_derived
+        if self._record_origin is not None:
+            self._record_origin()
 
     def _tell_listeners(self, news: Iterable[CommitNews]) -> None:
         self.writer.feed.tell(news)

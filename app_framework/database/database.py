@@ -144,9 +144,7 @@ class Database:
                 pool = InlinePool if inline else QueryPool
                 database = cls(engine, *loaded, limits, clock, Path(rejects) if rejects else None, pool)
                 core = core_of(database)
-                core.adopt_start(start, opened_ms)
-                if ledger is not None:
-                    core.snapshots.prepare_ledger = ledger.run
+                core.adopt_start(start, opened_ms, ledger)
                 if not provisional:
                     core.log_loads()
                     core.begin_compression()
@@ -188,7 +186,7 @@ class Database:
         engine = DeferredEngine(prepare, threads=limits.threads, memory_limit=limits.memory_limit, copies=folder)
         versions = (milliseconds(opened) + 1,)  # the first one of a `Ledger`
         database = cls(engine, {}, (), versions, {}, limits, clock, Path(rejects) if rejects else None)
-        core_of(database).writer.opened_ms = milliseconds(opened)
+        core_of(database).record_opening(milliseconds(opened))
         return database
 
     def confirm(self) -> PendingResult[None]:
@@ -535,7 +533,7 @@ class Database:
 
     def when_lost(self, told: Callable[[str], None]) -> None:
         """Call `told` with the reason when the engine stops working and the process must be restarted."""
-        self._core.engine.when_lost = told
+        self._core.when_lost(told)
 
     def when_reopened(self, told: Callable[[], None]) -> Callable[[], None]:
         """Call `told` when the file was opened again after a failure. All tables made with `scratch` are then lost.

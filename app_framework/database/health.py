@@ -11,6 +11,7 @@ from app_framework._internal.files.damage import find_loss
 from app_framework.boot import Health, HealthIndicator, Metrics
 from app_framework.database.database import Database, core_of
 from app_framework.database.feeding.table_feed import TableFeed
+from app_framework.database.model.schema import placement_of
 from app_framework.database.properties import TableProperties
 from app_framework.database.retention import Retention
 from app_framework.database.usage import DatabaseUsage
@@ -42,7 +43,8 @@ class DatabaseHealth(HealthIndicator):
             "version": self._database.version,
             "queries": f"{running} of {capacity}",
         }
-        if parts := {name: str(table._placement) for name, table in self._database.tables.items() if table._placement}:
+        parts = {name: str(placed) for name, table in self._database.tables.items() if (placed := placement_of(table))}
+        if parts:
             details["parts"] = parts
         if self._lakes:
             details["lakes"] = {feed.table: feed.report() for feed in self._lakes}
@@ -65,7 +67,7 @@ def add_metrics(metrics: Metrics, database: Database, tables: Mapping[str, Table
     core = core_of(database)
     usage = DatabaseUsage(database, local)
     metrics._before_reading("database.", partial(asyncio.to_thread, usage.measure))
-    core.writer.on_commit = metrics.timer("database.commit", "Duration of transactions, without waiting.").record
+    core.time_commits(metrics.timer("database.commit", "Duration of transactions, without waiting.").record)
     for name, about in (
         ("memory.used", "Memory of the engine, including cached parts of the file."),
         ("memory.max", "Memory limit of the engine."),

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from app_framework._internal.files.damage import describe_corruption, find_loss
 from app_framework._internal.files.inventory import Inventory, create_file_id
@@ -13,10 +12,6 @@ from app_framework.backup.source import UPGRADED
 from app_framework.database.core import DatabaseCore
 from app_framework.database.database import Database, core_of
 from app_framework.database.errors import DamagedDatabaseError, DiskFullError, EngineLostError
-from app_framework.database.versions.version import META
-
-if TYPE_CHECKING:
-    from app_framework.database.engine.duckdb import Cursor
 
 ROLE = "database"
 
@@ -50,8 +45,8 @@ def open_listed(
     if damage:
         inventory.settle_loss(ROLE, path, damage, restore, section="database", is_disposable=is_disposable)
         database = _open_with_id(open_database)
-    elif known is not None and known.id == core.file_id:
-        core.is_derived &= known.is_derived
+    elif known is not None and known.id == core.file_id and not known.is_derived:
+        core.assume_written_rows()
     try:
         _record_origin(core_of(database), path, inventory)
     except BaseException:
@@ -70,7 +65,7 @@ def _record_origin(core: DatabaseCore, path: Path, inventory: Inventory) -> None
             recorded = core.is_derived
 
     if core.file_id:
-        core.record_origin = record
+        core.track_origin(record)
         with suppress(DiskFullError, EngineLostError):
             core.submit_commit_job(core.review_origin).result()
         record()
@@ -80,14 +75,9 @@ def _open_with_id(open_database: Callable[[], Database]) -> Database:
     database = open_database()
     core = core_of(database)
     new_id = (UPGRADED if core.found_version else "") + create_file_id()
-
-    def identify(cursor: Cursor) -> str:
-        cursor.execute(f"CREATE TABLE IF NOT EXISTS {META}.identity AS SELECT '{new_id}' AS id")
-        return str(cursor.rows(f"SELECT id FROM {META}.identity")[0][0])  # noqa: S608 (a constant)
-
     try:
         with suppress(DiskFullError, EngineLostError):  # the next start gives it one
-            core.file_id = core.submit_commit_job(identify).result()
+            core.identify_file(new_id)
     except BaseException:
         database.close()
         raise

@@ -37,7 +37,7 @@ from app_framework.cluster.decision_store import decision_store
 from app_framework.database.autoconfigure import explain_model
 from app_framework.database.errors import ModelError
 from app_framework.database.model.parts import TablePlacer
-from app_framework.database.model.schema import Table
+from app_framework.database.model.schema import Table, whole_copy_of
 from app_framework.database.properties import DatabaseProperties
 from app_framework.distribution.placement.tables import DeclaredPlacement, refuse_table
 from app_framework.distribution.properties import DistributionProperties
@@ -402,7 +402,9 @@ def _check_placed(
     divided = {name for name, table in database.tables.items() if table.parts} if database else set()
     divided -= {cube.model.joins.base.name for cube in manager.unrestricted().cubes.values() if isinstance(cube, Cube)}
     is_copied = distribution._copies is not None or not manager.unrestricted().cubes
-    copied = {name for name, table in database.tables.items() if table._copy} if database and is_copied else set()
+    copied: set[str] = set()
+    if database and is_copied:
+        copied = {name for name, table in database.tables.items() if whole_copy_of(table)}
     if others := sorted(properties.placement.keys() - divided - copied):
         reason = "this needs the `Database` and the `Manager` that the framework creates from the configuration"
         raise ModelError([refuse_table(name, reason) for name in others])

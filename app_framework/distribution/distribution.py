@@ -23,6 +23,7 @@ from app_framework._internal.installation import STARTER, install_command
 from app_framework.database.database import core_of
 from app_framework.database.errors import ModelError, ModelProblem
 from app_framework.database.model.parts import explain_log
+from app_framework.database.model.schema import is_logged, placement_of, whole_copy_of
 from app_framework.distribution.copies.checks import check_copied_tables, check_local_tables
 from app_framework.distribution.copies.cluster_copies import ClusterCopies
 from app_framework.distribution.copies.cube import unwrap
@@ -259,12 +260,12 @@ class Distribution(CubeSource):
     def _take_over_copied(self, cubes: Sequence[Cube], instead: Mapping[str, Queryable]) -> Mapping[str, Queryable]:
         """Return proxies for the cubes over whole copies, or for those that answer `instead` of them on this node."""
         if self._copies is None:
-            if not cubes or not any(table._copy for table in cubes[0].database.tables.values()):
+            if not cubes or not any(whole_copy_of(table) for table in cubes[0].database.tables.values()):
                 return {}
             assert self._messengers is not None, "the start reports it"
             messenger = self._messengers.get("")
             rules = self._rules or CubeRules()
-            followed = {*self._followed, *(name for name, each in cubes[0].database.tables.items() if each._is_logged)}
+            followed = {*self._followed, *(name for name, each in cubes[0].database.tables.items() if is_logged(each))}
             self._copies = ClusterCopies(self.node, cubes[0].database, messenger, self.limits, rules, followed)
             self._copies.read_records = lambda: self._shared.comparison.records if self._shared else {}
         joining = [
@@ -312,7 +313,7 @@ class Distribution(CubeSource):
                 self._data_cubes[name] = self._data_cube(name, unwrap(cubes[declared.cube]))
             except ModelError as error:
                 problems += error.problems
-        if database is not None and any(table._placement for table in database.tables.values()):
+        if database is not None and any(placement_of(table) for table in database.tables.values()):
             self._shared = self._share_tables(database)
         if not problems:
             for name, cube in self._query_cubes.items():
@@ -470,8 +471,8 @@ class Distribution(CubeSource):
         """Let nodes compare all tables but those in which each is meant to have its own rows."""
         assert self._messengers is not None, "the start reports it"
         exempt = self._describe_use().exempt
-        tables = {name for name, each in database.tables.items() if each._placement or name not in exempt}
-        comparison = core_of(database).sources.copies = CopyComparison(
+        tables = {name for name, each in database.tables.items() if placement_of(each) or name not in exempt}
+        comparison = CopyComparison(
             self.node,
             database,
             self.store,
@@ -480,11 +481,12 @@ class Distribution(CubeSource):
             followed=self._followed,
             unsourced=self._unsourced,
         )
+        core_of(database).sources.compare_copies(comparison)
         logs = self._create_logs(database)
         return SharedTables(comparison, self._messengers.get(""), self._guard, logs, self._local_tables)
 
     def _create_logs(self, database: Database) -> ClusterLogs | None:
-        if not (logged := [name for name, each in database.tables.items() if each._is_logged]):
+        if not (logged := [name for name, each in database.tables.items() if is_logged(each)]):
             return None
         if self._log_store is None:
             starter = f"{STARTER}documents"
@@ -499,7 +501,7 @@ class Distribution(CubeSource):
         """Let the refusal of a direct write to a table with a log name the route of one of its cubes."""
         for name, cube in sorted(self._local.items(), reverse=True):
             for table in tables_behind(cube.model, {}):
-                if table in cube.database.tables and cube.database.tables[table]._is_logged:
+                if table in cube.database.tables and is_logged(cube.database.tables[table]):
                     core_of(cube.database).writer.explain_placement(table, explain_log(table, name))
 
     def _describe_use(self) -> TableUse:

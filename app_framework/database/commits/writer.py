@@ -33,7 +33,7 @@ from app_framework.database.model.changes import Change, Commit, Delete, OnError
 from app_framework.database.model.keys import FEW_KEYS, KeyCondition
 from app_framework.database.model.parts import explain_log
 from app_framework.database.model.rejected_rows import Rejects
-from app_framework.database.model.schema import Reference, TableSchema
+from app_framework.database.model.schema import Reference, TableSchema, is_elsewhere, is_logged, placement_of
 from app_framework.database.versions.branches import MASTER, Overlay, Trunk, is_branch_name
 from app_framework.database.versions.history import Effect, compact, tables_with_history
 from app_framework.database.versions.receipt import Receipts
@@ -133,11 +133,11 @@ class Writer:
         self.before_write: Callable[[], None] = lambda: None
         """Called before a transaction is committed that no source could repeat."""
         self._placed = {
-            name: f"it is placed, and nodes only hold copies. Write to its source: {table._placement.source}"
+            name: f"it is placed, and nodes only hold copies. Write to its source: {placement.source}"
             for name, table in tables.items()
-            if table._placement is not None
+            if (placement := placement_of(table)) is not None
         }
-        self._placed |= {name: explain_log(name) for name, table in tables.items() if table._is_logged}
+        self._placed |= {name: explain_log(name) for name, table in tables.items() if is_logged(table)}
         self.read_only: Mapping[str, str] = ChainMap(self._placed, cast("dict[str, str]", followed))
         """The tables that only their source changes in master, each with the reason and the cure."""
         self.is_provisional = False
@@ -165,8 +165,10 @@ class Writer:
         for name in filter(self.read_only.__contains__, tables):
             if branch == MASTER:
                 raise ReadOnlyTableError(name, self.read_only[name])
-            if (table := self._tables[name]).parts or table._is_elsewhere:
-                raise ReadOnlyTableError(name, f"this node has {table._placement}. Write to the branch through a cube")
+            if (table := self._tables[name]).parts or is_elsewhere(table):
+                raise ReadOnlyTableError(
+                    name, f"this node has {placement_of(table)}. Write to the branch through a cube"
+                )
 
     def explain_placement(self, table: str, reason: str) -> None:
         """Replace the reason why a placed table refuses writes."""

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from app_framework.database.model.schema import whole_copy_of
 from app_framework.errors import UserError
 
 if TYPE_CHECKING:
@@ -30,7 +31,8 @@ class AbsentTableError(UserError):
 
 def refuse_absent_tables(cursor: Cursor, sql: str, tables: Iterable[TableSchema]) -> None:
     """Raise `AbsentTableError` if a query names a table of which this node has no copy."""
-    if absent := {each.name: each._copy.nodes for each in tables if each._copy and not each._copy.is_stored}:
+    absent = {table.name: copy.nodes for table in tables if (copy := whole_copy_of(table)) and not copy.is_stored}
+    if absent:
         named = {*_list_table_names(cursor.parse(sql))}
         for name, nodes in absent.items():
             if name.lower() in named:

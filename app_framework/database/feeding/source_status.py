@@ -78,6 +78,10 @@ class SourceStatuses:
         self._clock = clock
         self._tell = tell
 
+    def compare_copies(self, copies: CopyMarks) -> None:
+        """Let a comparison with the tables of other nodes add its warnings to those of the sources."""
+        self.copies = copies
+
     def get(self, table: str) -> SourceStatus:
         """Return the status of a table, or an empty one if it follows nothing."""
         return self.by_table.get(table) or SourceStatus()

@@ -19,6 +19,7 @@ from app_framework.database.errors import DatabaseError
 from app_framework.database.feeding.refresh import RefreshQueue
 from app_framework.database.feeding.source_status import SourceStatus
 from app_framework.database.model.changes import Commit
+from app_framework.database.model.schema import is_elsewhere, placement_of
 from app_framework.database.versions.receipt import Receipt
 from app_framework.errors import ServiceUnavailableError, UserError
 
@@ -113,7 +114,7 @@ class TableFeed(ABC):
         statuses = self._core.sources
         state.refusal = statuses.get(self.table).refusal
         statuses.put(self.table, state)
-        if self._database.tables[self.table]._is_elsewhere:
+        if is_elsewhere(self._database.tables[self.table]):
             self._complete()  # this node stores none of the rows
             state.is_caught_up = True
             return
@@ -248,7 +249,7 @@ class TableFeed(ABC):
     @property
     def _must_catch_up(self) -> bool:
         """Whether cubes over placed tables wait until this table has the changes from before the start."""
-        return not self.state.is_caught_up and any(each._placement for each in self._database.tables.values())
+        return not self.state.is_caught_up and any(placement_of(each) for each in self._database.tables.values())
 
     def _refuse_reads(self) -> None:
         self.state.refusal = f"{self.followed} are being copied"

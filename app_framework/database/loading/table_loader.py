@@ -35,7 +35,7 @@ from app_framework.database.loading.written_values import WrittenValues, write_o
 from app_framework.database.model.datatype import DataType, UnknownTypeError
 from app_framework.database.model.parts import PART
 from app_framework.database.model.quoting import quote
-from app_framework.database.model.schema import Column, Table, TableSchema
+from app_framework.database.model.schema import Column, Table, TableSchema, placement_of, whole_copy_of
 from app_framework.database.model.source import MissingFileError, Source, fingerprint
 from app_framework.database.reading.load_progress import LoadProgress
 from app_framework.database.reading.parquet_query import SourceQuery, convert_columns, parquet_query
@@ -423,7 +423,7 @@ class TableLoader:
                 files = tuple(check_parquet_files(source, files, partial(_warn, table.name)))
             with self._progress.of(table.name, _describe_files(files)) as bar, _fetched(files, self._engine) as local:
                 if self._fill(table, source, types, local, bar):
-                    if table._placement is not None:
+                    if placement_of(table) is not None:
                         self._parts.record(table, hash_files(local, source.settings.over(table.settings)))
                     self._ledger.set_load(table.name, now, is_first=self._fresh)
         except FileRefusedError as error:
@@ -593,7 +593,7 @@ class TableLoader:
     def _select_rows(self, table: Table, source: Source, query: str, cursor: Cursor) -> str | None:
         """Return the query for the rows of a source that this node stores, None if the table has problems."""
         select = self._kept(table, source.where, query, cursor) if source.where else query
-        if select is not None and table._copy is not None and not table._copy.is_stored:
+        if select is not None and (copy := whole_copy_of(table)) is not None and not copy.is_stored:
             return f"FROM ({select}) LIMIT 0"
         if select is None or table.parts is None:
             return select

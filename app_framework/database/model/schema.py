@@ -61,16 +61,8 @@ class Table:
     _is_pending: bool = field(default=False, kw_only=True, repr=False, compare=False)  # set by a `Rehearsal`
 
     @property
-    def _placement(self) -> TableParts | WholeCopy | None:
-        return self.parts or self._copy
-
-    @property
-    def _is_logged(self) -> bool:
-        return self._copy is not None and self._copy.is_logged
-
-    @property
     def _has_source(self) -> bool:
-        return bool(self.source or self._mirrored or (self._placement and not self._is_logged))
+        return bool(self.source or self._mirrored or (placement_of(self) and not is_logged(self)))
 
     def __post_init__(self) -> None:
         if self.is_copy and not self._mirrored:
@@ -102,19 +94,6 @@ class TableSchema:
     _unsupported: Mapping[str, str] = field(default_factory=dict, kw_only=True, repr=False, compare=False)
     _copy: WholeCopy | None = field(default=None, kw_only=True, repr=False, compare=False)  # set by `copies: all`
 
-    @property
-    def _placement(self) -> TableParts | WholeCopy | None:
-        return self.parts or self._copy
-
-    @property
-    def _is_logged(self) -> bool:
-        return self._copy is not None and self._copy.is_logged
-
-    @property
-    def _is_elsewhere(self) -> bool:
-        """Whether its placement leaves none of its rows to this node."""
-        return not self.parts.own if self.parts else self._copy is not None and not self._copy.is_stored
-
     def _explain_absence(self, column: str) -> str:
         """Return the reason why a name is not among the columns."""
         if column not in self._unsupported:
@@ -132,6 +111,36 @@ class TableSchema:
     def __repr__(self) -> str:
         parts = f", {self.parts}" if self.parts else ""
         return f"<Table {self.name!r} {len(self.columns)} columns, key {list(self.key)}{parts}>"
+
+
+# Both classes of tables are exported, so what only the framework needs of their placement is in functions.
+
+
+def placement_of(table: Table | TableSchema) -> TableParts | WholeCopy | None:
+    """Return how a table is placed on the nodes of a cluster; None if it is not placed."""
+    return table.parts or table._copy
+
+
+def whole_copy_of(table: Table | TableSchema) -> WholeCopy | None:
+    """Return the placement of a table with ``copies: all``; None for other tables."""
+    return table._copy
+
+
+def with_whole_copy(table: Table, copy: WholeCopy) -> Table:
+    """Return a table with the placement ``copies: all``."""
+    return replace(table, _copy=copy)
+
+
+def is_logged(table: Table | TableSchema) -> bool:
+    """Return whether the copies of a table follow a log of written rows."""
+    return table._copy is not None and table._copy.is_logged
+
+
+def is_elsewhere(table: TableSchema) -> bool:
+    """Return whether the placement of a table leaves none of its rows to this node."""
+    if table.parts:
+        return not table.parts.own
+    return table._copy is not None and not table._copy.is_stored
 
 
 @dataclass(frozen=True, slots=True)

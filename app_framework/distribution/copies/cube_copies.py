@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 from app_framework._internal.recent import RecentValues
 from app_framework.database.database import core_of
 from app_framework.database.files.source_file import is_remote
+from app_framework.database.model.schema import whole_copy_of
 from app_framework.distribution.copies.messages import CubeStatus, NodeStatus, Read, Request
 from app_framework.distribution.errors import NoCopyError
 from app_framework.distribution.placement.copies import ABSENT, BEHIND, LOADING
@@ -96,7 +97,7 @@ class CubeCopies:
         tables = {name for each in facts for name in tables_behind(each.model, {})}
         tables |= self._query_cube._looked_up & self.database.tables.keys() if self._query_cube else set()
         self._tables = sorted(tables)
-        self.copied = {name: copy for name in self._tables if (copy := self.database.tables[name]._copy)}
+        self.copied = {name: copy for name in self._tables if (copy := whole_copy_of(self.database.tables[name]))}
         self.nodes = list_common_nodes(each.nodes for each in self.copied.values())
         if self._query_cube is not None:
             self._query_cube._is_copied = bool(self.copied)

@@ -14,7 +14,7 @@ from typing_extensions import override
 from app_framework.database.errors import ModelError, ModelProblem
 from app_framework.database.files.formats import LAKES
 from app_framework.database.model.parts import Layout, TableParts, TablePlacer, WholeCopy
-from app_framework.database.model.schema import Reference, ReferenceSyntaxError, Table
+from app_framework.database.model.schema import Reference, ReferenceSyntaxError, Table, with_whole_copy
 from app_framework.errors import near_matches
 
 if TYPE_CHECKING:
@@ -100,7 +100,7 @@ class DeclaredPlacement(TablePlacer):
         files = table.source
         nodes = tuple(sorted(declared.nodes))
         if files is None and followed is None:
-            return replace(table, _copy=WholeCopy(nodes, self.node in nodes, "its log", True, LOGGED, is_logged=True))
+            return with_whole_copy(table, WholeCopy(nodes, self.node in nodes, "its log", True, LOGGED, is_logged=True))
         by = declared.columns or self._find_key(table)
         decisive: list[object] = [sorted(by), sorted(table.key)]
         if files is not None:
@@ -113,7 +113,7 @@ class DeclaredPlacement(TablePlacer):
         digest = blake2b(json.dumps(decisive).encode(), digest_size=12).hexdigest()
         is_followed = followed is not None
         if declared.copies == "all":
-            return replace(table, _copy=WholeCopy(nodes, self.node in nodes, source, is_followed, digest))
+            return with_whole_copy(table, WholeCopy(nodes, self.node in nodes, source, is_followed, digest))
         layout = Layout(nodes, declared.copies)
         return replace(table, parts=TableParts(layout, layout.list_parts(self.node), by, source, is_followed, digest))
 

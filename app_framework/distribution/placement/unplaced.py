@@ -16,6 +16,7 @@ from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework.cluster.node_store import NodeConsensusStore
 from app_framework.cluster.store.records import RETRY_S, change_record, follow_records
 from app_framework.database.database import core_of
+from app_framework.database.model.schema import placement_of
 from app_framework.errors import ServiceUnavailableError, UserError
 
 if TYPE_CHECKING:
@@ -67,13 +68,15 @@ class UnplacedTables:
         self._end_listening: Callable[[], None] = lambda: None
         self._due = asyncio.Event()
         self._tasks = BackgroundTasks("unplaced tables")
-        self._core.after_cube_write = self._note_write
+        self._core.add_cube_write_listener(self._note_write)
 
     def open(self, behind_cubes: Collection[str]) -> None:
         """Begin to compare the tables of this node with those of the others."""
         core = self._core
         others = {*self.use.exempt, *self._followed}
-        self._tables = sorted(name for name, each in core.tables.items() if not each._placement and name not in others)
+        self._tables = sorted(
+            name for name, each in core.tables.items() if not placement_of(each) and name not in others
+        )
         self._unsourced = {*self._tables}.intersection(behind_cubes).difference(core.file_sources, self._fed)
         self._written |= self._unsourced & core.written  # in earlier runs, perhaps on a single node
         self._end_listening = self._node.listen(self._note_view)

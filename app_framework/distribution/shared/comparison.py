@@ -18,6 +18,7 @@ from app_framework._internal.marks import DIFFERS, LOST, Mark
 from app_framework.cluster.store.records import change_record, follow_records
 from app_framework.database.database import core_of
 from app_framework.database.errors import NoSuchBranchError
+from app_framework.database.model.schema import is_elsewhere, is_logged, placement_of, whole_copy_of
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.errors import InvalidContributionError
 from app_framework.distribution.placement.tables import LOGGED
@@ -84,9 +85,9 @@ class CopyComparison:
         self.tables = tables
         schemas = [database.tables[name] for name in sorted(tables)]
         self.listed = {name for each in schemas if each.parts for name in each.parts.layout.nodes}
-        self.listed |= {name for each in schemas if each._copy for name in each._copy.nodes}
-        self._stored = [each.name for each in schemas if not each._is_elsewhere]
-        self._writable = [each.name for each in schemas if not each._placement and each.name not in followed]
+        self.listed |= {name for schema in schemas if (copy := whole_copy_of(schema)) for name in copy.nodes}
+        self._stored = [each.name for each in schemas if not is_elsewhere(each)]
+        self._writable = [each.name for each in schemas if not placement_of(each) and each.name not in followed]
         self._unsourced = unsourced
         self._written_before = frozenset(core_of(database).written)
         self._digests = TableDigests(database)
@@ -295,7 +296,7 @@ class CopyComparison:
                 is_lost = self._own is None and name in before and before[name].shows_loss(read.version)
                 branches[name] = replace(read, is_lost=is_lost)
         # Nodes that do not follow the log yet mark their answers, and send their writes here, where they are refused.
-        logged = {name: {"0": LOGGED} for name in self._stored if self.database.tables[name]._is_logged}
+        logged = {name: {"0": LOGGED} for name in self._stored if is_logged(self.database.tables[name])}
         return version, NodeRecord(self.node, {**tables, **logged}, (*self._list_written(), *logged), branches)
 
     async def _keep_published(self) -> None:

@@ -12,6 +12,7 @@ from uuid import uuid4
 from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework.database.database import core_of
 from app_framework.database.errors import NoSuchBranchError, UnknownTableError
+from app_framework.database.model.schema import placement_of
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.errors import WriteRefusedError, WriteUnavailableError
 from app_framework.distribution.protocol.contribution import DataCubeId
@@ -107,7 +108,8 @@ class SharedTables:
 
     def list_frozen(self, tables: Iterable[str]) -> tuple[str, ...]:
         """Return the tables of which a new branch needs one state: those of its cube, and all placed ones."""
-        return tuple(sorted({*tables, *(n for n, each in self.comparison.database.tables.items() if each._placement)}))
+        placed = (name for name, table in self.comparison.database.tables.items() if placement_of(table))
+        return tuple(sorted({*tables, *placed}))
 
     @asynccontextmanager
     async def changing(self, branch: str, *, needs_all: bool = True) -> AsyncIterator[DataCubeClient]:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from app_framework.client.cube_writes import BranchChange
 from app_framework.database.database import core_of
 from app_framework.database.feeding.refresh import refresh_tables
+from app_framework.database.model.schema import is_elsewhere
 from app_framework.distribution.protocol.data_cube_requests import ANSWERS
 from app_framework.distribution.protocol.json_documents import read_json, write_json
 from app_framework.distribution.writing.table_write import Caller
@@ -69,7 +70,7 @@ class BranchService:
         if change.action == "create":
             core_of(self.database).writer.check_new_branch(change.name, branches)
         database = self.database
-        frozen = [name for name, each in database.tables.items() if name in request.frozen and not each._is_elsewhere]
+        frozen = [name for name, each in database.tables.items() if name in request.frozen and not is_elsewhere(each)]
         if request.is_trial:
             await refresh_tables(database, frozen, timeout_s / 2)
         newest = database.version

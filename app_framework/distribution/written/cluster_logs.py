@@ -10,6 +10,7 @@ from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework.client.cube_writes import CubeCommit
 from app_framework.database.errors import InvalidRowsError, ModelError
 from app_framework.database.loading.stored_parts import hash_document
+from app_framework.database.model.schema import is_elsewhere, is_logged, whole_copy_of
 from app_framework.distribution.errors import WriteRefusedError, WriteUnavailableError
 from app_framework.distribution.protocol.data_cube_client import QueryCubeContext
 from app_framework.distribution.protocol.data_cube_requests import ANSWERS
@@ -54,7 +55,7 @@ class ClusterLogs:
         guard: WriteGuard,
         limits: DistributionLimits,
     ) -> None:
-        self.tables = {name: StoredTable(name, database) for name, each in database.tables.items() if each._is_logged}
+        self.tables = {name: StoredTable(name, database) for name, each in database.tables.items() if is_logged(each)}
         self._node = node
         self._store = store
         self._messenger = messenger
@@ -91,7 +92,7 @@ class ClusterLogs:
         running.push_async_callback((await messenger.subscribe(subjects.announcements, peers.receive)).unsubscribe)
         running.push_async_callback(tasks.stop)
         for name, follower in self._followers.items():
-            if not follower.stored.schema._is_elsewhere:
+            if not is_elsewhere(follower.stored.schema):
                 folder = LogFolder(follower)
                 self._appenders[name] = Appender(follower, folder, peers, self._limits)
                 tasks.start(self._appenders[name].run(), f"appending to {name}")
@@ -107,7 +108,7 @@ class ClusterLogs:
 
     async def write(self, write: TableWrite) -> CubeCommit:
         """Carry out a write to master once; see `WriteSender.send`."""
-        copy = self.tables[write.table].schema._copy
+        copy = whole_copy_of(self.tables[write.table].schema)
         if self._peers is None or copy is None:
             raise WriteUnavailableError(self._node, "it has not joined its cluster yet")
         return await WriteSender(self._peers, self._append).send(write, copy.nodes[0])
@@ -155,7 +156,7 @@ class ClusterLogs:
     def _read_statuses(self) -> dict[str, TableStatus]:
         tables = {}
         for name, follower in self._followers.items():
-            if follower.stored.schema._is_elsewhere:
+            if is_elsewhere(follower.stored.schema):
                 state = "unlisted"
             elif follower.state.is_caught_up:
                 state = "behind" if follower.state.trouble else "current"

@@ -13,6 +13,7 @@ from typing_extensions import override
 from app_framework._internal.concurrency.background import loop_time_s
 from app_framework.database.feeding.table_feed import TableFeed
 from app_framework.database.model.changes import Change, Condition, Delete
+from app_framework.database.model.schema import whole_copy_of
 from app_framework.distribution.written.payloads import unpack_change
 from app_framework.distribution.written.records import Base, Entry, Head, Position
 from app_framework.distribution.written.row_log import EntryGoneError, RowLog
@@ -157,7 +158,7 @@ class LogFollower(TableFeed):
         return True
 
     async def _meet_empty_log(self, position: Position | None) -> bool:
-        copy = self.stored.schema._copy
+        copy = whole_copy_of(self.stored.schema)
         if position is not None and not (copy and copy.is_newly_logged):
             self.obstacle = (
                 "its log is empty. Restore the log from a backup. Or start once without the placement of the table and"

@@ -19,6 +19,7 @@ from app_framework.cluster.store.interface import Entry
 from app_framework.database.database import Database, core_of
 from app_framework.database.feeding.table_feed import FIRST_COPY_S, TableFeed
 from app_framework.database.model.quoting import quote
+from app_framework.database.model.schema import is_logged
 from app_framework.database.properties import DOCUMENT_ID
 from app_framework.documents.databases import DocumentDatabases
 from app_framework.documents.subjects import Operation, subject_of
@@ -228,7 +229,7 @@ class TableTasks(TaskSource):
         is_ours = present is not None and present.feed.table == target.table
         if not is_ours and (followed := self._tables().get(target.table)):
             return f"{name} follows {followed} already"
-        if schema._is_logged:
+        if is_logged(schema):
             return f"{name} has `copies: all`, so only writes through its cubes change it; declare its source instead"
         if target.table in self._database.published:
             return (
