@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING
 from app_framework._internal.recent import RecentValues
 from app_framework.database.errors import EngineError, ResultTooLargeError
 from app_framework.olap.aggregates.advisor import Advice, Adviser
-from app_framework.olap.aggregates.build_queue import GaveWayError, Guard
 from app_framework.olap.aggregates.maker import Build
 from app_framework.olap.aggregates.misses import ESTIMATE_COST, Miss, Misses
 
@@ -19,6 +18,7 @@ if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
     from app_framework.olap.aggregates.kept import KeptAggregate
     from app_framework.olap.optimizer.statistics import Run
+    from app_framework.olap.planner.plan import QueryPlan
 
 UNFIT_MAX = 1_000
 
@@ -57,7 +57,7 @@ class AheadBuilder:
         """Whether it must not wait for a pause any longer."""
         return self._misses.is_overdue
 
-    def note_query(self, miss: Miss | None, run: Run) -> None:
+    def note_query(self, miss: Miss | None, plan: QueryPlan, run: Run) -> None:
         """Record a query, with its kind if it reads rows that an aggregate could save."""
         if miss is not None:
             rows = self._adviser.count_rows(run)
@@ -65,17 +65,17 @@ class AheadBuilder:
             is_unfit = rows_then is not None and rows_then / 2 <= rows <= rows_then * 2
             if is_unfit or not self._adviser.may_be_large(run):
                 miss = None
-        self._misses.note_query(miss)
+        self._misses.note_query(miss, is_quick=miss is not None and self._adviser.is_quick(plan, miss.measures, run))
 
     def forget_misses(self) -> None:
         """Build nothing for the queries so far."""
         self._misses.discard(lambda _: True)
 
-    def build_next(self, cursor: Cursor, guard: Guard) -> None:
+    def build_next(self, cursor: Cursor) -> None:
         """Build the aggregate for one miss.
 
         Raises:
-            GaveWayError, EngineError: the build was given up or interrupted. The miss stays.
+            EngineError: the build was interrupted. The miss stays.
         """
         self._misses.discard(self._is_answered)
         if (miss := self._misses.find_next()) is None:
@@ -84,10 +84,7 @@ class AheadBuilder:
         stays = False
         try:
             rows = self._adviser.count_rows(cursor.rows)
-            stays = self._build(cursor, miss, rows, guard)
-        except GaveWayError:
-            stays = True
-            raise
+            stays = self._build(cursor, miss, rows)
         except (EngineError, ResultTooLargeError) as error:  # such as a level that cannot be computed
             self._misses.charge(1)
             if isinstance(error, EngineError) and error.kind == "interrupted":
@@ -99,21 +96,20 @@ class AheadBuilder:
                 self._misses.discard(miss.__eq__)
             self._misses.discard(self._is_answered)
 
-    def _build(self, cursor: Cursor, miss: Miss, rows: int, guard: Guard) -> bool:
+    def _build(self, cursor: Cursor, miss: Miss, rows: int) -> bool:
         """Build an aggregate if one fits. Return whether it was refused, so that a narrower one may follow."""
         adviser = self._adviser
         run = cursor.rows
         declared = [kept.aggregate for kept in self._list_kept() if not kept.chosen]
-        with guard():
-            if rows * adviser.estimate_width(run) < adviser.limits.rows_min:
-                return False
-            limit = adviser.find_limit(run, declared)
-            advice = adviser.advise_one(run, miss.levels, limit, self._refused, miss.avoided)
+        if rows * adviser.estimate_width(run) < adviser.limits.rows_min:
+            return False
+        limit = adviser.find_limit(run, declared)
+        advice = adviser.advise_one(run, miss.levels, limit, self._refused, miss.avoided)
         if not advice.choices:
             self._misses.charge(ESTIMATE_COST)
             return False
         shape = adviser.shape(advice.choices[0].levels, miss.avoided)
-        self._keep(cursor, Build(shape, limit, guard=guard), advice)
+        self._keep(cursor, Build(shape, limit), advice)
         self._misses.charge(1)
         return shape.names in self._refused
 

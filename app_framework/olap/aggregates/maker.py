@@ -6,7 +6,6 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Sequence
-from contextlib import nullcontext
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
@@ -37,7 +36,6 @@ from app_framework.olap.optimizer.scan import Scan
 if TYPE_CHECKING:
     from app_framework.database import Database
     from app_framework.database.engine.duckdb import Cursor
-    from app_framework.olap.aggregates.build_queue import Guard
 
 _log = logging.getLogger("app_framework.olap.aggregates.store")
 
@@ -49,7 +47,6 @@ class Build:
     shape: AggregateShape
     rows_max: int  # the largest number of its groups
     old: KeptAggregate | None = None  # its earlier version
-    guard: Guard = nullcontext  # surrounds the statements that take long
 
 
 @dataclass(eq=False, repr=False)
@@ -98,7 +95,7 @@ class AggregateMaker:
         hold = core_of(database).snapshots.holds.add(joined.tables, database.version)
         changes = count_changes(database, joined)
         elements = 0
-        with database.scratch(cursor) as table, build.guard():
+        with database.scratch(cursor) as table:
             if shape._arrays:
                 bare = replace(shape, _arrays={})
                 groups = self._write_from_kept(cursor, bare, table.version, build.old) or groups_of_rows(bare, tree)

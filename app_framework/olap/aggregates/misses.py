@@ -2,7 +2,8 @@
 
 A build costs about as much as six such queries, and nobody may ever read its aggregate. So a cube has an allowance of
 builds, which its first visitors use up and which further queries renew slowly. It counts queries instead of seconds, so
-that the builds stay a small share of all work, however long the pauses are.
+that the builds stay a small share of all work, however long the pauses are. A quick query must be repeated before it
+causes a build, which costs as much as twenty of them.
 """
 
 from __future__ import annotations
@@ -40,6 +41,7 @@ class Misses:
         self._queries_per_build = queries_per_build
         self._allowance = float(ALLOWANCE_MAX * queries_per_build)  # in queries
         self._counts: dict[Miss, int] = {}  # the newest last
+        self._slow: set[Miss] = set()  # those among them with a query that was not quick
         self._lock = threading.Lock()
 
     @property
@@ -54,14 +56,17 @@ class Misses:
         with self._lock:
             return sum(self._counts.values()) >= self._queries_per_build
 
-    def note_query(self, miss: Miss | None) -> None:
+    def note_query(self, miss: Miss | None, *, is_quick: bool) -> None:
         """Record a query, with its kind if an aggregate should be built for it."""
         with self._lock:
             self._allowance = min(self._allowance + 1, ALLOWANCE_MAX * self._queries_per_build)
             if miss is not None:
                 self._counts[miss] = self._counts.pop(miss, 0) + 1
+                if not is_quick:
+                    self._slow.add(miss)
                 if len(self._counts) > KINDS_MAX:
                     del self._counts[next(iter(self._counts))]
+                    self._slow &= self._counts.keys()
 
     def find_next(self) -> Miss | None:
         """Return the miss whose aggregate would have answered most of them, None if nothing may be built now."""
@@ -81,7 +86,9 @@ class Misses:
         """Forget the misses that pass a test."""
         with self._lock:
             self._counts = {miss: count for miss, count in self._counts.items() if not is_settled(miss)}
+            self._slow &= self._counts.keys()
 
     def _list_due(self) -> list[Miss]:
         is_allowed = self._allowance >= self._queries_per_build
-        return [miss for miss, count in reversed(self._counts.items()) if is_allowed or count >= REPEATS_MIN]
+        newest_first = reversed(self._counts.items())
+        return [miss for miss, count in newest_first if (is_allowed and miss in self._slow) or count >= REPEATS_MIN]

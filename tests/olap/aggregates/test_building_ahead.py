@@ -165,6 +165,18 @@ def test_a_query_that_keeps_reading_rows_does_not_wait_that_long(inline: Databas
     assert [len(ask(cube, *PAIRS[8])) for _ in range(10)] == [*[8] * 9, 9]
 
 
+def test_a_query_that_skips_most_rows_causes_a_build_only_when_it_is_repeated(inline: Database) -> None:
+    cube = Cube.of(define(item="item", week="id // 16"), inline, limits=NARROW)
+    assert [len(ask(cube, "item", where={"week": week % 8})) for week in range(10)] == [*[0] * 9, 1]
+
+
+@pytest.mark.parametrize("where", [{"week": [0, 1, 2, 3]}, {"week": {"from": 1}}, {"name": "1"}])
+def test_a_query_that_may_read_many_rows_causes_a_build_at_once(inline: Database, where: dict[str, Any]) -> None:
+    cube = Cube.of(define(week="id // 16", name="CAST(id % 8 AS TEXT)"), inline, limits=NARROW)
+    assert ask(cube, where={"week": 1}) == []
+    assert len(ask(cube, where=where)) == 1
+
+
 def test_the_aggregate_that_was_unused_for_the_longest_time_makes_place(inline: Database) -> None:
     cube = Cube.of(define_flags(), inline, limits=AggregateLimits(rows_min=0, share_max=1, rows_max=12, floor_rows=1))
     cube.aggregates.build(cube.aggregates.shape(["f4", "f5"])).result()
@@ -234,16 +246,18 @@ def endless_build(monkeypatch: pytest.MonkeyPatch) -> threading.Event:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("work", ["query", "commit"])
-def test_a_build_gives_way_and_is_repeated(sales: Database, endless_build: threading.Event, work: str) -> None:
+def test_queries_and_commits_neither_wait_for_a_build_nor_cancel_it(
+    sales: Database, endless_build: threading.Event
+) -> None:
     cube = Cube.of(SALES, sales, limits=WIDE)
     ask(cube, "item")
     assert endless_build.wait(30)
-    with keep_busy(sales.submit_job if work == "query" else core_of(sales).submit_commit_job):
-        sales.submit_background(lambda _: None).future.result(30)
-        assert list_shapes(cube) == []
-    cube.aggregates.settle()
-    assert (len(cube.aggregates), cube.aggregates.refused) == (1, {})
+    after_build = sales.submit_background(lambda _: None).future
+    with keep_busy(sales.submit_job):
+        sales.commit([Insert("sales", [sale(128)])])
+        assert cube.query_sync(CubeQuery(["lines"])).rows == [(129,)]
+        with pytest.raises(TimeoutError):
+            after_build.result(0.3)
 
 
 def test_closing_the_database_ends_a_build(sales: Database, endless_build: threading.Event) -> None:
