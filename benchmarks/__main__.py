@@ -20,7 +20,7 @@ from typing import NoReturn
 from benchmarks.baseline import RELEASE
 from benchmarks.comparison import measure
 from benchmarks.facts import ROWS, Ground
-from benchmarks.machine import machine_facts, name_processors
+from benchmarks.machine import machine_facts, name_conditions, name_processors
 from benchmarks.records import ATTEMPTS
 from benchmarks.report import Page
 from benchmarks.sections import ON_REQUEST, SECTIONS, Comparison, Experiment
@@ -77,8 +77,8 @@ def main(arguments: Sequence[str], *, timeout_s: int | None = None) -> int:
             page.elsewhere = {}
         for name in options.only:
             page.elsewhere.pop(name, None)
-            if name_processors(machine) != name_processors(page.machine):
-                page.elsewhere[name] = name_processors(machine)
+            if page.machine != machine and name_conditions(machine) != name_processors(page.machine):
+                page.elsewhere[name] = name_conditions(machine)
         if not options.update:
             page.rows = {name: page.rows[name] for name in options.only}
             page.headlines = {}

@@ -6,6 +6,7 @@ import contextlib
 import math
 import os
 import platform
+import re
 import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -54,6 +55,20 @@ def name_processors(facts: Sequence[str]) -> str:
     '2 cores (AMD EPYC)'
     """
     return facts[0].partition(", ")[0]
+
+
+def name_conditions(facts: Sequence[str]) -> str:
+    """Return the processors of a machine, with its load if other work had to share them.
+
+    >>> name_conditions(["2 cores (AMD EPYC), 24 GiB, Linux x86_64, load average 9.5 at the start"])
+    '2 cores (AMD EPYC), shared with other work at a load average of 9.5'
+    >>> name_conditions(["2 cores (AMD EPYC), 24 GiB, Linux x86_64, load average 0.4 at the start"])
+    '2 cores (AMD EPYC)'
+    """
+    found = re.match(r"(?P<cores>\d+) cores.*load average (?P<load>[\d.]+)", facts[0])
+    if found is None or float(found["load"]) <= int(found["cores"]):
+        return name_processors(facts)
+    return f"{name_processors(facts)}, shared with other work at a load average of {found['load']}"
 
 
 def _processor() -> str:

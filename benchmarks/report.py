@@ -53,7 +53,7 @@ class Page:
     recorded_on: str = ""
     """The processors on which the records were set."""
     elsewhere: dict[str, str] = field(default_factory=dict)
-    """The processors of the benchmarks that were not measured on `machine`."""
+    """The processors of the benchmarks that were not measured on `machine`, or beside other work."""
     headlines: dict[str, Row] = field(default_factory=dict)
     """By their titles."""
     rows: dict[str, list[Row]] = field(default_factory=dict)

@@ -51,7 +51,7 @@ from benchmarks.totals import subtotals_and_distinct
 from benchmarks.trees import compare_with_columns
 from benchmarks.trials import Figure, Tell
 from benchmarks.vectors import compare_with_numpy
-from benchmarks.visits import pressure, work
+from benchmarks.visits import first_commits, pressure, work
 from benchmarks.visits.shop import LAYOUTS, Layout
 from benchmarks.written_rows import written_rows
 
@@ -105,16 +105,25 @@ SECTIONS: Sequence[Section] = (
         "Visits to a pivot table",
         """\
 A shop has half of {rows} orders, as a star and as one wide table. Each row starts a fresh node with default settings,
-waits until it is idle, and asks it over HTTP. A visit is 30 generated steps of a user who changes one thing at a time,
-without distinct counts. No query is sent twice, and the node has seen none of them before. After a step, the user
-pauses until the node is idle, for at most 2 s. All times are processor time, and that of a step is a geometric mean.
-*All work* also counts what the node does in the pauses, such as building aggregates.
+waits until it is idle, and asks it over HTTP. A visit is 30 generated steps of a user who changes one thing at a time.
+No query is sent twice, and the node has seen none of them before. After a step, the user pauses until the node is idle,
+for at most 2 s. All times are processor time, and the mean of the steps is geometric. *All work* also counts what the
+node does in the pauses, such as building aggregates. A first visit has three seeds, each on a fresh node.
+
+Three more kinds of visit go to the star. One has 12 steps, and each of its queries also counts the distinct buyers. A
+quick user pauses for 0.5 s, so the time of a step includes any build that runs beside it. The visit to ten times the
+rows has one seed, and its pauses last until the node is idle. The commits of the first minute go to the wide table, and
+begin without waiting for an idle node.
 
 DuckDB has its tables in memory, compressed by a `CHECKPOINT`, and Polars has categorical texts. Both run in the
 measuring process, without HTTP and without summary tables. Every answer of the node and of Polars is compared with that
 of SQL. For the 12 pivots, aggregates and the response cache are turned off.""",
         {
             **_on_each_layout("visit", work.measure_visits),
+            "distinct-visit": Experiment(work.measure_distinct_counts, 1),
+            "quick-visit": Experiment(work.measure_quick_user, 1),
+            "large-visit": Experiment(work.measure_large_visit, 1),
+            "first-commits": Experiment(first_commits.measure_first_commits, 1),
             **_on_each_layout("twelve", work.measure_twelve, 3),
             **_on_each_layout("unrelated", work.measure_unrelated),
         },

@@ -44,7 +44,7 @@ class Taken:
 
 @dataclass(frozen=True, slots=True)
 class Node:
-    """A node that has finished the work of its start."""
+    """A running node with the shop."""
 
     port: int
     pid: int
@@ -92,14 +92,19 @@ def start_node(
     checkout: Path = ROOT,
     cubes: Sequence[str] = (CUBE,),
     options: Mapping[str, object] | None = None,
+    awaits_idle: bool = True,
 ) -> Iterator[Node]:
-    """Start a node with the framework of a checkout. It has default settings, except those that are given."""
+    """Start a node with the framework of a checkout. It has default settings, except those that are given.
+
+    If `awaits_idle`, the block begins when the node has finished the background work of its start.
+    """
     with TemporaryDirectory(prefix="benchmark-shop-") as folder:
         model = json.dumps(shop.define_model(cubes, options or {}))
         Path(folder, "application.yml").write_text(model, encoding="utf-8")
         with served(af("run", "--server.port={port}", *settings), READY, Path(folder), checkout=checkout) as server:
             ready_s = read_processor_time_s(server.pid)
-            wait_until_idle(server.pid, calm_s=CALM_AFTER_START_S)
+            if awaits_idle:
+                wait_until_idle(server.pid, calm_s=CALM_AFTER_START_S)
             yield Node(server.port, server.pid, (read_processor_time_s(server.pid) - ready_s) * 1000)
 
 

@@ -77,14 +77,18 @@ TWELVE = (
 )
 
 
-def generate_visits(count: int, steps: int = STEPS) -> list[list[Step]]:
-    """Return the visits of some users, always the same. No query occurs twice, because anyone can cache answers."""
+def generate_visits(count: int, steps: int = STEPS, *, seed: int = 0, always: tuple[str, ...] = ()) -> list[list[Step]]:
+    """Return the visits of some users, the same for each seed. No query occurs twice, because anyone can cache results.
+
+    Every query has the measures `always` beside those that the user has chosen.
+    """
     seen: set[Pivot] = set()
     visits: list[list[Step]] = []
     for user in range(count):
         visits.append([])
-        for table in _walk(random.Random(user)):
-            if new := [pivot for pivot in table.list_queries() if pivot not in seen]:
+        for table in _walk(random.Random(seed + user)):
+            queries = replace(table, measures=(*table.measures, *always)).list_queries()
+            if new := [pivot for pivot in queries if pivot not in seen]:
                 seen.update(new)
                 visits[-1].append(new)
             if len(visits[-1]) == steps:

@@ -5,18 +5,23 @@ from __future__ import annotations
 import random
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass
 from functools import partial
-from statistics import geometric_mean
+from statistics import geometric_mean, quantiles
 
 from benchmarks.facts import Ground
 from benchmarks.machine import resident_memory_mb, wait_until_idle
 from benchmarks.trials import Bound, Figure, Tell, merge_trials
 from benchmarks.visits.by_hand import BY_HAND, Rows, SqlShop, check_answer, open_sql
 from benchmarks.visits.nodes import Node, start_node
-from benchmarks.visits.queries import STEPS, TWELVE, Pivot, Step, generate_unrelated, generate_visits
+from benchmarks.visits.queries import TWELVE, Pivot, Step, generate_unrelated, generate_visits
 from benchmarks.visits.shop import LAYOUTS, Layout, Shop
 
+SEEDS = (0, 100, 200)
+"""The steps of a first visit decide its ratio more than most changes of the node, so the median of several counts."""
 VISITS = 5
+DISTINCT_STEPS = 12
+QUICK_PAUSE_S = 0.5
 UNRELATED = 200
 OURS = "the node"
 POLARS = "Polars"
@@ -26,46 +31,151 @@ Side = Callable[[Step], tuple[float, Sequence[Rows]]]
 """Answers a step, and returns its processor time in milliseconds with the rows of each query."""
 
 
+@dataclass(frozen=True, slots=True)
+class _Visit:
+    """The processor times of some steps."""
+
+    times: Sequence[Mapping[str, float]]  # of each step, by side
+    work_ms: float  # of the node, also in the pauses
+
+    @property
+    def work_ratio(self) -> float:
+        """All work of the node, divided by that of DuckDB."""
+        return self.work_ms / _add_up(self.times, BY_HAND)
+
+
 def measure_visits(layout: Layout, ground: Ground, trials: int, tell: Tell) -> Sequence[Figure]:
-    """Let five users visit a fresh node, one after the other."""
+    """Let a user visit a fresh node for each seed. Four more users follow the first one."""
     shop = Shop.generate(ground, layout)
+    firsts: list[Sequence[Figure]] = []
+    series = []
+    with open_sql(shop) as sql:
+        references = _open_references(sql)
+        for seed in SEEDS * trials:
+            with start_node(shop) as node:
+                generated = generate_visits(VISITS if seed == SEEDS[0] else 1, seed=seed)
+                visits = [_time_visit(node, steps, references, node.pause, tell) for steps in generated]
+                firsts.append(_describe_first_visit(layout, visits[0], node))
+                if seed == SEEDS[0]:
+                    series.append(_describe_series(layout, visits, node))
+    return [*merge_trials(firsts), *merge_trials(series)]
+
+
+def _describe_first_visit(layout: Layout, visit: _Visit, node: Node) -> Sequence[Figure]:
+    title = f"Step of the first visit to {LAYOUTS[layout]}, against DuckDB"
+    work_title = "… all work of the visit, against DuckDB"
+    return [
+        Figure(title, [_divide(visit.times, BY_HAND)], "x", Bound(0.35, noisy=True), f"visit-{layout}", BY_HAND),
+        Figure("… against Polars", [_divide(visit.times, POLARS)], "x", Bound(0.5, noisy=True)),
+        *_describe_steps(visit),
+        Figure("… background work in the pauses of the visit", [(visit.work_ms - _add_up(visit.times, OURS)) / 1000]),
+        Figure(work_title, [visit.work_ratio], "x", Bound(1.6, noisy=True), f"visit-work-{layout}", BY_HAND),
+        Figure("… background work after the start, before the visit", [node.after_start_ms / 1000]),
+    ]
+
+
+def _describe_series(layout: Layout, visits: Sequence[_Visit], node: Node) -> Sequence[Figure]:
+    whole = _Visit([step for visit in visits for step in visit.times], sum(visit.work_ms for visit in visits))
+    work_title = "… all work, against DuckDB"
+    return [
+        Figure("Step of five visits, against DuckDB", [_divide(whole.times, BY_HAND)], "x", Bound(0.35, noisy=True)),
+        Figure("… against Polars", [_divide(whole.times, POLARS)], "x", Bound(0.5, noisy=True)),
+        *_describe_steps(whole),
+        Figure(work_title, [whole.work_ratio], "x", Bound(1.1, noisy=True), f"visits-{layout}", BY_HAND),
+        Figure("… memory of the node afterwards", [resident_memory_mb(node.pid)], "MB"),
+    ]
+
+
+def _describe_steps(visit: _Visit) -> Sequence[Figure]:
+    slow_ms = _find_slow_ms(visit.times, OURS)
+    return [
+        Figure("… its mean processor time", [_average(visit.times, OURS)], "ms"),
+        Figure("… its 95th percentile", [slow_ms], "ms"),
+        Figure("… that percentile, against DuckDB's", [slow_ms / _find_slow_ms(visit.times, BY_HAND)], "x"),
+    ]
+
+
+def measure_distinct_counts(ground: Ground, trials: int, tell: Tell) -> Sequence[Figure]:
+    """Let a user who always shows the number of buyers visit a fresh node, for each seed."""
+    shop = Shop.generate(ground, "star")
+    tried = []
+    with open_sql(shop) as sql:
+        for seed in SEEDS * trials:
+            (steps,) = generate_visits(1, DISTINCT_STEPS, seed=seed, always=("buyers",))
+            with start_node(shop) as node:
+                visit = _time_visit(node, steps, {BY_HAND: partial(_ask_here, sql.answer)}, node.pause, tell)
+            tried.append(_describe_visit("Step of a first visit with a distinct count", visit, 0.3))
+    return merge_trials(tried)
+
+
+def measure_quick_user(ground: Ground, trials: int, tell: Tell) -> Sequence[Figure]:
+    """Let a user whose pauses are shorter than a build visit a fresh node, for each seed."""
+    shop = Shop.generate(ground, "star")
+    tried = []
+    with open_sql(shop) as sql:
+        for seed in SEEDS * trials:
+            with start_node(shop) as node:
+                visit = _time_quick_visit(node, generate_visits(1, seed=seed)[0], sql)
+            tell(_summarize(visit))
+            tried.append(_describe_visit("Step of a quick user's first visit", visit, 0.4))
+    return merge_trials(tried)
+
+
+def measure_large_visit(ground: Ground, trials: int, tell: Tell) -> Sequence[Figure]:
+    """Let a user visit ten times the rows."""
+    shop = Shop.generate(ground, "star", times=10)
+    (steps,) = generate_visits(1)
     tried = []
     with open_sql(shop) as sql:
         references = _open_references(sql)
         for _ in range(trials):
             with start_node(shop) as node:
-                tried.append(_time_visits(layout, node, references, tell))
+                visit = _time_visit(node, steps, references, partial(wait_until_idle, node.pid), tell)
+            step, *details = _describe_visit("Step of a first visit to ten times the rows", visit, 0.15)
+            tried.append([step, Figure("… against Polars", [_divide(visit.times, POLARS)], "x"), *details])
     return merge_trials(tried)
 
 
-def _time_visits(layout: Layout, node: Node, references: Mapping[str, Side], tell: Tell) -> Sequence[Figure]:
+def _describe_visit(title: str, visit: _Visit, ratio_max: float) -> Sequence[Figure]:
+    return [
+        Figure(f"{title}, against DuckDB", [_divide(visit.times, BY_HAND)], "x", Bound(ratio_max, noisy=True)),
+        *_describe_steps(visit),
+        Figure("… all work of the visit, against DuckDB", [visit.work_ratio], "x"),
+    ]
+
+
+def _time_visit(
+    node: Node, steps: Sequence[Step], references: Mapping[str, Side], pause: Callable[[], None], tell: Tell
+) -> _Visit:
     sides: Mapping[str, Side] = {OURS: partial(_ask_node, node), **references}
     started_ms = node.read_processor_ms()
-    times: list[Mapping[str, float]] = []
-    work_ms = []  # of the node, until the end of each visit
-    for number, visit in enumerate(generate_visits(VISITS), start=1):
-        times += [_time_step(step, sides, after_ours=node.pause) for step in visit]
-        if number == VISITS:
-            wait_until_idle(node.pid)
-        work_ms.append(node.read_processor_ms() - started_ms)
-        steps = ", ".join(f"{side} {_average(times[-STEPS:], side):.0f} ms" for side in sides)
-        tell(f"visit {number} of {VISITS}: a step takes {steps}; all work of the node so far {work_ms[-1]:.0f} ms")
-    first = times[:STEPS]
-    first_work = work_ms[0] / _add_up(first, BY_HAND)
-    all_work = work_ms[-1] / _add_up(times, BY_HAND)
-    title = f"Step of the first visit to {LAYOUTS[layout]}, against DuckDB"
-    return [
-        Figure(title, [_divide(first, BY_HAND)], "x", Bound(0.3, noisy=True), f"visit-{layout}", BY_HAND),
-        Figure("… against Polars", [_divide(first, POLARS)], "x", Bound(0.5, noisy=True)),
-        Figure("… its processor time", [_average(first, OURS)], "ms"),
-        Figure("… background work in the pauses of the visit", [(work_ms[0] - _add_up(first, OURS)) / 1000]),
-        Figure("… all work of the visit, against DuckDB", [first_work], "x", None, f"visit-work-{layout}", BY_HAND),
-        Figure("… background work after the start, before the visit", [node.after_start_ms / 1000]),
-        Figure("Step of five visits, against DuckDB", [_divide(times, BY_HAND)], "x", Bound(0.3, noisy=True)),
-        Figure("… against Polars", [_divide(times, POLARS)], "x", Bound(0.5, noisy=True)),
-        Figure("… all work, against DuckDB", [all_work], "x", Bound(0.8, noisy=True), f"visits-{layout}", BY_HAND),
-        Figure("… memory of the node afterwards", [resident_memory_mb(node.pid)], "MB"),
-    ]
+    times = [_time_step(step, sides, after_ours=pause) for step in steps]
+    wait_until_idle(node.pid)
+    visit = _Visit(times, node.read_processor_ms() - started_ms)
+    tell(_summarize(visit))
+    return visit
+
+
+def _time_quick_visit(node: Node, steps: Sequence[Step], sql: SqlShop) -> _Visit:
+    """Run the SQL after the whole visit, because the node would get its time as a longer pause."""
+    started_ms = node.read_processor_ms()
+    taken = []
+    for step in steps:
+        taken.append(_ask_node(node, step))
+        time.sleep(QUICK_PAUSE_S)
+    wait_until_idle(node.pid)
+    work_ms = node.read_processor_ms() - started_ms
+    times = []
+    for step, (ours_ms, results) in zip(steps, taken, strict=True):
+        sql_ms, expected = _ask_here(sql.answer, step)
+        _check_step(OURS, step, results, expected)
+        times.append({OURS: ours_ms, BY_HAND: sql_ms})
+    return _Visit(times, work_ms)
+
+
+def _summarize(visit: _Visit) -> str:
+    steps = ", ".join(f"{side} {_average(visit.times, side):.0f} ms" for side in sorted(visit.times[0]))
+    return f"a step takes {steps}; all work of the node {visit.work_ms:.0f} ms"
 
 
 def measure_twelve(layout: Layout, ground: Ground, trials: int, tell: Tell) -> Sequence[Figure]:
@@ -124,9 +234,13 @@ def _time_step(
             after_ours()
     expected = answers.pop(BY_HAND)
     for side, found in answers.items():
-        for pivot, rows, right in zip(step, found, expected, strict=True):
-            check_answer(side, pivot, rows, right)
+        _check_step(side, step, found, expected)
     return times
+
+
+def _check_step(side: str, step: Step, results: Sequence[Rows], expected: Sequence[Rows]) -> None:
+    for pivot, rows, right in zip(step, results, expected, strict=True):
+        check_answer(side, pivot, rows, right)
 
 
 def _ask_node(node: Node, step: Step) -> tuple[float, Sequence[Rows]]:
@@ -146,6 +260,11 @@ def _divide(times: Sequence[Mapping[str, float]], reference: str) -> float:
 
 def _average(times: Iterable[Mapping[str, float]], side: str) -> float:
     return geometric_mean(each[side] for each in times)
+
+
+def _find_slow_ms(times: Iterable[Mapping[str, float]], side: str) -> float:
+    """Return the 95th percentile of the steps."""
+    return quantiles((step[side] for step in times), n=20, method="inclusive")[-1]
 
 
 def _add_up(times: Iterable[Mapping[str, float]], side: str) -> float:

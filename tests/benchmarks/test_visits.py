@@ -14,7 +14,7 @@ from benchmarks.facts import Ground
 from benchmarks.peers.polars_shop import PolarsShop
 from benchmarks.processes import ROOT
 from benchmarks.report import Page
-from benchmarks.visits import pressure, work
+from benchmarks.visits import first_commits, pressure, work
 from benchmarks.visits.by_hand import check_answer, open_sql
 from benchmarks.visits.queries import STEPS, TWELVE, Pivot, generate_unrelated, generate_visits
 from benchmarks.visits.shop import LAYOUTS, Layout, Shop
@@ -34,6 +34,12 @@ def test_visits_are_always_the_same_and_repeat_no_query() -> None:
     assert [len(visit) for visit in visits] == [STEPS] * 5
     assert len(set(pivots)) == len(pivots)
     assert visits == generate_visits(5)
+
+
+def test_each_seed_has_another_first_visit_and_a_measure_can_be_always_shown() -> None:
+    visits = [generate_visits(1, seed=seed, always=("buyers",))[0] for seed in work.SEEDS]
+    assert len({frozenset(chain(*visit)) for visit in visits}) >= 3
+    assert all("buyers" in pivot.measures for visit in visits for pivot in chain(*visit))
 
 
 @pytest.mark.parametrize(
@@ -70,10 +76,14 @@ def test_the_baseline_runs_the_framework_of_its_checkout(ground: Ground, tmp_pat
 def test_a_small_run_gives_every_row_and_the_first_headline(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for module, name in ((work, "VISITS"), (work, "UNRELATED"), (pressure, "USERS"), (pressure, "CUBES")):
         monkeypatch.setattr(module, name, 2)
-    names = "visit-star,twelve-wide,unrelated-wide,no-pauses-star,commits-wide,many-users,many-cubes,many-rows"
+    monkeypatch.setattr(work, "QUICK_PAUSE_S", 0)
+    monkeypatch.setattr(first_commits, "FEED_S", (0, 0.1))
+    names = "visit-star,distinct-visit,quick-visit,large-visit,first-commits,twelve-wide,unrelated-wide,"
+    names += "no-pauses-star,commits-wide,many-users,many-cubes,many-rows"
     output = tmp_path / "results.md"
     options = ["--rows", str(ROWS), "--trials", "1", "--baseline", str(ROOT), "--output", str(output)]
     assert program.main(["--only", names, *options]) == 0
     page = Page.parse(output.read_text(encoding="utf-8"))
     assert [*page.rows] == names.split(",")
+    assert page.rows["visit-star"][0]["samples"] == "3"
     assert next(iter(page.headlines)).startswith("Step of the first visit")
