@@ -192,6 +192,8 @@ class DatabaseCore:
         """Compress rows in memory from now on, because the start is over. Inline, nothing runs in the background."""
         if isinstance(self.commits, CommitQueue):
             self.compression.begin()
+            if self._sourceless:  # the writers of such tables usually connect as soon as the node is ready
+                self.compression.note_commit()
             if self.compression.is_wanted:
                 self.commits.schedule_upkeep(FIRST_QUERY_S)
 

@@ -72,7 +72,8 @@ class Checkpoints:
 
     def is_due(self, cursor: Cursor, idle_s: float) -> bool:
         """Return whether a checkpoint should be made. A writer that has had no job for some time makes it earlier."""
-        if self._is_needed(is_idle=idle_s >= IDLE_S):
+        is_postponed = self._compression.is_postponed(idle_s) and not (self.is_urgent or self._prevented)
+        if self._is_needed(is_idle=idle_s >= IDLE_S) and not is_postponed:
             return True
         return not self._prevented and self._compression.is_due(idle_s) and self._guard.has_room(cursor)
 

@@ -16,7 +16,7 @@ import pytest
 from app_framework import Application
 from app_framework.database import Database, DatabaseLimits, Insert, ResultTooLargeError, Source, Table
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
-from app_framework.database.commits import compression
+from app_framework.database.commits import checkpoints, compression
 from app_framework.database.database import core_of
 from app_framework.database.engine.duckdb import Cursor
 from app_framework.database.model.rows import Row
@@ -140,7 +140,7 @@ def test_committed_rows_are_compressed(file: Path, commits: int) -> None:
 
 
 def test_busy_commits_postpone_it_for_a_limited_time(file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    for name, value in {"PAUSE_S": 0, "BRIEF_ROWS_MAX": 0, "LONG_PAUSE_S": 600, "FIRST_QUERY_S": 600}.items():
+    for name, value in {"SHORT_WAIT_S": 0, "BRIEF_ROWS_MAX": 0, "LONG_PAUSE_S": 600, "FIRST_QUERY_S": 600}.items():
         monkeypatch.setattr(compression, name, value)
     with open_sales(file, provisional=False) as database:
         correct_row(database, 0)
@@ -153,8 +153,59 @@ def test_busy_commits_postpone_it_for_a_limited_time(file: Path, monkeypatch: py
         await_compression(database, partial(correct_row, database, 0))
 
 
+def test_a_feed_without_pauses_gets_its_rows_compressed_while_they_are_few(
+    file: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name, value in {"PAUSE_S": 600, "SHORT_WAIT_S": 0.1, "COMMITS_WAIT_S": 600}.items():
+        monkeypatch.setattr(compression, name, value)
+    with open_sales(file, provisional=False) as database:
+        await_compression(database, partial(correct_row, database, 0))
+
+
+def test_a_routine_checkpoint_waits_with_a_long_compression(file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(checkpoints, "TRANSACTIONS_MAX", 2)
+    for name, value in {"BRIEF_ROWS_MAX": 0, "LONG_PAUSE_S": 600, "FIRST_QUERY_S": 600}.items():
+        monkeypatch.setattr(compression, name, value)
+    with open_sales(file, provisional=False) as database:
+        core_of(database).engine.stop_automatic_checkpoints()  # as the index of a large table's keys does
+        for number in range(5):
+            correct_row(database, number)
+        assert not is_small(database)
+        monkeypatch.setattr(compression, "LONG_PAUSE_S", 0)
+        await_compression(database, partial(correct_row, database, 0))
+
+
+def test_an_overdue_compression_begins_after_a_commit_and_not_before_it(
+    file: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name, value in {"BRIEF_ROWS_MAX": 0, "SHORT_WAIT_S": 0, "LONG_PAUSE_S": 600, "FIRST_QUERY_S": 600}.items():
+        monkeypatch.setattr(compression, name, value)
+    with open_sales(file, provisional=False) as database:
+        correct_row(database, 0)
+        monkeypatch.setattr(compression, "FIRST_QUERY_S", 0)
+        database.confirm().result()
+        wait_until(lambda: core_of(database).idle_s > 2 * compression.PAUSE_S)
+        monkeypatch.setattr(compression, "COMMITS_WAIT_S", 0)
+        wait_until(lambda: core_of(database).idle_s > 6 * compression.PAUSE_S)  # the writer wakes after each pause
+        assert not is_small(database)
+        await_compression(database, partial(correct_row, database, 0))
+
+
+def test_a_table_without_a_source_gets_time_for_its_first_commit(file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    for name, value in {"BRIEF_ROWS_MAX": 0, "LONG_PAUSE_S": 600, "PAUSE_S": 0.01}.items():
+        monkeypatch.setattr(compression, name, value)
+    tables = [Table("sales", Source.of(parquet=file)), Table("notes", columns={"text": "text"})]
+    with Database.open(tables=tables) as database:
+        database.query("SELECT 1")
+        wait_until(lambda: core_of(database).idle_s > 1.5)  # the writer first wakes after a second
+        database.commit([Insert("notes", [{"text": "the first"}])])
+        assert not is_small(database)
+        monkeypatch.setattr(compression, "LONG_PAUSE_S", 0)
+        await_compression(database)
+
+
 def test_busy_queries_postpone_it_for_a_limited_time(file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(compression, "QUERIES_WAIT_S", 0.1)
+    monkeypatch.setattr(compression, "SHORT_WAIT_S", 0.1)
     with open_sales(file) as database:
         done = threading.Event()
         endless = database.submit_job(lambda _: done.wait(60), 60)
@@ -210,7 +261,7 @@ def test_queries_without_enough_memory_fail_alone(file: Path) -> None:
 
 def test_versions_branches_streams_and_keys_stay_exact(file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Every commit is followed by a checkpoint, while another thread reads."""
-    for name in ("UNCOMPRESSED_ROWS_MAX", "QUERIES_WAIT_S", "COMMITS_WAIT_S"):
+    for name in ("UNCOMPRESSED_ROWS_MAX", "SHORT_WAIT_S", "COMMITS_WAIT_S"):
         monkeypatch.setattr(compression, name, 1 if name.endswith("MAX") else 0)
     with open_sales(file) as database, ThreadPoolExecutor(1) as reader:
         totals, done = {database.version: ROWS}, threading.Event()
@@ -254,7 +305,7 @@ def test_a_simulated_node_compresses_at_the_same_virtual_time_in_each_run(file: 
             for step in range(100):
                 if core_of(database).compression.is_compressed("sales"):
                     return step
-                distribution.advance(0.05)
+                distribution.advance(0.25)
         raise AssertionError("the rows were not compressed")
 
     with duckdb.connect() as connection:
