@@ -78,6 +78,8 @@ class NatsClient(Client):
                 self._remove_sub(subscription._id)
         self._hang_up()
         if not self._ended:
+            if isinstance(self._transport, TcpTransport):
+                self._transport = None  # nats-py would close it again, and wait for an end that asyncio may not report
             await super()._connect_to_server(s)
         if self._ended:
             self._hang_up()
@@ -99,6 +101,8 @@ class NatsClient(Client):
             transport.has_failed = True
             if is_tls_first and not isinstance(error, ssl.SSLCertVerificationError):
                 self._slow_server = self._current_server
+            if isinstance(error, PermissionError):  # nats-py would stop reconnecting, and report nothing
+                raise ConnectionError(str(error)) from error
             raise
 
     async def _process_info(self, info: dict[str, Any], initial_connection: bool = False) -> None:
@@ -126,8 +130,9 @@ class NatsClient(Client):
 
     def _hang_up(self) -> None:
         transport = self._transport
-        if isinstance(transport, TcpTransport) and transport._io_writer is not None:
-            transport._io_writer.transport.abort()  # closing would wait for a silent server to read the buffer
+        if isinstance(transport, TcpTransport) and transport._bare_io_writer is not None:
+            # Closing would wait for a silent server to read the buffer. The layer of TLS fails once it is closed.
+            transport._bare_io_writer.transport.abort()
 
 
 class _Transport(TcpTransport):

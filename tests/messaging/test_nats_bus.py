@@ -65,6 +65,30 @@ def test_after_a_restart_of_the_server_everything_goes_on(server: NatsServer) ->
     asyncio.run(talk())
 
 
+@pytest.mark.slow
+def test_a_bus_keeps_reconnecting_while_a_firewall_forbids_it(
+    server: NatsServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """nats-py ends its attempts at a `PermissionError`, and reports nothing."""
+    refusals: list[object] = []
+
+    async def refuse(*arguments: object, **_: object) -> None:
+        refusals.append(arguments)
+        raise PermissionError("Operation not permitted")
+
+    async def talk() -> None:
+        async with Messenger(await NatsBus.connect(server.connection(), name="a")) as a:
+            with monkeypatch.context() as firewall:
+                firewall.setattr(asyncio.StreamReader, "readline", refuse)
+                server.kill()
+                await until(lambda: not a.connected)
+                await server.start()
+                await until(lambda: len(refusals) > 1)
+            await until(lambda: a.connected)
+
+    asyncio.run(talk())
+
+
 def test_a_bus_moves_to_other_servers_with_other_credentials(server: NatsServer, tmp_path: Path) -> None:
     """As a node does that leaves its own cluster for another; requests and services go on there."""
     other = start_server(tmp_path / "other", "other", NatsCredentials.generate())
