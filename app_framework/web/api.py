@@ -24,13 +24,14 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from app_framework._internal.error_monitors import find_recording_span
 from app_framework._internal.text.json_values import DocumentAnswer, encode_answer
 from app_framework.boot import ApplicationContext
-from app_framework.errors import near_matches
+from app_framework.errors import UserError, near_matches
 from app_framework.web.app import Direct, Later
 from app_framework.web.application.description_threads import describe_in_thread
 from app_framework.web.application.ownership import ASSETS, DOCS, STUDIO_DOCS, Owners
 from app_framework.web.application.paths import covers, routed_path
 from app_framework.web.application.route_tree import serves_frontend
 from app_framework.web.autowired import REQUEST_CONTEXT, HandlerComponents
+from app_framework.web.errors import BodyTooLargeError, RequestError
 from app_framework.web.exception_handlers import ExceptionHandlers
 from app_framework.web.problems import Mistake, Problem, ProblemPages, explained, problem_of
 from app_framework.web.request_scope import direct_wiring
@@ -159,6 +160,9 @@ def _add_own_routes(api: FastAPI, owners: Owners, handlers: ExceptionHandlers) -
         for error, handler in ({Exception: _answer} | handlers.by_type).items():
             if error is not Exception or 500 not in mounted.exception_handlers:  # both keys mean the same
                 mounted.exception_handlers.setdefault(error, handler)
+        # Its own handler for `Exception` would answer 500.
+        if not mounted.exception_handlers.keys() & {BodyTooLargeError, RequestError, UserError}:
+            mounted.exception_handlers[BodyTooLargeError] = _answer
 
 
 class _SharedMount(BaseRoute):

@@ -12,7 +12,7 @@ import sys
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Annotated, Any, cast
+from typing import TYPE_CHECKING, Annotated, Any, TypeVar, cast
 from urllib.parse import quote
 
 from pydantic import Field
@@ -32,6 +32,8 @@ from app_framework.web.errors import BodyTooLargeError
 
 if TYPE_CHECKING:
     from fastapi.exceptions import RequestValidationError
+
+E = TypeVar("E", bound=BaseException)
 
 PROBLEM_JSON = "application/problem+json"
 
@@ -158,6 +160,7 @@ def problem_of(error: BaseException) -> Problem:
     A `UserError` is shown completely. A `FrameworkError` is shown if the client can act on its code. Every other error
     becomes INTERNAL without details.
     """
+    error = unwrap_too_large(error)
     # Until FastAPI is imported completely, which another thread may be doing now, nobody has raised its errors.
     if isinstance(error, getattr(sys.modules.get("fastapi.exceptions"), "RequestValidationError", ())):
         return _of_validation(cast("RequestValidationError", error))
@@ -184,6 +187,17 @@ def _of_own(error: BaseException) -> Problem:
     return Problem(code, detail, mistakes, read_facts(error), challenges=challenges, retry_after_s=retry_after_s)
 
 
+def unwrap_too_large(error: E) -> E | BodyTooLargeError:
+    """Return the refusal of a too large body that an error only wraps, or else the error.
+
+    FastAPI wraps every error during the reading of a body in a 400, and `BaseHTTPMiddleware` wraps it in a group.
+    """
+    inner: BaseException | None = error.__cause__ if isinstance(error, HTTPException) else error
+    while isinstance(inner, ExceptionGroup) and len(inner.exceptions) == 1:
+        inner = inner.exceptions[0]
+    return inner if isinstance(inner, BodyTooLargeError) else error
+
+
 def _of_validation(error: RequestValidationError) -> Problem:
     """Convert a failed validation by FastAPI. The problem names the field and the reason, never the value."""
     mistakes = tuple(Mistake("INVALID_REQUEST", str(found["msg"]), _field(found["loc"])) for found in error.errors())
@@ -206,9 +220,6 @@ def _field(location: tuple[str | int, ...]) -> str:
 
 def _of_http(error: HTTPException) -> Problem:
     """Convert an `HTTPException` of Starlette or of the application. It keeps its status, which determines the code."""
-    if isinstance(error.__cause__, BodyTooLargeError):
-        # FastAPI wraps any error during the reading of a body in a 400 of its own.
-        return problem_of(error.__cause__)
     code = code_of_status(error.status_code)
     phrase = _phrase(error.status_code)
     detail = error.detail if isinstance(error.detail, str) else phrase

@@ -50,6 +50,7 @@ _KINDS = {
     "null": ("null", "nulls"),
 }
 """The JSON types in messages: one value, and several."""
+_EXCLUSIVE_BOUNDS = {"exclusiveMinimum": "above", "exclusiveMaximum": "below"}
 
 
 async def parsed(body: bytes, parse: Callable[[bytes], T]) -> T:
@@ -173,11 +174,16 @@ def _mistakes(error: ValidationError, document: object, model: type[RequestBody]
                     about = f": {about[0].lower()}{about[1:]}" if about else ""
                     yield InvalidBodyError(f"{field!r} is missing; it is {expected(node, schema)}{about}", field=field)
             case "string_too_long":
-                yield InvalidBodyError(f"{field!r} has at most {node['maxLength']:,} characters", field=field)
+                subject = f"the name of {field!r}" if each["loc"][-1] == "[key]" else repr(field)
+                limit = each["ctx"]["max_length"]
+                yield InvalidBodyError(f"{subject} has at most {limit:,} characters", field=field)
             case "too_long":
-                yield InvalidBodyError(
-                    f"{field} is {expected(node, schema)}, and has {len(each['input']):,}", field=field
-                )
+                # The error has the limit, wherever the schema has it, and whichever alternative of a union it is from.
+                limit = each["ctx"]["max_length"]
+                permitted = expected(node, schema)
+                if f" {limit:,} " not in permitted:
+                    permitted += f" with at most {limit:,} entries"
+                yield InvalidBodyError(f"{field} is {permitted}, and has {len(each['input']):,}", field=field)
             case _:
                 shown = dumps(value).decode("utf-8", "replace")
                 shown = shown if len(shown) <= VALUE_CHARS_MAX else f"{shown[:VALUE_CHARS_MAX]}…"
@@ -237,13 +243,14 @@ def expected(node: Mapping[str, Any], schema: Mapping[str, Any]) -> str:
             words += map(str, each.get("enum", [each.get("const")]))
         elif each.get("type") != "null":
             words.append(_kind(each, schema))
-    *before, last = dict.fromkeys(words)
+    *before, last = dict.fromkeys(words or ["null"])
     return f"{', '.join(before)} or {last}" if before else last
 
 
 def _kind(node: Mapping[str, Any], schema: Mapping[str, Any]) -> str:
     if node.get("format") in _FORMATS:
-        return f"{_FORMATS[node['format']]} such as {node['examples'][0]}"
+        example = f" such as {node['examples'][0]}" if node.get("examples") else ""
+        return f"{_FORMATS[node['format']]}{example}"
     kind = _KINDS.get(node.get("type", ""), ("a value", ""))[0]
     if kind == "a list":
         (first, *_) = _alternatives(node.get("items", {}), schema)
@@ -252,7 +259,8 @@ def _kind(node: Mapping[str, Any], schema: Mapping[str, Any]) -> str:
     if kind == "a text":
         range_ = _range(node, "Length", " of {} to {}", " of at least {}", " of at most {}")
         return f"a text{range_}{' characters' if range_ else ''}"
-    return kind + _range(node, "imum", " from {} to {}", " from {}", " up to {}")
+    exclusive = (f" {word} {node[name]:,}" for name, word in _EXCLUSIVE_BOUNDS.items() if name in node)
+    return kind + "".join(exclusive) + _range(node, "imum", " from {} to {}", " from {}", " up to {}")
 
 
 def _range(node: Mapping[str, Any], name: str, both: str, low: str, high: str) -> str:
@@ -284,4 +292,4 @@ Seconds = Annotated[
 """A time in a body, as a text with a unit or a number of seconds."""
 
 _FORMATS = {"duration": "a time", "date-time": "a time with its zone"}
-"""The names of text formats in messages. A schema with one of them has an example."""
+"""The names of text formats in messages."""

@@ -50,7 +50,7 @@ from app_framework.web.errors import (
     UnsupportedMediaTypeError,
 )
 from app_framework.web.logins.guarded_socket import GuardedSocket
-from app_framework.web.problems import Problem, explained, problem_of, refuse_websocket
+from app_framework.web.problems import Problem, explained, problem_of, refuse_websocket, unwrap_too_large
 from app_framework.web.request_scope.time_limits import TimeLimits
 from app_framework.web.serving.guard import SAFE_METHODS, LoopbackGuard, RequestGuard
 from app_framework.web.serving.request_audit import RequestAudit
@@ -471,7 +471,7 @@ class RequestMiddleware:
             error = StoppingError() if self._open.closing else RequestTimeoutError(self._settings.timeout_s)
             if context.has_login_ended and context.is_interruptible:
                 error = UnauthenticatedError("a login that has ended")
-        context.error = error
+        context.error = error = unwrap_too_large(error)
         if isinstance(error, NoSuchNameError):
             access = AccessCheck(self._settings.access_rules, context.principal)
             access.limit_suggestions(error, scope["method"], routed_path(scope))

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from datetime import datetime
 from typing import Annotated, Any, Literal
 
 import pytest
 from fastapi import APIRouter
-from pydantic import Field
+from pydantic import Field, create_model
 from starlette.responses import Response
 from typing_extensions import TypedDict
 
@@ -109,6 +110,34 @@ def test_every_mistake_says_where_it_is_and_what_is_permitted(
     assert found.keys() == mistakes.keys()
     assert all(found[field].startswith(text) for field, text in mistakes.items()), found
     assert all(len(each) < 200 for each in found.values())
+
+
+Short = Annotated[str, Field(max_length=3)]
+LIMITS = [
+    (Short, "long", "at most 3 characters"),
+    (Annotated[list[int], Field(max_length=3)], [1, 2, 3, 4], "at most 3 "),
+    (Annotated[dict[str, int], Field(max_length=3)], dict.fromkeys("abcd", 1), "at most 3 entries"),
+    (dict[Short, int], {"long": 1}, "at most 3 characters"),
+    (Annotated[int, Field(le=3)], 4, "up to 3"),
+    (Annotated[float, Field(gt=3)], 3, "above 3"),
+    (datetime, "soon", "a time with its zone"),
+    (None, 1, "null"),
+]
+PLACES = {
+    "field": lambda kind, value: (kind, value),
+    "optional": lambda kind, value: (kind | None, value) if kind else (kind, value),
+    "list": lambda kind, value: (list[kind] | None, [value]),
+    "mapping": lambda kind, value: (dict[str, kind] | None, {"key": value}),
+    "object": lambda kind, value: (create_model("Inner", __base__=RequestBody, x=(kind, ...)) | None, {"x": value}),
+}
+
+
+@pytest.mark.parametrize("place", PLACES)
+@pytest.mark.parametrize(("kind", "value", "limit"), LIMITS)
+def test_a_violated_limit_is_named_wherever_it_is_declared(place: str, kind: Any, value: object, limit: str) -> None:
+    kind, value = PLACES[place](kind, value)
+    with pytest.raises(InvalidBodyError, match=limit):
+        create_model("Body", __base__=RequestBody, field=(kind, ...)).read(dumps({"field": value}))
 
 
 def test_a_misspelt_field_is_named_with_the_right_one(client: Client) -> None:

@@ -8,8 +8,10 @@ import re
 from collections.abc import Iterator
 
 import pytest
-from fastapi import APIRouter
+from fastapi import APIRouter, FastAPI, Response
 from opentelemetry import trace
+from starlette.middleware import Middleware
+from starlette.middleware.base import BaseHTTPMiddleware
 from starlette.requests import Request
 
 from app_framework.boot.management.log_context import current_request_fields
@@ -158,6 +160,21 @@ def test_a_body_over_the_bound_is_refused(web: ContextRunner) -> None:
             answer = client.post("/echo/a", content=body)
             assert (answer.status_code, answer.json()["code"]) == (413, "TOO_LARGE")
             assert "server.max-body-size" in answer.json()["detail"]
+
+
+@pytest.mark.parametrize("place", ["router behind middleware", "FastAPI with middleware", "FastAPI with a handler"])
+def test_a_body_over_the_bound_is_not_an_internal_error_of_the_application(web: ContextRunner, place: str) -> None:
+    passing = Middleware(BaseHTTPMiddleware, dispatch=lambda request, call_next: call_next(request))
+    sources = {
+        "router behind middleware": [router, passing],
+        "FastAPI with middleware": [FastAPI(routes=router.routes, middleware=[passing])],
+        "FastAPI with a handler": [
+            FastAPI(routes=router.routes, exception_handlers={500: lambda *_: Response("", 500)})
+        ],
+    }[place]
+    with web.sources(*sources).properties({"server.max-body-size": "10B"}).run() as context, Client(context) as client:
+        response = client.post("/echo/a", content=_chunks(11))
+    assert (response.status_code, response.json()["code"]) == (413, "TOO_LARGE")
 
 
 def test_a_handler_that_does_not_answer_is_ended(web: ContextRunner) -> None:
