@@ -263,6 +263,10 @@ class LifecycleRunner:
         """Stop the components of another runner together with those of this one, in the order of their phases."""
         self._finalizers += late._finalizers
 
+    def adopt_started(self, name: str, started: Lifecycle) -> None:
+        """Stop something that is not a component together with the components, in the order of its phase."""
+        self._finalizers.append(_Finalizer(name, started.stop, self._phase_timeout_s, started.phase))
+
     def adopt_resources(self) -> None:
         """Let the stop close the resources of dependency-injector, after all components that may use them."""
         steps = (step for source in self._store.sources.values() for step in source.list_finalizers())

@@ -6,21 +6,19 @@ import asyncio
 import concurrent.futures.thread  # its hook for the exit has to be older than ours, so that it runs later
 import contextlib
 import threading
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from app_framework._internal.concurrency.daemon_threads import DaemonThread
-from app_framework._internal.installation import STARTER, install_command
 from app_framework._internal.system.event_loops import run_in_new_loop
 from app_framework.boot import Application, ApplicationContext
 from app_framework.errors import FrameworkError
-from app_framework.web.app import WebApp
+from app_framework.web.serving.hosted_node import HostedNode, run_node
+from app_framework.web.serving.hosts import Host, find_host
 
 if TYPE_CHECKING:
     from starlette.types import Receive, Scope, Send
-
-T = TypeVar("T")
 
 
 def asgi_app(application: Application) -> AsgiApplication:
@@ -31,7 +29,7 @@ def asgi_app(application: Application) -> AsgiApplication:
 class AsgiApplication:
     """An ASGI application whose lifespan is that of an application context.
 
-    The external server owns port and signals, so the context opens no port.
+    The external server owns port and signals, so the context opens no port. Node and server stop together.
 
     Args:
         context: creates the context, in which ``server.enabled`` must be false.
@@ -41,7 +39,7 @@ class AsgiApplication:
     def __init__(self, context: Callable[[], ApplicationContext], *, needs_lifespan: bool = True) -> None:
         self._make_context = context
         self._needs_lifespan = needs_lifespan
-        self._running: dict[asyncio.AbstractEventLoop, WebApp] = {}  # test clients can have a lifespan each
+        self._running: dict[asyncio.AbstractEventLoop, HostedNode] = {}  # test clients can have a lifespan each
         self._lock = threading.Lock()
         self._alone: _RunWithoutLifespan | None = None
 
@@ -54,31 +52,44 @@ class AsgiApplication:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Start and stop the context with the lifespan, and serve requests in between."""
         if scope["type"] == "lifespan":
-            await self._run_lifespan(receive, send)
-        elif (web := self._running.get(asyncio.get_running_loop())) is not None:
-            await web(scope, receive, send)
-        else:
-            running = list(self._running.values()) or [await asyncio.to_thread(self._start_alone)]
-            await _serve_on_other_loop(running[-1], scope, receive, send)
+            await self._run_lifespan(scope, receive, send)
+            return
+        node = self._running.get(asyncio.get_running_loop()) or self._find_other_node()
+        if node is None:
+            node = await asyncio.to_thread(self._start_alone, find_host(scope))
+        await node(scope, receive, send)
 
-    async def _run_lifespan(self, receive: Receive, send: Send) -> None:
+    async def _run_lifespan(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Enter and leave the context in the task of the lifespan, because both have to happen in the same task."""
         await receive()
         if self._alone is not None:  # two contexts cannot share the files of a node
             await asyncio.to_thread(self._stop_alone)
         loop = asyncio.get_running_loop()
-        async with contextlib.AsyncExitStack() as exits:
+        host = find_host(scope)
+        async with contextlib.AsyncExitStack() as lifespan, contextlib.AsyncExitStack() as exits:
             try:
-                self._running[loop] = await _start(self._make_context(), exits)
+                node = await exits.enter_async_context(run_node(self._make_context(), host, has_lifespan=True))
             except FrameworkError as error:
                 await send({"type": "lifespan.startup.failed", "message": str(error)})
                 raise  # as Starlette does. Its test client would go on, and hang at its end
-            exits.callback(self._running.pop, loop, None)
+            self._running[loop] = node
+            lifespan.callback(self._running.pop, loop, None)  # until then, a node that has stopped refuses requests
             await send({"type": "lifespan.startup.complete"})
-            await receive()
+            shutdown: asyncio.Future[object] = asyncio.ensure_future(receive())
+            lifespan.callback(shutdown.cancel)
+            await node.wait_for_stop(shutdown)
+            await exits.aclose()
+            await shutdown
         await send({"type": "lifespan.shutdown.complete"})
 
-    def _start_alone(self) -> WebApp:
+    def _find_other_node(self) -> HostedNode | None:
+        """Return a node that runs on another event loop."""
+        if running := list(self._running.values()):
+            return running[-1]
+        alone = self._alone
+        return alone.node if alone is not None and alone.thread.is_alive() else None
+
+    def _start_alone(self, host: Host) -> HostedNode:
         if self._needs_lifespan:
             raise FrameworkError(
                 "the server must run the ASGI lifespan: nothing has started the application. Write "
@@ -86,8 +97,8 @@ class AsgiApplication:
             )
         with self._lock:
             if self._alone is None or not self._alone.thread.is_alive():
-                self._alone = _RunWithoutLifespan(self._make_context())
-            return self._alone.web
+                self._alone = _RunWithoutLifespan(self._make_context(), host)
+            return self._alone.node
 
     def _stop_alone(self) -> None:
         with self._lock:
@@ -102,14 +113,14 @@ class AsgiApplication:
 class _RunWithoutLifespan:
     """A context that runs until the exit, in a thread of its own: test clients have a loop for each request."""
 
-    def __init__(self, context: ApplicationContext) -> None:
+    def __init__(self, context: ApplicationContext, host: Host) -> None:
         self._context = context
-        started: concurrent.futures.Future[WebApp] = concurrent.futures.Future()
+        started: concurrent.futures.Future[HostedNode] = concurrent.futures.Future()
 
         async def serve() -> None:
-            async with contextlib.AsyncExitStack() as exits:
-                started.set_result(await _start(context, exits))
-                await context.stop_requested()
+            async with run_node(context, host, has_lifespan=False) as node:
+                started.set_result(node)
+                await node.wait_for_stop()
 
         def run() -> None:
             try:
@@ -121,42 +132,10 @@ class _RunWithoutLifespan:
 
         self.thread = DaemonThread(run, f"application {context.application_name}", context.request_stop)
         self.thread.start()
-        self.web = started.result()
+        self.node = started.result()
         # Unlike `atexit`, this runs while thread pools still accept the work of closing components.
         threading._register_atexit(self.stop)  # type: ignore[attr-defined]
 
     def stop(self) -> None:
         self._context.request_stop()
         self.thread.join()
-
-
-async def _start(context: ApplicationContext, exits: contextlib.AsyncExitStack) -> WebApp:
-    """Start a context, and return its routes.
-
-    Raises:
-        FrameworkError: with the report of a failed start.
-    """
-    try:
-        await exits.enter_async_context(context)
-    except Exception as error:
-        raise FrameworkError(context.failure(error).to_text()) from None
-    if not (found := context.all(WebApp)):
-        raise FrameworkError(
-            f"the application has no routes without the starter web: {install_command(STARTER + 'web')}"
-        )
-    return found[0]
-
-
-async def _serve_on_other_loop(web: WebApp, scope: Scope, receive: Receive, send: Send) -> None:
-    caller = asyncio.get_running_loop()
-    await _run_on(
-        web.loop,
-        lambda: web(scope, lambda: _run_on(caller, receive), lambda message: _run_on(caller, lambda: send(message))),
-    )
-
-
-async def _run_on(loop: asyncio.AbstractEventLoop, call: Callable[[], Awaitable[T]]) -> T:
-    async def run() -> T:
-        return await call()
-
-    return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(run(), loop))

@@ -31,7 +31,6 @@ from app_framework.boot import (
     requirement_reader,
 )
 from app_framework.boot.actuator import RouteMappings
-from app_framework.boot.config.app_properties import AppProperties
 from app_framework.boot.management.availability import RESTORE
 from app_framework.errors import ServiceUnavailableError
 from app_framework.security import (
@@ -63,7 +62,7 @@ from app_framework.web.app import (
 from app_framework.web.errors import AddressUnavailableError, PortInUseError
 from app_framework.web.properties import ManagementServerProperties, ServerProperties
 from app_framework.web.request_components import RequestComponents
-from app_framework.web.serving.server import MANAGEMENT_SECTION, WebServer, safe_address
+from app_framework.web.serving.server import MANAGEMENT_SECTION, WebServer, read_drain_s, safe_address
 from app_framework.web.studio import StudioSection
 from app_framework.web.studio.application import section as application_pages
 from app_framework.web.studio.section import ActuatorSection, ApiSection
@@ -86,10 +85,6 @@ lazy_exports(
 )
 
 _logger = logging.getLogger(__name__)
-
-DRAIN_MARGIN_S = 2.0
-"""Time that a stop needs beside waiting for requests: uvicorn's own interval, and cancelling what is left."""
-
 
 DATA_USE = {
     DataUse.NOTHING: [
@@ -302,8 +297,6 @@ class WebAutoConfiguration(RequestComponents):
         management: ManagementServerProperties,
     ) -> WebServer:
         """The HTTP server of this node."""
-        phase_s = environment.bind(AppProperties).lifecycle.timeout_per_phase.total_seconds()
-        graceful = properties.shutdown == "graceful"
 
         def checked(address: str, section: str) -> str:
             return safe_address(
@@ -324,7 +317,7 @@ class WebAutoConfiguration(RequestComponents):
             management=second,
             port=properties.port,
             keep_alive_s=properties.keep_alive.total_seconds(),
-            drain_s=max(phase_s - DRAIN_MARGIN_S, phase_s / 2) if graceful else 0,
+            drain_s=read_drain_s(environment),
             header_bytes_max=properties.max_header_size,
             header_timeout_s=properties.header_timeout.total_seconds(),
             open_requests=app.open_requests,

@@ -11,12 +11,14 @@ from pathlib import Path
 
 import httpx
 import pytest
+import uvicorn
 from fastapi import APIRouter, WebSocket
 from fastapi.testclient import TestClient
 
-from app_framework.boot import Application, Lifecycle, component
+from app_framework.boot import Application, ApplicationContext, Lifecycle, component
 from app_framework.errors import FrameworkError
 from app_framework.testing import ContextRunner
+from app_framework.testing.virtual_time import until
 from app_framework.web import Autowired, asgi_app
 from app_framework.web.asgi import AsgiApplication
 
@@ -108,6 +110,11 @@ async def visit(people: list[str], visits: Autowired[Visits]) -> int:
     return visits.count
 
 
+@visited.post("/fail")
+async def fail(context: Autowired[ApplicationContext]) -> None:
+    context.request_stop(exit_code=1)
+
+
 @visited.websocket("/echo")
 async def echo(socket: WebSocket) -> None:
     await socket.accept()
@@ -146,6 +153,56 @@ def test_without_a_lifespan_the_first_request_starts_it(app: Application) -> Non
     with client:
         assert client.post("/visits", json=["ada"]).json() == 1
     assert Visits.journal == ["start", "stop"] * 2
+
+
+@pytest.mark.slow
+def test_a_node_that_fails_refuses_its_test_client_and_leaves_the_process_alone(app: Application) -> None:
+    with TestClient(app) as client:
+        client.post("/fail")
+        asyncio.run(until(lambda: Visits.journal == ["start", "stop"]))
+        response = client.get("/actuator/health/liveness")
+        assert (response.status_code, response.json()["detail"]) == (503, "the node has stopped")
+
+
+@pytest.mark.slow
+def test_a_lifespan_of_a_test_on_the_main_thread_outlives_a_node_that_fails(app: Application) -> None:
+    async def main() -> None:
+        incoming: asyncio.Queue[dict[str, str]] = asyncio.Queue()
+        outgoing: asyncio.Queue[dict[str, str]] = asyncio.Queue()
+        lifespan = asyncio.create_task(app({"type": "lifespan"}, incoming.get, outgoing.put))
+        await incoming.put({"type": "lifespan.startup"})
+        await outgoing.get()
+        async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://test") as client:
+            await client.post("/fail")
+        await until(lambda: Visits.journal == ["start", "stop"])
+        await incoming.put({"type": "lifespan.shutdown"})
+        await lifespan
+        assert await outgoing.get() == {"type": "lifespan.shutdown.complete"}
+
+    asyncio.run(main())
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("place", ["thread", "task"])
+def test_a_server_that_a_test_runs_returns_when_its_node_fails(app: Application, place: str) -> None:
+    server = uvicorn.Server(uvicorn.Config(app, port=0, log_config=None))
+    other = uvicorn.Server(uvicorn.Config(APIRouter(), port=0, log_config=None))
+
+    async def main() -> None:
+        serving_other = asyncio.create_task(other.serve())
+        serving = asyncio.create_task(asyncio.to_thread(server.run) if place == "thread" else server.serve())
+        try:
+            await until(lambda: server.started)
+            async with httpx.AsyncClient(trust_env=False) as client:
+                await client.post(f"http://127.0.0.1:{server.servers[0].sockets[0].getsockname()[1]}/fail")
+            await until(serving.done)
+            assert not other.should_exit
+        finally:
+            server.should_exit = other.should_exit = True
+            await asyncio.gather(serving, serving_other)
+
+    asyncio.run(main())
+    assert Visits.journal == ["start", "stop"]
 
 
 @pytest.mark.slow

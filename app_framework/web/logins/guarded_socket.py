@@ -1,4 +1,4 @@
-"""The messages of one WebSocket, which stop in both directions when its login ends."""
+"""The messages of one WebSocket, which stop in both directions when its login ends or the node stops."""
 
 from __future__ import annotations
 
@@ -13,6 +13,8 @@ if TYPE_CHECKING:
 LOGIN_ENDED = 4401
 """The close code for a login that has ended, after the status 401 of HTTP."""
 REASON = "the session has ended"
+SERVICE_RESTART = 1012
+"""The close code of a server that stops."""
 CLOSE_S = 1.0
 """The time that a handler has to notice the end before it is cancelled."""
 
@@ -33,12 +35,14 @@ class GuardedSocket:
         self._receive = receive
         self._send = send
         self._closing: asyncio.Task[None] | None = None
+        self._code = LOGIN_ENDED
+        self._reason = REASON
 
     async def receive(self) -> Message:
-        """Return the next message. Those that arrive after the end of the login are dropped."""
+        """Return the next message. Those that arrive after `close` are dropped."""
         message = await self._receive()
         if self._closing is not None:
-            message = {"type": "websocket.disconnect", "code": LOGIN_ENDED, "reason": REASON}
+            message = {"type": "websocket.disconnect", "code": self._code, "reason": self._reason}
         self._context.is_complete = message["type"] == "websocket.disconnect"
         return message
 
@@ -52,14 +56,16 @@ class GuardedSocket:
             if self._closing is None:
                 await self._send(message)
             elif message["type"] != "websocket.close":
-                raise ConnectionResetError(REASON)
+                raise ConnectionResetError(self._reason)
         except OSError:
             self._context.is_complete = True
             raise
 
-    def close(self) -> None:
-        """Close the connection because the login has ended, and cancel a handler that does not notice it."""
+    def close(self, code: int = LOGIN_ENDED, reason: str = REASON) -> None:
+        """Close the connection, by default because the login has ended, and cancel a handler that does not notice."""
         if self._closing is None:
+            self._code = code
+            self._reason = reason
             self._closing = asyncio.create_task(self._send_close(), name="close of a WebSocket")
             asyncio.get_running_loop().call_later(CLOSE_S, self._cancel_handler)
 
@@ -71,7 +77,7 @@ class GuardedSocket:
     async def _send_close(self) -> None:
         try:
             async with asyncio.timeout(CLOSE_S):
-                await self._send({"type": "websocket.close", "code": LOGIN_ENDED, "reason": REASON})
+                await self._send({"type": "websocket.close", "code": self._code, "reason": self._reason})
         except TimeoutError:  # unread messages would keep the connection open
             self._context.abort()
         except (OSError, RuntimeError):  # it is already closed

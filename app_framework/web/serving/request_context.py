@@ -22,7 +22,7 @@ from app_framework.security.login_watch import LoginWatch
 from app_framework.security.sessions import Sessions
 from app_framework.web.application.ownership import NODE, Destination
 from app_framework.web.autowired import HandlerComponents
-from app_framework.web.logins.guarded_socket import GuardedSocket
+from app_framework.web.logins.guarded_socket import SERVICE_RESTART, GuardedSocket
 from app_framework.web.request_scope.scoped_answer import ScopedAnswer
 from app_framework.web.serving.guard import SAFE_METHODS
 
@@ -239,6 +239,11 @@ class RequestContext:
             self.socket.close()
         elif self.is_interruptible and not self.is_complete:
             self.end()
+
+    def close_socket(self) -> None:
+        """Close a WebSocket, because the server stops."""
+        if self.socket is not None:
+            self.socket.close(SERVICE_RESTART, "the node is stopping")
 
     def release(self) -> None:
         """Break the reference cycles of an answered request, whose collection would take a tenth of its time."""

@@ -22,11 +22,13 @@ from typing import TYPE_CHECKING, Protocol
 from app_framework._internal import listening
 from app_framework._internal.listening import ALL_ADDRESSES
 from app_framework._internal.loopback import is_loopback
-from app_framework.boot import AddressBound, Events, Lifecycle, Ready
+from app_framework.boot import AddressBound, Environment, Events, Lifecycle, Ready
+from app_framework.boot.config.app_properties import AppProperties
 from app_framework.security.tls import RenewedCertificate, TlsFiles
 from app_framework.web import defaults
 from app_framework.web.application.paths import on_management_port
 from app_framework.web.errors import AddressUnavailableError, PortInUseError
+from app_framework.web.properties import ServerProperties
 
 if TYPE_CHECKING:
     from starlette.types import ASGIApp, Receive, Scope, Send
@@ -38,6 +40,8 @@ _logger = logging.getLogger("app_framework.web.server")  # the name that users c
 LOOPBACK = "127.0.0.1"
 MANAGEMENT_SECTION = "management.server"
 PHASE = 1000
+DRAIN_MARGIN_S = 2.0
+"""Time that a stop needs beside waiting for requests: uvicorn's own interval, and cancelling what is left."""
 CANCEL_WAIT_S = 1.0
 """Seconds that cancelled requests have to clean up, before the components that they use are closed."""
 NOTICE_WAIT_S = 1.0
@@ -164,14 +168,7 @@ class WebServer(Lifecycle):
         if listening.owner is not None:
             await self._server.hand_over()
         self._server.end()
-        self._open_requests.close()
-        noticed_s = min(NOTICE_WAIT_S, self._drain_s)
-        if not (await asyncio.wait({self._serving}, timeout=noticed_s))[0]:
-            self._open_requests.end_sockets()
-            await asyncio.wait({self._serving}, timeout=self._drain_s - noticed_s)
-        if not self._serving.done():
-            self._open_requests.end()
-            await asyncio.wait({self._serving}, timeout=CANCEL_WAIT_S)
+        await self._open_requests.drain(self._serving, self._drain_s)
         requests = tuple(self._server.server_state.tasks)
         if requests:
             for request in requests:
@@ -204,6 +201,9 @@ class OpenRequest(Protocol):
     def end(self) -> None:
         """Stop answering, as after a timeout."""
 
+    def close_socket(self) -> None:
+        """Close a WebSocket, because the server stops."""
+
 
 class OpenRequests:
     """The open requests of one server.
@@ -225,12 +225,33 @@ class OpenRequests:
     def __len__(self) -> int:
         return len(self._requests)
 
+    async def drain(self, ended: asyncio.Task[None], drain_s: float) -> None:
+        """Let the requests finish for a limited time, and end the rest.
+
+        Args:
+            ended: is done when the server has no request left.
+            drain_s: the limit.
+        """
+        self.close()
+        noticed_s = min(NOTICE_WAIT_S, drain_s)
+        if not (await asyncio.wait({ended}, timeout=noticed_s))[0]:
+            self.end_sockets()
+            await asyncio.wait({ended}, timeout=drain_s - noticed_s)
+        if not ended.done():
+            self.end()
+            await asyncio.wait({ended}, timeout=CANCEL_WAIT_S)
+
     def close(self) -> None:
         """Begin to close: end event streams, whose clients connect again, and let all other requests finish."""
         self.closing = True
         for request in tuple(self._requests):
             if request.is_event_stream:
                 request.end()
+
+    def close_sockets(self) -> None:
+        """Close the WebSockets, for a server that leaves them open."""
+        for socket_ in tuple(self.sockets):
+            socket_.close_socket()
 
     def end_sockets(self) -> None:
         """Cancel the handlers of WebSockets that have not noticed that their connection is closed."""
@@ -245,6 +266,14 @@ class OpenRequests:
 
     def __repr__(self) -> str:
         return f"<OpenRequests {len(self)}{' closing' if self.closing else ''}>"
+
+
+def read_drain_s(environment: Environment) -> float:
+    """Return the time that open requests have to finish when the server stops."""
+    if environment.bind(ServerProperties).shutdown != "graceful":
+        return 0
+    phase_s = environment.bind(AppProperties).lifecycle.timeout_per_phase.total_seconds()
+    return max(phase_s - DRAIN_MARGIN_S, phase_s / 2)
 
 
 def bind(address: str, port: int, section: str = "server") -> socket.socket:
