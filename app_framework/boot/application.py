@@ -61,6 +61,7 @@ class Application:
             `__init__.py`, and only if that has none of these, for the modules below it.
         scan: one or more packages, or their names. All their modules and folders are read, except tests, migrations
             and `__main__`. A name with a leading dot starts beside the calling module.
+        scan_exclude: modules and packages that the scan leaves out, their names, or patterns such as ``"shop.*_old"``.
         exclude: ids of auto-configurations to leave out.
         directory: the folder with the `application.yml` that is part of the application; by default, the folder of
             the calling module.
@@ -76,12 +77,13 @@ class Application:
         sources: Iterable[object] = (),
         *,
         scan: str | ModuleType | Iterable[str | ModuleType] = (),
+        scan_exclude: str | ModuleType | Iterable[str | ModuleType] = (),
         exclude: Iterable[str] = (),
         directory: Path | None = None,
     ) -> None:
         self._home = home = Home.of(sys._getframe(2).f_globals)  # behind the decorator
         self.name = name
-        self.sources = (*sources, *read_scans(scan, home.package))
+        self.sources = (*sources, *read_scans(scan, scan_exclude, home.package))
         self.exclude = tuple(exclude)
         self.directory = directory or (home.file.parent if home.file else None)
         self._units = UnitRegistry[ApplicationContext]()

@@ -7,8 +7,9 @@ context[WebApp].api.openapi()       # its API description
 from __future__ import annotations
 
 import asyncio
+import sys
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import AbstractAsyncContextManager, AsyncExitStack
+from contextlib import AsyncExitStack
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
@@ -244,7 +245,7 @@ class WebApp:
 class RouterLifespans(Lifecycle):
     """Runs the lifespan of every router and every mounted application, from the start to the stop.
 
-    Requests have the mappings that lifespans yield in ``request.state``.
+    Requests have the mappings that lifespans yield in ``request.state``. For the same key, a route gets its own value.
     """
 
     phase = 990  # before the server listens
@@ -256,13 +257,12 @@ class RouterLifespans(Lifecycle):
     async def start(self) -> None:
         """Enter the lifespans in the order of the sources."""
         owners = self.app._owners
-        if owners.sources.routers:  # for their dependencies with the scope "lifespan"
-            await self._enter(self.app.api.router.lifespan_context(self.app.api))
-        for router in owners.sources.routers:
-            await self._enter(router.lifespan_context(self.app.api))
-        for mounted in owners.sources.with_lifespans:
-            await self._enter(mounted.router.lifespan_context(mounted))
-        owners.read_routes_again()
+        if owners.sources.has_routes:
+            await self._enter_lifespans()
+        if "fastapi" in sys.modules or owners.sources.has_routes:
+            from app_framework.web.application.idle_routes import warn_of_idle_routes
+
+            warn_of_idle_routes(self.context, owners, vars(self.app).get("api"))
         if owners.is_shared:
             self.app._check_routes()
         if isinstance(rules := self.app.settings.access_rules, NodeRules):
@@ -274,7 +274,14 @@ class RouterLifespans(Lifecycle):
         """Leave the lifespans in reverse order."""
         await self._entered.aclose()
 
-    async def _enter(self, lifespan: AbstractAsyncContextManager[Mapping[str, object] | None]) -> None:
-        state = await self._entered.enter_async_context(lifespan)
-        if state is not None:
-            self.app.state.update(state)
+    async def _enter_lifespans(self) -> None:
+        from app_framework.web.application.lifespans import Lifespans
+
+        owners = self.app._owners
+        # The API is built when it is first used. Without routers, that is after the lifespans have added their mounts.
+        api = self.app.api if owners.sources.routers else None
+        lifespans = Lifespans(self._entered, owners.sources, api)
+        await lifespans.enter()
+        owners.read_routes_again()
+        self.app.state.update(lifespans.shared)
+        owners.route_states = lifespans.assign_states(owners.tree)

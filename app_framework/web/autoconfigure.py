@@ -31,6 +31,7 @@ from app_framework.boot import (
     requirement_reader,
 )
 from app_framework.boot.actuator import RouteMappings
+from app_framework.boot.graph.definition import Definitions
 from app_framework.boot.management.availability import RESTORE
 from app_framework.errors import ServiceUnavailableError
 from app_framework.security import (
@@ -59,7 +60,7 @@ from app_framework.web.app import (
     list_asset_folders,
     prefixes_of,
 )
-from app_framework.web.errors import AddressUnavailableError, PortInUseError
+from app_framework.web.errors import AddressUnavailableError, PortInUseError, UndecidedRoutesError
 from app_framework.web.properties import ManagementServerProperties, ServerProperties
 from app_framework.web.request_components import RequestComponents
 from app_framework.web.serving.server import MANAGEMENT_SECTION, WebServer, read_drain_s, safe_address
@@ -331,6 +332,19 @@ class WebAutoConfiguration(RequestComponents):
         properties = environment.bind(ServerProperties)
         if properties.ssl.is_on:
             properties.ssl.files().server_context()
+
+    @configuration_check
+    def check_scanned_routes(self, environment: Environment, definitions: Definitions) -> None:
+        """Decide which routers and applications of modules are served, as the start does."""
+        if "starlette.routing" in sys.modules:
+            from app_framework.web.application.sources import check_sources
+
+            check_sources(definitions.providing(ApplicationContext)[0].factory())
+
+    @failure_analyzer
+    def explain_scan(self, error: UndecidedRoutesError) -> FailureAnalysis:
+        """Name the routers and applications that cannot be decided about, and then the fix."""
+        return FailureAnalysis(error.description, error.action)
 
     @requirement_reader
     def read_router(self, source: object) -> Iterable[Requirement]:

@@ -245,7 +245,7 @@ def list_handlers(source: Any, around: tuple[int, ...] = ()) -> Iterator[tuple[A
     from fastapi.routing import iter_route_contexts
     from starlette.routing import BaseRoute, Host, Mount, Router
 
-    from app_framework.web.application.sources import layers_of
+    from app_framework.web.application.parts import layers_of
 
     for route in iter_route_contexts([source] if isinstance(source, BaseRoute) else source.routes):
         if isinstance(route.original_route, Mount | Host):

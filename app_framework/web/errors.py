@@ -15,6 +15,7 @@ UserError
 FrameworkError
 ├── AddressUnavailableError  the node cannot listen on the configured address
 ├── PortInUseError           another process holds the port
+├── UndecidedRoutesError     the source code does not decide which scanned routers and applications are served
 ├── OverloadedError          OVERLOADED: too many requests at a time; names the property
 │   └── NoThreadError        OVERLOADED: too many requests wait for a thread; names the property
 ├── TooManyFollowedError     OVERLOADED: too many connections or continuous queries; names the property
@@ -266,6 +267,17 @@ class AddressUnavailableError(FrameworkError):
 
     def __str__(self) -> str:
         return f"cannot listen on {self.address}, port {self.port}: {self.reason}"
+
+
+@dataclass(eq=False)
+class UndecidedRoutesError(FrameworkError):
+    """Raised when the source code does not decide which routers and applications of modules are served."""
+
+    description: str  # names the candidates
+    action: str  # the fix
+
+    def __str__(self) -> str:
+        return f"{self.description}\n{self.action}"
 
 
 @dataclass(eq=False)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 from types import SimpleNamespace
@@ -12,7 +11,7 @@ import pytest
 
 from app_framework.boot import lifecycle
 from app_framework.testing.virtual_time import run_virtually
-from tests.boot.projects import Project
+from tests.boot.projects import Project, open_project
 
 
 @pytest.fixture
@@ -26,9 +25,4 @@ def virtual_time(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.fixture
 def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Project]:
     """An empty project, whose modules are forgotten after the test."""
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.syspath_prepend(tmp_path)
-    yield Project(tmp_path)
-    own = {each.stem for each in tmp_path.iterdir()} - {"tests"}
-    for name in [each for each in sys.modules if each.partition(".")[0] in own]:
-        del sys.modules[name]
+    yield from open_project(tmp_path, monkeypatch)

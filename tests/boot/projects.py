@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import importlib
-from collections.abc import Mapping
+import sys
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from textwrap import dedent
 from typing import Any
+
+import pytest
 
 from app_framework.testing import ContextRunner
 
@@ -40,3 +43,13 @@ class Project:
     def web_runner(self) -> ContextRunner:
         """Return a runner for `main:app` with routes, but without a port."""
         return ContextRunner.of(self.load().app).only("web").properties({"server.enabled": False})
+
+
+def open_project(folder: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Project]:
+    """Yield an empty project for a fixture, and forget its modules afterwards."""
+    monkeypatch.chdir(folder)
+    monkeypatch.syspath_prepend(folder)
+    yield Project(folder)
+    own = {path.stem for path in folder.iterdir()} - {"tests"}
+    for name in [name for name in sys.modules if name.partition(".")[0] in own]:
+        del sys.modules[name]

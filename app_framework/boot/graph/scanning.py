@@ -7,18 +7,22 @@ import os
 import pkgutil
 import re
 import sys
+import zipimport
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from fnmatch import fnmatchcase
 from functools import cached_property
 from pathlib import Path
 from types import ModuleType
 
 from app_framework.boot.autowiring.diagnosis import advise_on_route
+from app_framework.boot.config.errors import offer_to_ignore
 from app_framework.boot.failure import describe_error
 from app_framework.errors import UserError, did_you_mean, near_matches
 
 _TESTS = re.compile(r"tests?|conftest|test_.*|.*_test")
 _NO_COMPONENTS = frozenset({"__main__", "__pycache__", "migrations", "node_modules", "site-packages"})
+_PATTERN = re.compile(r"[\w*?\[\]!-]+(\.[\w*?\[\]!-]+)*")
 
 
 @dataclass(frozen=True)
@@ -29,6 +33,7 @@ class Scan:
     """
 
     package: str
+    excluded: tuple[str, ...] = ()  # the names and patterns of `scan_exclude`
 
     @cached_property
     def modules(self) -> tuple[ModuleType, ...]:
@@ -37,10 +42,22 @@ class Scan:
         Raises:
             ScanError: when one of them cannot be imported.
         """
+        if self.excludes(self.package):
+            return ()
         _adopt_running_script(self.package)
         package = self._import(self.package)
-        names = list_modules(self.package, getattr(package, "__path__", ()))
-        return (package, *map(self._import, names))
+        return (package, *(self._import(name) for name in self.names if not self.excludes(name)))
+
+    @cached_property
+    def names(self) -> tuple[str, ...]:
+        """The names of the modules below the package, also those that `scan_exclude` leaves out."""
+        if self.excludes(self.package):
+            return ()
+        return tuple(list_modules(self.package, getattr(self._import(self.package), "__path__", ())))
+
+    def excludes(self, module: str) -> bool:
+        """Return whether `scan_exclude` names a module or a package around it."""
+        return any(matches_module(pattern, module) for pattern in self.excluded)
 
     def _import(self, name: str) -> ModuleType:
         try:
@@ -52,6 +69,8 @@ class Scan:
             if isinstance(error, SystemExit):
                 reason += '\nPut the code of a script under `if __name__ == "__main__":`.'
             reason = f"{reason}\n{advise_on_route(error)}".rstrip()
+            if name != self.package:
+                reason += f'\nIf the application does not need this module, write scan_exclude=["{name}"].'
             raise ScanError(f"scan={self.package!r} cannot import the module {name}: {reason}") from error
 
 
@@ -59,28 +78,89 @@ class ScanError(UserError):
     """Raised when a package cannot be scanned."""
 
 
-def read_scans(scan: object, caller: str) -> list[Scan]:
+def read_scans(scan: object, scan_exclude: object, caller: str) -> list[Scan]:
     """Return the sources for the argument ``scan``.
 
     Args:
         scan: packages or their names.
+        scan_exclude: modules, their names, or patterns of names.
         caller: the package of the calling module, at which a name with a leading dot starts.
 
     Raises:
         ScanError: when a name cannot be that of a package.
     """
-    names: list[str] = []
-    for each in scan if isinstance(scan, Iterable) and not isinstance(scan, str) else [scan]:
-        name = each.__name__ if isinstance(each, ModuleType) else each
-        if isinstance(name, str) and name.startswith("."):
-            name = f"{caller}{name}".strip(".")
-        if not isinstance(name, str) or not all(part.isidentifier() for part in name.split(".")):
+    excluded: list[str] = []
+    for written, name in _read_names(scan_exclude, caller):
+        if not _PATTERN.fullmatch(name):
             raise ScanError(
-                f'scan={each!r} is not the name of a package. Write it as in an import: scan="shop" for the folder '
+                f"scan_exclude={written!r} is neither the name of a module nor a pattern. Write it as in an import: "
+                '"shop.scripts" for the folder `shop/scripts`, or "shop.*_old" for several modules.'
+            )
+        excluded.append(name)
+    names: list[str] = []
+    for written, name in _read_names(scan, caller):
+        if not all(part.isidentifier() for part in name.split(".")):
+            raise ScanError(
+                f'scan={written!r} is not the name of a package. Write it as in an import: scan="shop" for the folder '
                 "`shop`. Single components belong in `sources`."
             )
         names.append(name)
-    return [Scan(name) for name in dict.fromkeys(names)]
+    if excluded and not names:
+        raise ScanError("scan_exclude has no effect without `scan`. Name the package to scan, or remove scan_exclude.")
+    return [Scan(name, tuple(excluded)) for name in dict.fromkeys(names)]
+
+
+def _read_names(argument: object, caller: str) -> Iterator[tuple[object, str]]:
+    """Yield each item of an argument with the full name that it stands for, which is empty if it has none."""
+    items = argument if isinstance(argument, Iterable) and not isinstance(argument, str) else [argument]
+    for item in items:
+        if isinstance(item, ModuleType):
+            yield item, item.__name__
+        elif not isinstance(item, str):
+            yield item, ""
+        elif item.startswith("."):
+            yield item, f"{caller}{item}".strip(".")
+        else:
+            yield item, item
+
+
+def matches_module(pattern: str, module: str) -> bool:
+    """Return whether a name or a pattern fits a module or a package around it.
+
+    >>> matches_module("shop.old", "shop.old.prices"), matches_module("*_old", "shop.prices_old")
+    (True, True)
+    """
+    return fnmatchcase(module, pattern) or fnmatchcase(module, f"{pattern}.*")
+
+
+def check_exclusions(sources: Iterable[object]) -> Iterator[str]:
+    """Yield a warning for each pattern of `scan_exclude` that fits no module.
+
+    Raises:
+        ScanError: for such a name without wildcards. A typing mistake would serve what was meant to be left out.
+    """
+    scans = [source for source in sources if isinstance(source, Scan)]
+    names = [name for scan in scans for name in (scan.package, *scan.names)]
+    for pattern in dict.fromkeys(pattern for scan in scans for pattern in scan.excluded):
+        is_redundant = any(is_left_out(part.strip("*")) or is_left_out(part) for part in pattern.split("."))
+        if is_redundant or any(matches_module(pattern, name) for name in names) or _is_scanned_folder(pattern, scans):
+            continue
+        if set(pattern).isdisjoint("*?["):
+            near = [name for name in names if name.endswith(f".{pattern}")] or near_matches(pattern, names)
+            hint = did_you_mean(near) or f'If it exists only in some installations, write the pattern "{pattern}*".'
+            raise ScanError(f"scan_exclude={pattern!r} names no module of the scanned packages. {hint}")
+        yield f"scan_exclude={pattern!r} fits no module of the scanned packages. {offer_to_ignore(pattern)}"
+
+
+def _is_scanned_folder(name: str, scans: Iterable[Scan]) -> bool:
+    """Return whether a name is that of a folder in a scanned package, which may have no modules that a scan reads."""
+    for scan in scans:
+        if name.startswith(f"{scan.package}."):
+            parts = name.removeprefix(f"{scan.package}.").split(".")
+            folders = getattr(sys.modules.get(scan.package), "__path__", ())
+            if any(Path(folder, *parts).is_dir() for folder in folders):
+                return True
+    return False
 
 
 def import_scanned(sources: Iterable[object]) -> list[ModuleType]:
@@ -126,7 +206,19 @@ def _list_folders(folders: Sequence[str]) -> Iterator[str]:
             with os.scandir(folder) as entries:
                 yield from [each.name for each in entries if each.is_dir()]
         except OSError:  # it is in an archive, or only another folder of the package has it
-            continue
+            yield from _list_archived_folders(folder)
+
+
+def _list_archived_folders(folder: str) -> set[str]:
+    importer = pkgutil.get_importer(folder)
+    if not isinstance(importer, zipimport.zipimporter):
+        return set()
+    import zipfile  # it would slow down every start
+
+    prefix = importer.prefix.replace(os.sep, "/")
+    with zipfile.ZipFile(importer.archive) as archive:
+        below = [name.removeprefix(prefix) for name in archive.namelist() if name.startswith(prefix)]
+    return {name.partition("/")[0] for name in below if "/" in name}
 
 
 def _is_foreign(folder: str) -> bool:

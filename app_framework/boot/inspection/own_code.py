@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import contextlib
 import os
+import pkgutil
+import re
 import sys
+import zipimport
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
@@ -13,11 +16,12 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any
 
-from app_framework.boot.graph.scanning import is_left_out, is_test, list_modules
+from app_framework.boot.graph.scanning import Scan, is_left_out, is_test, list_modules
 
 FILES_MAX = 5_000
 """The most files of one application that are searched for marks."""
 _LIBRARIES = frozenset({"site-packages", "dist-packages"})
+_WORD = re.compile(r"\w+")
 
 
 @dataclass(frozen=True)
@@ -68,11 +72,53 @@ class OwnFile:
         try:
             return self.path.read_text(encoding="utf-8-sig", errors="replace")
         except OSError:
-            return ""
+            return _read_archived(self.path)
+
+    @cached_property
+    def words(self) -> frozenset[str]:
+        """The names in its text. Searching them is much faster than parsing it."""
+        return frozenset(_WORD.findall(self.text))
+
+    @property
+    def package(self) -> str:
+        """The package at which its relative imports start."""
+        return self.name if self.path.stem == "__init__" else self.name.rpartition(".")[0]
 
 
-def list_own_files(home: Home, read: Sequence[ModuleType], listed: Sequence[ModuleType]) -> list[OwnFile]:
+def list_source_files(sources: Iterable[object]) -> list[OwnFile]:
+    """Return the listed modules, and the modules of scanned packages, also those that `scan_exclude` names."""
+    files: dict[str, OwnFile] = {}
+    for source in sources:
+        modules: Sequence[ModuleType] = ()
+        if isinstance(source, ModuleType):
+            modules = [source]
+        elif isinstance(source, Scan) and source.modules:
+            modules = source.modules
+            folders = list(getattr(modules[0], "__path__", ()))
+            for name in filter(source.excludes, source.names):
+                files.update((file.name, file) for file in _locate(name, source.package, folders))
+        for module in modules:
+            if path := vars(module).get("__file__"):
+                files[module.__name__] = OwnFile(module.__name__, Path(path))
+    return list(files.values())
+
+
+def find_module_file(name: str, beside: OwnFile) -> OwnFile | None:
+    """Return the file of a module that has the same root folder as another one, without importing it."""
+    depth = beside.name.count(".") + (beside.path.stem == "__init__")
+    if depth >= len(beside.path.parents):
+        return None
+    root = beside.path.parents[depth]
+    if root.name in _LIBRARIES and name.partition(".")[0] != beside.name.partition(".")[0]:
+        return None
+    top = name.partition(".")[0]
+    return next(_locate(name, top, [str(root / top)]), None)
+
+
+def list_own_files(home: Home | None, read: Sequence[ModuleType], listed: Sequence[ModuleType]) -> list[OwnFile]:
     """Return the modules of listed packages, and in a project those around the module of the application.
+
+    The search gives up after more than `FILES_MAX` files.
 
     Args:
         home: the module of the application.
@@ -81,7 +127,7 @@ def list_own_files(home: Home, read: Sequence[ModuleType], listed: Sequence[Modu
     """
     packages = {each.__name__: list(each.__path__) for each in listed if hasattr(each, "__path__")}
     files: list[OwnFile] = []
-    if home.file is not None and home.is_project:
+    if home is not None and home.file is not None and home.is_project:
         if home.package:
             files += _list_around(home.package, packages, read)
         elif _LIBRARIES.isdisjoint(home.file.parts):
@@ -89,7 +135,7 @@ def list_own_files(home: Home, read: Sequence[ModuleType], listed: Sequence[Modu
         else:
             files.append(OwnFile(home.file.stem, home.file))
     below = (each for name, folders in packages.items() for each in _list_package(name, folders))
-    return list({each.name: each for each in (*files, *islice(below, FILES_MAX))}.values())[:FILES_MAX]
+    return list({file.name: file for file in (*files, *islice(below, FILES_MAX + 1))}.values())[: FILES_MAX + 1]
 
 
 def _list_around(package: str, packages: dict[str, list[str]], read: Sequence[ModuleType]) -> Iterator[OwnFile]:
@@ -131,7 +177,7 @@ def _list_top_level(folder: Path, packages: dict[str, list[str]], read: Iterable
 
 
 def _list_package(package: str, folders: list[str]) -> Iterator[OwnFile]:
-    for name in islice(list_modules(package, folders), FILES_MAX):
+    for name in list_modules(package, folders):
         yield from _locate(name, package, folders)
     yield from _locate(package, package, folders)
 
@@ -139,4 +185,20 @@ def _list_package(package: str, folders: list[str]) -> Iterator[OwnFile]:
 def _locate(name: str, package: str, folders: list[str]) -> Iterator[OwnFile]:
     places = (Path(each, *name.removeprefix(package).split(".")) for each in folders)
     paths = (path for each in places for path in (each / "__init__.py", each.with_name(f"{each.name}.py")))
-    return islice((OwnFile(name, each) for each in paths if os.path.isfile(each)), 1)  # noqa: PTH113 - never raises
+    return islice((OwnFile(name, path) for path in paths if _is_file(path)), 1)
+
+
+def _is_file(path: Path) -> bool:
+    if os.path.isdir(path.parent):  # noqa: PTH112 - never raises
+        return os.path.isfile(path)  # noqa: PTH113
+    return bool(_read_archived(path))
+
+
+def _read_archived(path: Path) -> str:
+    """Return the text of a file in a ZIP archive; empty if there is none."""
+    archive = next((parent for parent in path.parents if os.path.exists(parent)), path)  # noqa: PTH110 - never raises
+    importer = pkgutil.get_importer(str(archive)) if os.path.isfile(archive) else None  # noqa: PTH113
+    if isinstance(importer, zipimport.zipimporter):
+        with contextlib.suppress(OSError):
+            return importer.get_data(str(path)).decode("utf-8-sig", errors="replace")
+    return ""

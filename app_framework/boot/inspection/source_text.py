@@ -6,11 +6,12 @@ import ast
 import re
 import sys
 import warnings
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from itertools import accumulate
 from types import FunctionType
 
-from app_framework.boot.inspection.own_code import OwnFile
+from app_framework.boot.inspection.own_code import OwnFile, find_module_file
 
 ROUTER = "APIRouter"
 _DECORATORS = {
@@ -19,6 +20,8 @@ _DECORATORS = {
 }
 _NAMES = "|".join(sorted(_DECORATORS))
 _MAY_DECLARE = re.compile(rf"@(?:\w+\.)*(?:{_NAMES})\b")
+_IMPORT = re.compile(r"^.*import(?:[\w ]*\([^)]*|(?:.*\\\n)*.*)", re.MULTILINE)
+_WORD = re.compile(r"\w+")
 _Function = ast.FunctionDef | ast.AsyncFunctionDef
 
 
@@ -39,17 +42,51 @@ def may_declare(text: str) -> bool:
     return is_renamed or f"{ROUTER}(" in text or _MAY_DECLARE.search(text) is not None
 
 
+def parse_text(text: str) -> ast.Module | None:
+    """Return the syntax of a module; None if it is not valid Python."""
+    try:
+        with warnings.catch_warnings(action="ignore"):  # about escapes in texts; they are not our business
+            return ast.parse(text)
+    except (SyntaxError, ValueError, RecursionError):
+        return None
+
+
+def resolve_import(module: str | None, level: int, package: str) -> str:
+    """Return the full name of the module in ``from … import``, which has `level` dots in front of it."""
+    above = package.rsplit(".", level - 1)[0] if level else ""
+    return f"{above}.{module or ''}".strip(".")
+
+
+def list_imported_files(files: Sequence[OwnFile], wanted: Callable[[str], bool]) -> list[OwnFile]:
+    """Return the further modules of the project that some files import, also in functions or through each other.
+
+    Args:
+        files: the modules to begin with.
+        wanted: accepts a part of the name of each module to be returned. Only texts with such a word are parsed.
+    """
+    known = {file.name for file in files}
+    found: list[OwnFile] = []
+    waiting = list(files)
+    while waiting:
+        importer = waiting.pop()
+        if not any(wanted(word) for statement in _IMPORT.findall(importer.text) for word in _WORD.findall(statement)):
+            continue
+        for name in SourceText(importer).list_imports():
+            if name not in known and any(map(wanted, name.split("."))):
+                known.add(name)
+                if (file := find_module_file(name, importer)) is not None:
+                    found.append(file)
+                    waiting.append(file)
+    return found
+
+
 class SourceText:
     """The syntax of a module, in which names are resolved by its imports."""
 
     def __init__(self, file: OwnFile) -> None:
         self._file = file
-        self._package = file.name if file.path.stem == "__init__" else file.name.rpartition(".")[0]
-        try:
-            with warnings.catch_warnings(action="ignore"):  # about escapes in texts; they are not our business
-                self._tree = ast.parse(file.text)
-        except (SyntaxError, ValueError, RecursionError):
-            self._tree = ast.Module([], [])
+        self._package = file.package
+        self._tree = parse_text(file.text) or ast.Module([], [])
         self._nodes = list(ast.walk(self._tree))
         self._imports = dict(self._read_imports())
 
@@ -62,6 +99,22 @@ class SourceText:
                 target = node.targets[0] if isinstance(node, ast.Assign) else node.target
                 if isinstance(target, ast.Name):
                     yield Declared(self._file, target.id, node.lineno, "")
+
+    def list_imports(self) -> Iterator[str]:
+        """Yield the full names that it imports, and those of the packages around them."""
+        for node in self._nodes:
+            names: list[str] = []
+            if isinstance(node, ast.Import):
+                names = [alias.name for alias in node.names]
+            elif isinstance(node, ast.ImportFrom):
+                module = resolve_import(node.module, node.level, self._package)
+                names = [f"{module}.{alias.name}" for alias in node.names]
+            elif isinstance(node, ast.Call) and _is_call_of(node, "import_module", "__import__") and node.args:
+                written = str(node.args[0].value) if isinstance(node.args[0], ast.Constant) else ""
+                relative = written.lstrip(".")
+                names = [resolve_import(relative, len(written) - len(relative), self._package)]
+            for name in names:
+                yield from accumulate(name.split("."), "{}.{}".format)
 
     def list_sources(self) -> Iterator[str]:
         """Yield the full names of what may be a source of some application: items of lists, and scanned packages."""
@@ -140,8 +193,7 @@ class SourceText:
                     top = each.name.partition(".")[0]
                     yield (each.asname, each.name) if each.asname else (top, top)
             elif isinstance(node, ast.ImportFrom):
-                above = self._package.rsplit(".", node.level - 1)[0] if node.level else ""
-                module = f"{above}.{node.module or ''}".strip(".")
+                module = resolve_import(node.module, node.level, self._package)
                 names = (each for each in node.names if each.name != "*" or module.startswith("app_framework"))
                 yield from ((each.asname or each.name, f"{module}.{each.name}") for each in names)
 

@@ -18,6 +18,7 @@ from app_framework.boot.graph.assembly import Assembly, PlainParameter
 from app_framework.boot.graph.conditions import Condition, ProfileCondition, PropertyCondition, list_parts
 from app_framework.boot.graph.container import ComponentStore
 from app_framework.boot.graph.definition import Definition, FactoryKind, is_ours
+from app_framework.boot.graph.scanning import check_exclusions
 from app_framework.boot.graph.sources import read_beans
 from app_framework.boot.inspection.doubtful_conditions import check_condition
 from app_framework.boot.inspection.own_code import Home
@@ -52,6 +53,7 @@ def inspect_application(
     texts = (str(text) for mark in schedules for text in mark.written.values())
     profiles = [each.expression for _, each in conditions if isinstance(each, ProfileCondition)]
     environment._check_unread(texts, None if home is None else profiles)
+    assembly.warnings += check_exclusions(sources)
     if home is not None:
         assembly.warnings += find_unreached(home, sources, definitions, (each.target for each in starters))
 

@@ -24,9 +24,9 @@ from app_framework.boot.decorators import (
     marks_of,
 )
 from app_framework.boot.graph.definition import Definition, FactoryKind
-from app_framework.boot.graph.scanning import import_scanned
-from app_framework.boot.inspection.own_code import Home, OwnFile, list_own_files
-from app_framework.boot.inspection.source_text import ROUTER, Declared, SourceText, may_declare
+from app_framework.boot.graph.scanning import Scan, import_scanned, is_left_out
+from app_framework.boot.inspection.own_code import FILES_MAX, Home, OwnFile, list_own_files, list_source_files
+from app_framework.boot.inspection.source_text import ROUTER, Declared, SourceText, list_imported_files, may_declare
 from app_framework.boot.origin import locate, locate_line
 
 _CREATES_APPLICATION = re.compile(r"Application\((?<!\wApplication\()")  # a text at its start makes it fast
@@ -49,10 +49,22 @@ def find_unreached(
     listed = [each for each in sources if isinstance(each, ModuleType)]
     read = [*listed, *import_scanned(sources)]
     foreign = {each.__module__.partition(".")[0] for each in starters} - {home.package.partition(".")[0], home.name}
-    files = [each for each in list_own_files(home, read, listed) if each.name.partition(".")[0] not in foreign]
+    files = list_own_files(home, read, listed)
+    if len(files) > FILES_MAX:
+        yield (
+            f"the search for components and routers that no source reaches gave up after {FILES_MAX:,} files, at "
+            f"{files.pop().name}. Move the Application into the package of its code. {offer_to_ignore('gave up')}"
+        )
+    # The names of tests and migrations do not count for a module that the application imports.
+    files += list_imported_files([*files, *list_source_files(sources)], is_left_out)
+    scans = [source for source in sources if isinstance(source, Scan)]
+    files = [file for file in files if file.name.partition(".")[0] not in foreign]
+    excluded = {file.name for file in files if any(scan.excludes(file.name) for scan in scans)}
     reach = _Reach(sources, definitions)
     found: list[Declared] = []
     for file in files:
+        if file.name in excluded:
+            continue
         if file.module is not None:
             found += _search_module(file, file.module, reach)
             yield from idle_marks_of_module(file.module) if file.module not in read else ()
@@ -206,6 +218,8 @@ def _describe(declared: Declared, *, is_read: bool) -> str:
     subject = f"{declared.decorator} on {name}" if declared.decorator else f"the router {name}"
     if is_read and declared.method:
         remedy = f"Mark {declared.name} with @component"
+    elif not is_read and "." in file.name and any(map(is_left_out, file.name.split("."))):
+        remedy = f'A scan leaves out modules with such names. Rename it, or add "{file.name}" to Application(scan=[…])'
     elif is_read or "." not in file.name:
         remedy = f"Add {declared.name} to Application(sources=[…])"
     else:

@@ -78,6 +78,7 @@ class Owners:
 
     Attributes:
         node_routes: the routes of the node; empty until the API is built.
+        route_states: what the lifespan behind a route has yielded, where another one has yielded the same key.
     """
 
     def __init__(
@@ -92,6 +93,7 @@ class Owners:
     ) -> None:
         self.asset_folders = asset_folders
         self.node_routes: list[BaseRoute] = []
+        self.route_states: dict[OwnRoute, dict[str, object]] = {}
         self.has_management_port = has_management_port
         self._context = context
         self._login = login
@@ -145,6 +147,11 @@ class Owners:
     def read_routes_again(self) -> None:
         """Take note of routes that were added since the first use, for example by a lifespan."""
         vars(self).pop("tree", None)
+
+    def find_state(self, scope: Scope) -> dict[str, object]:
+        """Return the values of ``request.state`` in which the route of a request differs from the others."""
+        route = self.tree.find(scope) if self.route_states else None
+        return {} if route is None else self.route_states.get(route, {})
 
     def decide(self, scope: Scope, path: str, origin: str | None = None) -> Destination:
         """Return the owner of a request.

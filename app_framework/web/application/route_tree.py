@@ -16,7 +16,8 @@ from starlette.types import Scope
 
 from app_framework.security.access_rules import WEBSOCKET
 from app_framework.web.application.guards import GroupGuard, guards_of
-from app_framework.web.application.sources import WebSources, layers_of
+from app_framework.web.application.parts import layers_of
+from app_framework.web.application.sources import WebSources
 from app_framework.web.serving.cors import CorsPolicy, MiddlewareCors
 
 
@@ -94,8 +95,13 @@ class RouteTree:
                 break
         return found
 
+    @property
+    def outermost(self) -> list[OwnRoute]:
+        """The routes of routers, and then the mounts at the root."""
+        return [*self._first, *self._at_root]
+
     def __iter__(self) -> Iterator[OwnRoute]:
-        return _walk([*self._first, *self._at_root])
+        return _walk(self.outermost)
 
 
 def serves_frontend(router: APIRouter, scope: Scope) -> bool:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Iterable, Iterator, Sequence
+from types import ModuleType
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from starlette.applications import Starlette
@@ -11,51 +12,56 @@ from starlette.middleware import Middleware
 from starlette.routing import BaseRoute, Host, Mount, Router
 
 from app_framework.boot.context import core_of
+from app_framework.boot.graph.definition import FactoryKind
+from app_framework.boot.graph.scanning import import_scanned
+from app_framework.web.application.parts import find_nested, is_application, layers_of, list_wrapped
 
 if TYPE_CHECKING:
     from app_framework.boot import ApplicationContext
+    from app_framework.boot.run_options import RunOptions
+    from app_framework.web.application.inclusions.selection import Selection
 
 T = TypeVar("T")
 
 _logger = logging.getLogger(__name__)
 
-WRAPPERS_MAX = 64
-"""The most middleware that is searched for the application behind a mount."""
-
 
 class WebSources:
     """The components of an application that answer requests.
 
-    A module has all the routers that it defines or imports. One that another source includes or mounts is served only
-    there, with its prefix and its guards, unless the sources list it, too.
+    A module has all the routers that it defines or imports. One that the source code includes, mounts or wraps is
+    served only there, with its prefix and its guards, unless the sources list it, too.
 
     Args:
         context: the running application.
 
     Attributes:
         routers: the routers, and last one with the single routes.
-        applications: the applications of FastAPI and Starlette.
+        applications: the applications of FastAPI and Starlette, with the middleware around them.
+        selection: the decisions about what was only found in modules; None if there is nothing of that kind.
         at_root: the mounts that answer every path, first those of `applications`.
         outer: the middleware that runs before the login, which has a negative `order`.
         inner: the other middleware.
-        with_lifespans: the applications whose lifespans run, also those that another one mounts.
+        with_lifespans: the applications that are components. If one is served, also in a mount, its lifespan runs.
     """
 
     def __init__(self, context: ApplicationContext) -> None:
+        self.selection: Selection | None = None
         self.with_lifespans: list[Starlette] = _unique(context.all(Starlette))
-        routers = _unique(context.all(Router))
-        routes = _unique(context.all(BaseRoute))
-        self._nested = {id(each) for each in _parts_of([*self.with_lifespans, *routers, *routes])}
-        self._listed = {id(each) for each in core_of(context).options.sources}
-        self.applications = self._served(self.with_lifespans)
-        routes = self._served(routes)
-        single = [each for each in routes if not is_at_root(each)]
-        self.routers: list[Router] = [*self._served(routers), *([Router(single)] if single else [])]
-        self.at_root = [*(Mount("", each) for each in self.applications), *filter(is_at_root, routes)]
         ordered = sorted((d for d in context.definitions.values() if d.satisfies(Middleware)), key=lambda d: d.order)
-        ordered = [d for d in ordered if d.name not in context.store.absent]
-        self.outer: list[Middleware] = self._served([context.store.get(d.name) for d in ordered if d.order < 0])
-        self.inner: list[Middleware] = self._served([context.store.get(d.name) for d in ordered if d.order >= 0])
+        middleware = [(d.order, context.store.get(d.name)) for d in ordered if d.name not in context.store.absent]
+        components = [*self.with_lifespans, *context.all(Router), *context.all(BaseRoute)]
+        served = self._select([*components, *(instance for _, instance in middleware)], context)
+        self.applications: list[Any] = [target for target in served if is_application(target)]
+        routes = [target for target in served if isinstance(target, BaseRoute)]
+        single = [route for route in routes if not is_at_root(route)]
+        self.routers: list[Router] = [target for target in served if isinstance(target, Router)]
+        if single:
+            self.routers.append(Router(single))
+        self.at_root = [*(Mount("", app) for app in self.applications), *filter(is_at_root, routes)]
+        middleware = [(order, instance) for order, instance in middleware if id(instance) in map(id, served)]
+        self.outer: list[Middleware] = _unique(instance for order, instance in middleware if order < 0)
+        self.inner: list[Middleware] = _unique(instance for order, instance in middleware if order >= 0)
 
     @property
     def has_routes(self) -> bool:
@@ -70,56 +76,64 @@ class WebSources:
         *_, app = layers_of(self.at_root[0].app)
         return app if isinstance(app, Starlette) else None
 
-    def _served(self, found: Sequence[T]) -> list[T]:
-        """Leave out what is a part of another source."""
-        served = [each for each in _unique(found) if id(each) in self._listed or id(each) not in self._nested]
-        for each in served:
-            if id(each) in self._nested and isinstance(each, Router | Starlette):
+    def _select(self, components: Sequence[object], context: ApplicationContext) -> list[object]:
+        """Return what is served by itself, in the order of the sources."""
+        options = core_of(context).options
+        created = [name for name, definition in context.definitions.items() if definition.kind is not FactoryKind.VALUE]
+        of_beans = [context.store.get(name) for name in created if context.store.has(name)]
+        candidates = _unique([*components, *_find_wrappers(options.sources)])
+        self.selection = _select_found(candidates, of_beans, options)
+        left_out = set(map(id, self.selection.not_served)) if self.selection else set()
+        left_out |= find_nested(candidates) - set(map(id, options.sources))
+        served = [target for target in candidates if id(target) not in left_out]
+        nested = find_nested(served)
+        for target in served:
+            if id(target) in nested and isinstance(target, Router | Starlette):
                 _logger.warning(
                     "the %s with %s is a source, and another source includes or mounts it. It is also served by "
                     "itself, without the prefix and the dependencies that it has there. Remove it from the sources",
-                    type(each).__name__,
-                    next((route.path for route in reversed(each.routes) if hasattr(route, "path")), "no routes"),
+                    type(target).__name__,
+                    next((route.path for route in reversed(target.routes) if hasattr(route, "path")), "no routes"),
                 )
         return served
+
+
+def check_sources(context: ApplicationContext) -> None:
+    """Make the decisions about what modules have, without creating components, unless beans take part in them.
+
+    Raises:
+        UndecidedRoutesError: if the source code does not decide what is served.
+    """
+    kinds = (Starlette, Router, BaseRoute, Middleware)
+    definitions = [definition for definition in context.definitions.values() if any(map(definition.satisfies, kinds))]
+    if all(definition.kind is FactoryKind.VALUE for definition in definitions):
+        options = core_of(context).options
+        components = [definition.factory() for definition in definitions]
+        _select_found(_unique([*components, *_find_wrappers(options.sources)]), (), options)
+
+
+def _select_found(candidates: Sequence[object], of_beans: Iterable[object], options: RunOptions) -> Selection | None:
+    """Decide about the candidates that the author has neither listed nor provided; None if there are none."""
+    chosen_ids = set(map(id, (*options.sources, *options.overrides.values(), *of_beans)))
+    found = [target for target in candidates if id(target) not in chosen_ids]
+    if not found:
+        return None
+    from app_framework.web.application.inclusions.selection import Selection
+
+    chosen = [target for target in candidates if id(target) in chosen_ids]
+    return Selection(found, chosen, options.sources, options._home)
+
+
+def _find_wrappers(sources: Sequence[object]) -> Iterator[object]:
+    """Yield the applications with middleware around them that are listed, or that a module has."""
+    modules = [*(source for source in sources if isinstance(source, ModuleType)), *import_scanned(sources)]
+    variables = [value for module in modules for value in list(vars(module).values())]
+    return filter(list_wrapped, [*sources, *variables])
 
 
 def is_at_root(route: BaseRoute) -> bool:
     """Return whether a route answers every path, at least of a host, so that it must come after all others."""
     return isinstance(route, Mount | Host) and not getattr(route, "path", "")
-
-
-def layers_of(app: object) -> Iterator[Any]:
-    """Yield the middleware around a mounted application, and last the application.
-
-    By convention, middleware keeps what it wraps in `app`.
-    """
-    for _ in range(WRAPPERS_MAX):
-        yield app
-        if isinstance(app, Starlette | Router) or (app := getattr(app, "app", None)) is None:
-            return
-
-
-def _parts_of(sources: Iterable[object]) -> Iterator[object]:
-    """Yield everything that some sources include, mount or use as middleware, at any depth."""
-    waiting = list(sources)
-    seen = set[int]()
-    while waiting:
-        whole = waiting.pop()
-        if id(whole) in seen:
-            continue
-        seen.add(id(whole))
-        parts: list[object]
-        if isinstance(whole, Starlette):
-            parts = [whole.router, *whole.user_middleware]
-        elif isinstance(whole, Router):
-            parts = list(whole.routes)
-        elif isinstance(whole, Mount | Host):
-            parts = list(layers_of(whole.app))
-        else:
-            parts = [whole.original_router] if hasattr(whole, "original_router") else []
-        waiting += parts
-        yield from parts
 
 
 def _unique(found: Iterable[T]) -> list[T]:

@@ -17,7 +17,7 @@ from starlette.types import Scope
 from typing_extensions import override
 
 from app_framework.boot.deferred_calls import CURRENT_WORK, LazyWork, UnitTransaction
-from app_framework.web.application.sources import layers_of
+from app_framework.web.application.parts import layers_of
 
 if TYPE_CHECKING:
     from app_framework.web.serving.request_context import RequestContext

@@ -14,7 +14,7 @@ from starlette.routing import Host, Mount, Router
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from app_framework.errors import RepeatRequestError
-from app_framework.web.application.sources import layers_of
+from app_framework.web.application.parts import layers_of
 from app_framework.web.autowired import REQUEST_CONTEXT
 from app_framework.web.request_scope.route_work import RouteWork
 

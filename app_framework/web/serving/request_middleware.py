@@ -167,6 +167,8 @@ class RequestMiddleware:
             self._settings.forwarded.apply(scope)
         if self._settings.state and scope["type"] != "lifespan":
             scope.setdefault("state", {}).update(self._settings.state)
+            if self._settings.owners is not None:
+                scope["state"].update(self._settings.owners.find_state(scope))
         if scope["type"] == "http":
             await self._serve(scope, receive, send)
         elif scope["type"] == "websocket":

@@ -1,0 +1,380 @@
+"""Decides what a call in the source code does with the routers and applications that it receives."""
+
+from __future__ import annotations
+
+import ast
+import re
+import sys
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field, replace
+from enum import Enum
+from types import BuiltinFunctionType, FunctionType, MethodType
+
+from starlette.routing import Router
+
+from app_framework.boot.inspection.own_code import OwnFile
+from app_framework.web.application.inclusions.values import (
+    NOTHING,
+    Argument,
+    Computed,
+    Created,
+    Existing,
+    IncludeMethod,
+    NotImported,
+    RoutesOf,
+    Scope,
+    Value,
+    Values,
+    name_module,
+)
+from app_framework.web.application.inclusions.variables import Variables
+from app_framework.web.application.parts import is_application, is_asgi, is_asgi_class, list_wrapped
+
+MOUNTS = ("mount", "host", "Mount", "Host")
+LOOKUPS = frozenset(
+    {"import_module", "__import__", "import_string", "import_from_string", "import_object", "resolve_name"}
+    | {"getmembers", "module_from_spec", "run_module", "run_path", "entry_points", "globals", "eval"}
+)
+"""Functions that find objects by names that are computed."""
+_ROUTES = ("add_route", "add_api_route", "add_websocket_route", "add_api_websocket_route", "Route", "WebSocketRoute")
+_INSPECTORS = re.compile(
+    r"print|len|isinstance|issubclass|hasattr|callable|str|repr|id|type|bool|any|all|format|join|remove|index"
+    r"|debug|info|warning|error|exception|get_openapi|TestClient|ASGITransport|expose|instrument\w*"
+)
+"""Functions that neither serve what they receive, nor return it in a wrapper."""
+_SERVERS = ("uvicorn", "hypercorn", "granian", "daphne")
+_READERS = ("get", "pop", "popitem", "values", "items", "keys", "copy", "setdefault", "union")
+_FACTORY = re.compile(r"\w*Router|FastAPI|Starlette")
+
+
+class Effect(Enum):
+    """What a line does with an object. The values complete the sentence "line 7 … it"."""
+
+    INCLUDES = "includes or mounts"
+    LISTS = "provides or lists"
+    WRAPS = "wraps"
+    PASSES = "calls code that may include or wrap"
+    COMPUTES = "includes something by a computed name, which may be"
+    UNREADABLE = "cannot be read as source code, and may include"
+
+    @property
+    def is_certain(self) -> bool:
+        """Whether the author has decided where the object is served."""
+        return self in (Effect.INCLUDES, Effect.LISTS)
+
+
+@dataclass(frozen=True)
+class Place:
+    """A line of the source code."""
+
+    file: OwnFile
+    line: int
+    is_conditional: bool = False  # whether it stands under an `if`
+
+
+@dataclass(frozen=True)
+class Use:
+    """A line that keeps an object from being served by itself."""
+
+    effect: Effect
+    place: Place
+
+
+@dataclass(frozen=True)
+class Call:
+    """A call with the values of its parts."""
+
+    node: ast.Call
+    place: Place
+    name: str  # the last part of the name, as it is written
+    callees: Values
+    receivers: Values  # the objects whose method it calls
+    positional: list[Values]
+    keywords: dict[str, Values]
+    unpacked: Values  # the arguments behind `*` and `**`
+    is_discarded: bool  # whether nothing uses its result
+    is_decorator: bool
+    # The present value of the variable that receives its result, if the line has certainly run.
+    assigned: list[object] = field(default_factory=list)
+
+    @property
+    def arguments(self) -> Values:
+        """The values of all arguments."""
+        return self.unpacked.union(*self.positional, *self.keywords.values())
+
+    def read_argument(self, position: int, *names: str) -> Values:
+        """Return the values of one argument."""
+        named = (self.keywords.get(name, NOTHING) for name in names)
+        return (self.positional[position] if position < len(self.positional) else self.unpacked).union(*named)
+
+
+class Calls:
+    """Follows calls into the application's own functions, and records what the others do with tracked objects.
+
+    Attributes:
+        uses: the uses of each tracked object in the current pass.
+    """
+
+    def __init__(self, variables: Variables) -> None:
+        self.uses: dict[Existing, list[Use]] = {}
+        self._variables = variables
+
+    def apply(self, call: Call) -> Values:
+        """Return the values of a call's result."""
+        names = {call.name, *(_name_callee(callee)[1] for callee in call.callees)}
+        is_relevant = any(map(self._variables.is_relevant, call.arguments))
+        if is_relevant:
+            self._variables.words.update(names - {""})  # the file that defines the function is read, too
+        result = self._apply_inclusion(call, names)
+        if result is not None:
+            return result
+        if not names.isdisjoint(LOOKUPS) or (call.name in ("load", "vars", "locals") and len(call.positional) < 2):
+            return frozenset([Computed()])
+        if self._has_made_wrapper(call):
+            return NOTHING
+        if len(call.positional) + len(call.keywords) == 3 or call.unpacked:  # scope, receive and send
+            self.record(Effect.WRAPS, call.callees if call.name not in _READERS else NOTHING, call.place)
+        result = call.receivers if call.name in _READERS else NOTHING
+        if any(map(_FACTORY.fullmatch, names)):
+            result |= {Created(call.node)}
+        if any(isinstance(callee, Computed) for callee in call.callees) and call.name not in _READERS:
+            result |= {Computed()}
+        modules = {_name_callee(callee)[0] for callee in call.callees} - {""}
+        if call.arguments and (modules - self._variables.files.keys() or not self._find_definitions(call)):
+            result |= self._apply_library(call, names)
+        return result | self.apply_definitions(call)
+
+    def apply_definitions(self, call: Call) -> Values:
+        """Return the result of the application's own classes and functions that a call may reach."""
+        return NOTHING.union(*(self._apply_definition(call, scope) for scope in self._find_definitions(call)))
+
+    def record(self, effect: Effect, values: Iterable[Value], place: Place, receivers: Values = NOTHING) -> None:
+        """Record a use of the tracked objects among some values. An object does not include itself."""
+        including = set(self._list_tracked(receivers))
+        # A function can receive an object as the whole in one call, and as the part in another.
+        may_be_other = effect is Effect.INCLUDES and Argument() in receivers
+        for value in values:
+            is_reordering = isinstance(value, RoutesOf) and not _is_router(value.whole)
+            for target in self._list_tracked([value]):
+                if including != {target} or (may_be_other and not is_reordering):
+                    self.uses.setdefault(target, []).append(Use(effect, place))
+
+    def record_inclusion(self, values: Values, place: Place, receivers: Values, *, only_routers: bool = False) -> None:
+        """Record that a line includes some values, of which some may be known only when it runs."""
+        self.record(Effect.INCLUDES, [value for value in values if not isinstance(value, Created)], place, receivers)
+        for value in values:
+            if isinstance(value, Created) and not value.is_returned:
+                self.record(Effect.INCLUDES, filter(_is_router, self._list_tracked([value])), place, receivers)
+            elif isinstance(value, Computed):
+                candidates = self._find_by_name(value.attribute)
+                routers = [target for target in candidates if _is_router(target) or not only_routers]
+                self.record(Effect.COMPUTES, routers, place, receivers)
+
+    def record_listing(self, values: Values, place: Place) -> None:
+        """Record that a bean returns some values, or that they are sources of an `Application`."""
+        listed = [target for target in self._variables.tracked & values if not is_application(target.target)]
+        self.record(Effect.LISTS, listed, place)
+
+    def record_escape(self, values: Values, place: Place) -> None:
+        """Record that a line stores some values where they cannot be followed."""
+        stored = [target for target in self._variables.tracked & values if not is_application(target.target)]
+        self.record(Effect.PASSES, stored, place)
+
+    def is_on_collection(self, call: Call) -> bool:
+        """Return whether a call such as `add` may be that of a collection, and not of a known class or module."""
+        modules = {_name_callee(callee)[0].partition(".")[0] for callee in call.callees}
+        return modules <= {"", *sys.stdlib_module_names} and not any(map(name_module, call.receivers))
+
+    def _apply_inclusion(self, call: Call, names: set[str]) -> Values | None:
+        """Return the result of a call that includes or mounts something; None for other calls."""
+        names = names | {callee.name for callee in call.callees if isinstance(callee, IncludeMethod)}
+        if not any(map(_INSPECTORS.fullmatch, names)) and not self._find_definitions(call):
+            parts = call.keywords.get("routes", NOTHING) | call.keywords.get("middleware", NOTHING)
+            self.record_inclusion(parts, call.place, call.receivers)
+        if "include_router" in names:
+            self.record_inclusion(call.read_argument(0, "router"), call.place, call.receivers, only_routers=True)
+        elif not names.isdisjoint(MOUNTS) and (mounted := call.read_argument(1, "app")):
+            self.record_inclusion(mounted, call.place, call.receivers)
+        elif not names.isdisjoint(_ROUTES):
+            endpoints = call.read_argument(1, "endpoint", "route")
+            self.record(Effect.INCLUDES, endpoints, call.place, call.receivers)
+        else:
+            return None
+        return self.apply_definitions(call)  # a function of the application may have such a name
+
+    def _has_made_wrapper(self, call: Call) -> bool:
+        """Return whether a call has run, and its result is a tracked wrapper around all the tracked arguments."""
+        if not call.assigned or Existing.of(call.assigned[0]) not in self._variables.tracked:
+            return False
+        layers = {Existing.of(layer) for layer in list_wrapped(call.assigned[0])}
+        given = call.arguments & self._variables.tracked
+        return bool(layers and given) and given <= {*layers, Existing.of(call.assigned[0])}
+
+    def _find_definitions(self, call: Call) -> list[Scope]:
+        """Return the application's own classes and functions that may be called. Methods are found by their name."""
+        found = [callee for callee in call.callees if isinstance(callee, Scope)]
+        origins = [_name_callee(callee) for callee in call.callees]
+        for module, name in origins:
+            found += [
+                scope for scope in self._variables.definitions.get(name, ()) if name and scope.file.name == module
+            ]
+        if any(isinstance(receiver, Computed) for receiver in call.receivers):
+            found += self._variables.definitions.get(call.name, ())
+        return list(dict.fromkeys(found))
+
+    def _apply_definition(self, call: Call, definition: Scope) -> Values:
+        if not isinstance(definition.node, ast.ClassDef):
+            self._bind(call, definition)
+            result = self._variables.read_result(definition)
+            if any("cache" in ast.unparse(mark) for mark in getattr(definition.node, "decorator_list", ())):
+                return result | {replace(value, is_returned=True) for value in result if isinstance(value, Created)}
+            return frozenset(replace(v, is_returned=True) if isinstance(v, Created) else v for v in result)
+        methods = {
+            scope.name: scope
+            for name in ("__init__", "__call__")
+            for scope in self._variables.definitions.get(name, ())
+            if scope.parent is definition
+        }
+        existing = [callee.target for callee in call.callees if isinstance(callee, Existing)]
+        if any(map(is_asgi_class, existing)) or (
+            "__call__" in methods and len(_list_parameters(methods["__call__"])) == 4
+        ):
+            return self._wrap(call)
+        if "__init__" in methods:
+            self._bind(call, methods["__init__"])
+            return NOTHING
+        is_record = definition.node.decorator_list or any(
+            isinstance(line, ast.AnnAssign) for line in definition.node.body
+        )
+        if is_record or not definition.node.bases:
+            return call.arguments
+        return self._pass_to_unknown(call)
+
+    def _bind(self, call: Call, function: Scope) -> None:
+        """Add the arguments of a call to the parameters of a function."""
+        assert isinstance(function.node, ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda)
+        signature = function.node.args
+        parameters = _list_parameters(function)
+        if function.parent and isinstance(function.parent.node, ast.ClassDef) and parameters[:1] in (["self"], ["cls"]):
+            self._variables.assign(function, parameters.pop(0), call.receivers & self._variables.tracked)
+        named = [*parameters, *(parameter.arg for parameter in signature.kwonlyargs)]
+        for name in named:
+            position = parameters.index(name) if name in parameters else len(call.positional)
+            self._variables.assign(function, name, call.read_argument(position, name))
+        if signature.vararg:
+            self._variables.assign(
+                function, signature.vararg.arg, call.unpacked.union(*call.positional[len(parameters) :])
+            )
+        if signature.kwarg:
+            others = (values for name, values in call.keywords.items() if name not in named)
+            self._variables.assign(function, signature.kwarg.arg, call.unpacked.union(*others))
+
+    def _apply_library(self, call: Call, names: set[str]) -> Values:
+        libraries = {_name_callee(callee)[0].partition(".")[0] for callee in call.callees} - {""}
+        if any(map(_INSPECTORS.fullmatch, names)) or (libraries and libraries <= {*_SERVERS, "logging"}):
+            return NOTHING
+        if libraries == {"app_framework"}:
+            self.record_listing(call.arguments, call.place)
+            return NOTHING
+        if call.name in _READERS and not libraries:
+            return call.arguments
+        if libraries and libraries <= sys.stdlib_module_names:
+            self._apply_callbacks(call)
+            return call.arguments
+        classes = [callee.target for callee in call.callees if isinstance(callee, Existing)]
+        classes = [cls for cls in classes if issubclass(type(cls), type)]
+        if any(map(is_asgi_class, classes)):
+            return self._wrap(call)
+        return self._pass_to_unknown(call, may_wrap=not classes)
+
+    def _apply_callbacks(self, call: Call) -> None:
+        """Apply the functions that are given to `map`, `partial` or the like to the other arguments."""
+        given = frozenset(filter(self._variables.is_relevant, call.arguments))
+        callbacks = frozenset(
+            value
+            for value in call.read_argument(0) - given
+            if _name_callee(value)[1] or isinstance(value, Scope | IncludeMethod)
+        )
+        if given and callbacks and call.positional:
+            self.apply(replace(call, name="", callees=callbacks, positional=[], keywords={}, unpacked=given))
+
+    def _wrap(self, call: Call) -> Values:
+        """Record a call of middleware. Its result stands for what it wraps, so that mounting it counts."""
+        wrapped = call.arguments & self._variables.tracked
+        self.record(Effect.WRAPS, wrapped, call.place)
+        return wrapped | {value for value in call.read_argument(0, "app") if isinstance(value, Computed)}
+
+    def _pass_to_unknown(self, call: Call, *, may_wrap: bool = True) -> Values:
+        """Record a call of code that is not read.
+
+        It may include a router. Many libraries receive an application to add to it, so that only counts if the result
+        may be a wrapper.
+        """
+        given = set(self._list_tracked(value for value in call.arguments if not isinstance(value, Created)))
+        if not call.is_decorator:  # such as `@cbv(router)`, which adds routes
+            parts = [target for target in given if not is_application(target.target)]
+            self.record(Effect.PASSES, parts, call.place, call.receivers)
+        if given or any(isinstance(value, Created) for value in call.arguments):
+            self.record(Effect.PASSES, self._list_named_routers(call), call.place)
+        if call.assigned and (not is_asgi(call.assigned[0]) or Existing.of(call.assigned[0]) in given):
+            return NOTHING
+        if call.is_discarded or call.is_decorator or not may_wrap:
+            return NOTHING
+        applications = frozenset(
+            target for target in given if target in call.arguments and is_application(target.target)
+        )
+        self.record(Effect.PASSES, applications, call.place, call.receivers)
+        return applications
+
+    def _list_named_routers(self, call: Call) -> Iterator[Existing]:
+        """Yield the routers in the modules that a call receives, as a library does that searches them."""
+        texts = [node.value for node in ast.walk(call.node) if isinstance(node, ast.Constant)]
+        named = {text.partition(":")[0] for text in texts if isinstance(text, str) and "." in text}
+        named.update(filter(None, map(name_module, call.arguments)))
+        for module in self._variables.files:
+            if any(
+                f"{module}.".startswith(f"{name}.") or name.rpartition(".")[0] == module != name.partition(".")[0]
+                for name in named
+            ):
+                values = map(Existing.of, list(self._variables.list_existing(module).values()))
+                yield from filter(_is_router, self._variables.tracked.intersection(values))
+
+    def _list_tracked(self, values: Iterable[Value]) -> Iterator[Existing]:
+        for value in values:
+            if isinstance(value, Existing) and value in self._variables.tracked:
+                yield value
+            elif isinstance(value, RoutesOf):
+                yield value.whole
+            elif isinstance(value, Created):
+                yield from self._variables.find_created(value)
+
+    def _find_by_name(self, name: str) -> Iterable[Existing]:
+        """Return the tracked objects that some module has under a name, or all if the name is not known."""
+        if not name:
+            return self._variables.tracked
+        values = NOTHING.union(*(self._variables.read_existing(module, name) for module in self._variables.files))
+        return self._variables.tracked & values
+
+
+def _is_router(value: Existing) -> bool:
+    return isinstance(value.target, Router)
+
+
+def _name_callee(callee: Value) -> tuple[str, str]:
+    """Return the module and the name of a class or a function; empty texts if they are not known."""
+    if isinstance(callee, NotImported):
+        module, _, name = callee.name.rpartition(".")
+        return module, name
+    if isinstance(callee, Existing):
+        target = callee.target
+        if type(target) in (staticmethod, classmethod):
+            target = getattr(target, "__func__", None)
+        if issubclass(type(target), type | FunctionType | BuiltinFunctionType | MethodType):
+            return getattr(target, "__module__", None) or "builtins", getattr(target, "__name__", "")
+    return "", ""
+
+
+def _list_parameters(function: Scope) -> list[str]:
+    """Return the names of the parameters that can be given by position."""
+    assert isinstance(function.node, ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda)
+    return [parameter.arg for parameter in (*function.node.args.posonlyargs, *function.node.args.args)]

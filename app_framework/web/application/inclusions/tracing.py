@@ -1,0 +1,355 @@
+"""Follows routers and applications through the source code, to the lines that include, mount or wrap them.
+
+No code runs, and every line counts, whatever condition it stands under. So the order of the lines does not matter:
+passes through the files are repeated until no variable gains a value.
+"""
+
+from __future__ import annotations
+
+import ast
+import builtins
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from functools import lru_cache
+from importlib.machinery import SourcelessFileLoader
+from types import CodeType
+
+from app_framework.boot.inspection.own_code import OwnFile
+from app_framework.boot.inspection.source_text import parse_text, resolve_import
+from app_framework.web.application.inclusions.calls import LOOKUPS, MOUNTS, Call, Calls, Effect, Place, Use
+from app_framework.web.application.inclusions.values import (
+    NOTHING,
+    Argument,
+    Computed,
+    Created,
+    Existing,
+    RoutesOf,
+    Scope,
+    Values,
+    read_module,
+    read_object,
+)
+from app_framework.web.application.inclusions.variables import Variables
+
+_INCLUDING_WORDS = frozenset({"include_router", *MOUNTS}) - {"host"}
+_WRITERS = ("append", "appendleft", "extend", "insert", "add", "update", "setdefault")
+_ROUTE_LISTS = ("routes", "user_middleware")
+_Function = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
+
+
+def find_uses(files: Sequence[OwnFile], objects: Iterable[object]) -> dict[int, list[Use]]:
+    """Return the lines that keep each of some objects from being served by itself, by the `id` of the object."""
+    variables = Variables({file.name: file for file in files}, frozenset(map(Existing.of, objects)))
+    identities = {target.identity for target in variables.tracked}
+    variables.words.update(_INCLUDING_WORDS, LOOKUPS, ["routes"])
+    for file in files:
+        existing = list(variables.list_existing(file.name).items())
+        variables.words.update(name for name, value in existing if id(value) in identities)
+    calls = Calls(variables)
+    trees: dict[OwnFile, ast.Module | None] = {}
+    progress = None
+    while progress != (progress := (variables.changes, len(variables.words), len(variables.needed))):
+        calls.uses.clear()
+        for file in files:
+            if file not in trees and _is_worth_reading(file, variables):
+                trees[file] = parse_text(file.text) if file.path.suffix == ".py" else None
+        for file, tree in trees.items():
+            if not (tree and _trace_file(file, tree, variables, calls)) and _may_include(file):
+                calls.record(Effect.UNREADABLE, variables.tracked, Place(file, 1))
+    return {target.identity: uses for target, uses in calls.uses.items()}
+
+
+def _is_worth_reading(file: OwnFile, variables: Variables) -> bool:
+    return file.path.suffix != ".py" or file.name in variables.needed or not file.words.isdisjoint(variables.words)
+
+
+def _trace_file(file: OwnFile, tree: ast.Module, variables: Variables, calls: Calls) -> bool:
+    """Make one pass through a file. Return False if it is nested too deeply for that."""
+    try:
+        _Tracer(variables.enter(tree, file, None), variables, calls).run(tree.body)
+    except RecursionError:
+        return False
+    return True
+
+
+def _may_include(file: OwnFile) -> bool:
+    """Return whether a module whose syntax is not available has the name of a function that includes."""
+    if file.path.suffix != ".pyc":
+        return not file.words.isdisjoint(_INCLUDING_WORDS)
+    loader = getattr(file.module, "__loader__", None) or SourcelessFileLoader(file.name, str(file.path))
+    return not _INCLUDING_WORDS.isdisjoint(_list_names(loader.get_code(file.name)))
+
+
+def _list_names(code: object) -> Iterator[str]:
+    if isinstance(code, CodeType):
+        yield from code.co_names
+        for constant in code.co_consts:
+            yield from _list_names(constant)
+
+
+class _Tracer:
+    """One pass through the code of a module, a class or a function."""
+
+    def __init__(self, scope: Scope, variables: Variables, calls: Calls, *, is_conditional: bool = False) -> None:
+        self._scope = scope
+        self._variables = variables
+        self._calls = calls
+        self._is_conditional = is_conditional
+
+    def run(self, nodes: Iterable[ast.AST]) -> Values:
+        """Trace statements or expressions, and return the values of all of them."""
+        return NOTHING.union(*map(self._trace, nodes))
+
+    def _trace(self, node: ast.AST) -> Values:
+        if isinstance(node, ast.expr):
+            return self._evaluate(node)
+        match node:
+            case ast.Import() | ast.ImportFrom():
+                self._import(node)
+            case ast.FunctionDef() | ast.AsyncFunctionDef() | ast.ClassDef():
+                self._variables.assign(self._scope, node.name, self._define(node))
+            case ast.Assign(targets, value):
+                self._assign_all(node, targets, value)
+            case ast.AnnAssign(target, _, value) if value is not None:
+                self._assign_all(node, [target], value)
+            case ast.AugAssign(target, _, value):
+                self._add_items(target, self._evaluate(value))
+            case ast.For(target, items) | ast.AsyncFor(target, items):
+                self._assign(target, self._evaluate(items))
+                self.run([*node.body, *node.orelse])
+            case ast.comprehension(target, items, conditions):
+                self._assign(target, self._evaluate(items))
+                self.run(conditions)
+            case ast.withitem(manager, target) if target is not None:
+                self._assign(target, self._evaluate(manager))
+            case ast.Return(value) if value is not None:
+                self._return(node, self._evaluate(value))
+            case ast.Expr(ast.Call() as call) | ast.Expr(ast.Await(ast.Call() as call)):
+                self._call(call, is_discarded=True)
+            case ast.If() | ast.Match():
+                self._branch(node)
+            case _:
+                return self.run(ast.iter_child_nodes(node))
+        return NOTHING
+
+    def _evaluate(self, node: ast.expr) -> Values:
+        match node:
+            case ast.Constant():
+                return NOTHING
+            case ast.Name(name):
+                return self._variables.read(self._scope, name) or read_object(vars(builtins).get(name))
+            case ast.Attribute(owner, name):
+                return self._variables.read_attribute(self._evaluate(owner), name, self._find_class(owner))
+            case ast.Call():
+                return self._call(node)
+            case ast.Lambda():
+                return self._define(node)
+            case ast.NamedExpr(target, value):
+                values = self._evaluate(value)
+                self._assign(target, values)
+                return values
+            case ast.Yield(value) | ast.YieldFrom(value) if value is not None:
+                self._return(node, self._evaluate(value))
+            case ast.Subscript(owner, other) | ast.Starred(owner, other):
+                self._trace(other)
+                return self._evaluate(owner)
+            case ast.IfExp(condition, first, second):
+                self._evaluate(condition)
+                return self.run([first, second])
+            case ast.Compare() | ast.JoinedStr() | ast.UnaryOp():
+                self.run(ast.iter_child_nodes(node))
+            case _:
+                return self.run(ast.iter_child_nodes(node))
+        return NOTHING
+
+    def _import(self, node: ast.Import | ast.ImportFrom) -> None:
+        for alias in node.names:
+            if isinstance(node, ast.ImportFrom):
+                module = resolve_import(node.module, node.level, self._scope.file.package)
+                self._variables.add_import(self._scope, alias.asname or alias.name, module, alias.name)
+            else:
+                module = alias.name if alias.asname else alias.name.partition(".")[0]
+                self._variables.assign(self._scope, alias.asname or module, read_module(module))
+
+    def _define(self, node: _Function | ast.ClassDef) -> Values:
+        scope = self._variables.enter(node, self._scope.file, self._scope)
+        inner = _Tracer(scope, self._variables, self._calls, is_conditional=self._is_conditional)
+        for decorator in getattr(node, "decorator_list", ()):
+            if isinstance(decorator, ast.Call):
+                self._call(decorator, is_decorator=True)
+        if not isinstance(node, ast.ClassDef):
+            self._assign_parameters(node, scope)
+        if isinstance(node, ast.Lambda):
+            self._variables.assign_result(scope, inner.run([node.body]))
+        else:
+            inner.run(node.body)
+        return frozenset([scope])
+
+    def _assign_parameters(self, node: _Function, function: Scope) -> None:
+        positional = [*node.args.posonlyargs, *node.args.args]
+        defaults = [
+            *zip(reversed(positional), reversed(node.args.defaults), strict=False),
+            *zip(node.args.kwonlyargs, node.args.kw_defaults, strict=True),
+        ]
+        for parameter, default in defaults:
+            if default is not None:
+                self._variables.assign(function, parameter.arg, self._evaluate(default))
+        for parameter in (*positional, *node.args.kwonlyargs):
+            # A bean can receive the routers of the scan.
+            is_injected = _is_bean(node) and parameter.annotation and "Router" in ast.unparse(parameter.annotation)
+            self._variables.assign(function, parameter.arg, frozenset([Computed() if is_injected else Argument()]))
+
+    def _branch(self, node: ast.If | ast.Match) -> None:
+        if isinstance(node, ast.Match):
+            subject = self._evaluate(node.subject)
+            for pattern in (inner for case in node.cases for inner in ast.walk(case.pattern)):
+                if name := getattr(pattern, "name", None):
+                    self._variables.assign(self._scope, name, subject)
+        _Tracer(self._scope, self._variables, self._calls, is_conditional=True).run(ast.iter_child_nodes(node))
+
+    def _return(self, node: ast.stmt | ast.expr, values: Values) -> None:
+        self._variables.assign_result(self._scope, values)
+        if _is_bean(self._scope.node):
+            self._calls.record_listing(values, Place(self._scope.file, node.lineno, is_conditional=True))
+
+    def _assign_all(self, statement: ast.stmt, targets: Sequence[ast.expr], value: ast.expr) -> None:
+        first = targets[0]
+        if isinstance(first, ast.Tuple) and isinstance(value, ast.Tuple) and len(targets) == 1:
+            has_star = any(isinstance(item, ast.Starred) for item in (*first.elts, *value.elts))
+            if len(first.elts) == len(value.elts) and not has_star:
+                for target, item in zip(first.elts, value.elts, strict=True):
+                    self._assign(target, self._evaluate(item))
+                return
+        module = self._scope.node
+        has_run = isinstance(module, ast.Module) and isinstance(value, ast.Call) and statement in module.body
+        existing = self._variables.list_existing(self._scope.file.name)
+        if has_run and isinstance(value, ast.Call) and isinstance(first, ast.Name) and first.id in existing:
+            values = self._call(value, assigned=[existing[first.id]])
+            if Existing.of(existing[first.id]) in self._variables.tracked and _count_assignments(module)[first.id] == 1:
+                # It is known which of all the results of the function this call had.
+                values = frozenset(value for value in values if isinstance(value, Created))
+                values |= {Existing.of(existing[first.id])}
+        else:
+            values = self._evaluate(value)
+        for target in targets:
+            self._assign(target, values)
+
+    def _assign(self, target: ast.expr, values: Values) -> None:
+        match target:
+            case ast.Name(name):
+                self._variables.assign(self._scope, name, values)
+            case ast.Attribute(owner, name):
+                owners = self._evaluate(owner)
+                if name in _ROUTE_LISTS and self._find_class(owner) is None:
+                    self._calls.record_inclusion(values, self._locate(target), owners)
+                else:
+                    self._variables.assign_attribute(owners, name, values, self._find_class(owner))
+            case ast.Subscript(collection):
+                self._add_items(collection, values)
+            case ast.Tuple(items) | ast.List(items):
+                for item in items:
+                    self._assign(item, values)
+            case ast.Starred(item):
+                self._assign(item, values)
+
+    def _add_items(self, collection: ast.expr, values: Values) -> None:
+        """Add values to a collection. Where its other names are not known, any code may find them in it."""
+        if isinstance(collection, ast.Name):
+            route_lists = frozenset(value for value in self._evaluate(collection) if isinstance(value, RoutesOf))
+            if route_lists:
+                self._calls.record_inclusion(values, self._locate(collection), route_lists)
+            self._variables.add_items(self._scope, collection.id, values)
+            signature = getattr(self._scope.node, "args", None)
+            if signature is None or collection.id not in [parameter.arg for parameter in signature.args]:
+                return
+        elif isinstance(collection, ast.Attribute | ast.Subscript):
+            self._assign(collection, values)
+            return
+        self._calls.record_escape(values, self._locate(collection))
+
+    def _call(
+        self,
+        node: ast.Call,
+        *,
+        is_discarded: bool = False,
+        is_decorator: bool = False,
+        assigned: Sequence[object] = (),
+    ) -> Values:
+        receivers = NOTHING
+        if isinstance(node.func, ast.Attribute):
+            name = node.func.attr
+            receivers = self._evaluate(node.func.value)
+            callees = self._variables.read_attribute(receivers, name, self._find_class(node.func.value))
+        else:
+            name = node.func.id if isinstance(node.func, ast.Name) else ""
+            callees = self._evaluate(node.func)
+        starred = next((at for at, item in enumerate(node.args) if isinstance(item, ast.Starred)), len(node.args))
+        call = Call(
+            node,
+            self._locate(node),
+            name,
+            callees,
+            receivers,
+            positional=[self._evaluate(argument) for argument in node.args[:starred]],
+            keywords={keyword.arg: self._evaluate(keyword.value) for keyword in node.keywords if keyword.arg},
+            unpacked=self.run([*node.args[starred:], *(keyword.value for keyword in node.keywords if not keyword.arg)]),
+            is_discarded=is_discarded,
+            is_decorator=is_decorator,
+            assigned=list(assigned),
+        )
+        result = self._call_with_name(call)
+        if result is not None:
+            return result
+        if isinstance(node.func, ast.Attribute) and name in _WRITERS and self._calls.is_on_collection(call):
+            is_own_method = any(isinstance(callee, Scope) for callee in callees)
+            if not (is_own_method and isinstance(node.func.value, ast.Call)):
+                self._add_items(node.func.value, call.arguments)
+            return receivers | self._calls.apply_definitions(call)
+        return self._calls.apply(call)
+
+    def _call_with_name(self, call: Call) -> Values | None:
+        """Return the result of `getattr`, `setattr` or `import_module`; None for other calls."""
+        texts = [argument.value if isinstance(argument, ast.Constant) else None for argument in call.node.args]
+        match call.name, texts:
+            case "getattr", [_, str(name), *_]:
+                return self._variables.read_attribute(call.read_argument(0), name) | call.read_argument(2)
+            case "getattr", _:
+                return frozenset([Computed()])
+            case "setattr", [_, str(name), _]:
+                self._variables.assign_attribute(call.read_argument(0), name, call.read_argument(2), None)
+                return NOTHING
+            case "setattr", _:
+                self._calls.record_escape(call.read_argument(2), call.place)
+                return NOTHING
+            case "import_module", [str(name), *_] if not name.startswith("."):
+                return read_module(name)
+        return None
+
+    def _find_class(self, owner: ast.expr) -> Scope | None:
+        """Return the class around the code, if an expression is `self` or `cls`."""
+        scope: Scope | None = self._scope if isinstance(owner, ast.Name) and owner.id in ("self", "cls") else None
+        while scope is not None and not isinstance(scope.node, ast.ClassDef):
+            scope = scope.parent
+        return scope
+
+    def _locate(self, node: ast.expr) -> Place:
+        return Place(self._scope.file, node.lineno, self._is_conditional)
+
+
+@lru_cache(maxsize=1)
+def _count_assignments(module: ast.AST) -> Counter[str]:
+    """Count the assignments to each variable of a module, outside of its classes and functions."""
+    counts: Counter[str] = Counter()
+    waiting = [module]
+    while waiting:
+        node = waiting.pop()
+        if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store):
+            counts[node.id] += 1
+        elif not isinstance(node, _Function | ast.ClassDef):
+            waiting += ast.iter_child_nodes(node)
+    return counts
+
+
+def _is_bean(node: ast.AST) -> bool:
+    marks = (mark.func if isinstance(mark, ast.Call) else mark for mark in getattr(node, "decorator_list", ()))
+    return any(getattr(mark, "id", getattr(mark, "attr", "")) == "bean" for mark in marks)
