@@ -15,16 +15,16 @@ class PrivateState:
 
     Args:
         list_names: returns what this process has of it now, such as ``keyed table 'entries'``.
-        cure: the advice.
+        hint: the advice.
 
     Attributes:
         details: the warning for the package's health; empty while the process is alone or has no such state.
     """
 
-    def __init__(self, list_names: Callable[[], Sequence[str]], cure: str) -> None:
+    def __init__(self, list_names: Callable[[], Sequence[str]], hint: str) -> None:
         self.details: dict[str, str] = {}
         self._list_names = list_names
-        self._cure = cure
+        self._hint = hint
         self._peers: dict[str, Sequence[str]] = {}
         self._logged: set[str] = set()
 
@@ -37,7 +37,7 @@ class PrivateState:
             return
         warning = (
             f"this process has a private copy of {_join(names)}. The application also runs on {_join(others)}, which "
-            f"shares jobs through sql.url but does not see this data. {self._cure}"
+            f"shares jobs through sql.url but does not see this data. {self._hint}"
         )
         self.details = {"warning": warning}
         if not self._logged.issuperset(names):

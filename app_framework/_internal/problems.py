@@ -26,7 +26,7 @@ _PATH_FIELDS = {"UNKNOWN_CUBE": "cube", "UNKNOWN_TABLE": "table"}
 
 
 @dataclass(frozen=True, slots=True)
-class Mistake:
+class ErrorEntry:
     """One entry of a problem's `errors`."""
 
     code: str  # a code of `CODES`
@@ -41,23 +41,23 @@ class Mistake:
 
 def describe_error(error: BaseException) -> dict[str, Any]:
     """Return the document of an error that callers may see."""
-    mistakes = list_mistakes(error)
-    code, detail = merge_mistakes(mistakes)
-    errors = [each.as_json() for each in mistakes]
+    entries = list_error_entries(error)
+    code, detail = merge_error_entries(entries)
+    errors = [each.as_json() for each in entries]
     status = CODES.get(code, (400, ""))[0]
     return {"status": status, "code": code, "detail": detail, "errors": errors, **read_facts(error)}
 
 
-def list_mistakes(error: BaseException) -> tuple[Mistake, ...]:
+def list_error_entries(error: BaseException) -> tuple[ErrorEntry, ...]:
     """Return the mistakes of an error, at least one."""
     parts = getattr(error, "problems", ()) or getattr(error, "errors", ()) or (error,)
-    return tuple(read_mistake(part, getattr(error, "code", "INTERNAL")) for part in parts)
+    return tuple(read_error_entry(part, getattr(error, "code", "INTERNAL")) for part in parts)
 
 
-def merge_mistakes(mistakes: Sequence[Mistake]) -> tuple[str, str]:
+def merge_error_entries(entries: Sequence[ErrorEntry]) -> tuple[str, str]:
     """Return the common code of several mistakes, or INVALID_QUERY if the codes differ, and one sentence for all."""
-    codes = {mistake.code for mistake in mistakes}
-    return codes.pop() if len(codes) == 1 else "INVALID_QUERY", _joined([mistake.detail for mistake in mistakes])
+    codes = {mistake.code for mistake in entries}
+    return codes.pop() if len(codes) == 1 else "INVALID_QUERY", _joined([mistake.detail for mistake in entries])
 
 
 def read_facts(error: BaseException) -> dict[str, Any]:
@@ -66,11 +66,11 @@ def read_facts(error: BaseException) -> dict[str, Any]:
     return {name: value for name in FACTS if (value := getattr(error, name, received.get(name))) is not None}
 
 
-def read_mistake(part: object, code: str) -> Mistake:
-    """Convert an error, or a value that describes one, to a `Mistake`."""
+def read_error_entry(part: object, code: str) -> ErrorEntry:
+    """Convert an error, or a value that describes one, to an `ErrorEntry`."""
     if isinstance(part, Mapping) and "detail" in part:
         part = SimpleNamespace(**part)
-    return Mistake(
+    return ErrorEntry(
         code=getattr(part, "code", code),
         detail=_clipped(getattr(part, "detail", None) or str(part), DETAIL_CHARS_MAX),
         field=_clipped(getattr(part, "field", None) or _PATH_FIELDS.get(getattr(part, "code", code)), FIELD_CHARS_MAX),

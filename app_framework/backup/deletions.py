@@ -40,20 +40,20 @@ def mark_deleted(
         if newest is None and writer.restored_from:  # restored under a new id, and deleted before its first backup
             newest = _select_predecessors(repository, writer.restored_from).newest(*item)
         if newest is not None:
-            _write_mark(repository, _mark_of(item, writer.id, newest.id), now)
+            _write_sentinel(repository, _locate_sentinel(item, writer.id, newest.id), now)
 
 
 def explain_deletion(repository: BackupRepository, item: BackupItem, until: datetime | None = None) -> str:
     """Return why a restore of everything, as of some time, leaves an item out; empty if it does not."""
     for backup_id in repository.ids(*item, until=until)[-1:]:
         for installation in repository._lineage or ():
-            mark = _mark_of(item, installation, backup_id)
-            if (data := repository.storage.read(f"{mark}/{MANIFEST}")) is None:
+            sentinel = _locate_sentinel(item, installation, backup_id)
+            if (data := repository.storage.read(f"{sentinel}/{MANIFEST}")) is None:
                 continue
             try:
                 is_deleted = until is None or datetime.fromisoformat(json.loads(data)["time"]) <= until
             except (ValueError, TypeError, KeyError):
-                raise DamagedBackupError(mark, f"{MANIFEST} cannot be read") from None
+                raise DamagedBackupError(sentinel, f"{MANIFEST} cannot be read") from None
             if is_deleted:
                 command = f"af restore {repository.storage.address} --database {item[1]}"
                 return f"{'/'.join(item)} is not restored, because it was deleted. To get it back, run: {command}"
@@ -65,20 +65,20 @@ def _select_predecessors(repository: BackupRepository, fingerprint: str) -> Back
     return repository._select(next((each.lineage for each in found if each.fingerprint == fingerprint), ()))
 
 
-def _mark_of(item: BackupItem, installation: str, backup_id: str) -> str:
+def _locate_sentinel(item: BackupItem, installation: str, backup_id: str) -> str:
     return f"{'/'.join(item)}/deleted-{installation}-{backup_id}"
 
 
-def _write_mark(repository: BackupRepository, mark: str, now: datetime) -> None:
+def _write_sentinel(repository: BackupRepository, sentinel: str, now: datetime) -> None:
     storage = repository.storage
-    if storage.read(f"{mark}/{MANIFEST}") is not None:
+    if storage.read(f"{sentinel}/{MANIFEST}") is not None:
         return
-    folder = storage.working_folder(mark.rpartition("/")[0])
+    folder = storage.working_folder(sentinel.rpartition("/")[0])
     try:
         (folder / MANIFEST).write_bytes(json.dumps({"time": now.isoformat()}).encode())
-        storage.commit(folder, mark)
+        storage.commit(folder, sentinel)
     except OSError as error:
-        if storage.read(f"{mark}/{MANIFEST}") is None:  # else another node was quicker
+        if storage.read(f"{sentinel}/{MANIFEST}") is None:  # else another node was quicker
             raise BackupAddressError(storage.address, plain_words(error)) from None
     finally:
         shutil.rmtree(folder, ignore_errors=True)

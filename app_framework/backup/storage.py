@@ -26,7 +26,7 @@ from app_framework.errors import plain_words
 MANIFEST = "manifest.json"
 UNFINISHED = ".unfinished"
 """The ending of a directory that is being written."""
-UNFINISHED_KEPT_S = 24 * 3600.0
+UNFINISHED_RETAINED_S = 24 * 3600.0
 """The time after the last change of an unfinished backup until it is removed. The storage's own times have to agree, so
 that a node with a wrong clock does not remove what another one is writing."""
 PROBE_ATTEMPTS = 3
@@ -167,7 +167,7 @@ class FolderStorage(Storage):
         for folder in (self._root / path).glob(f"*{UNFINISHED}"):
             with suppress(FileNotFoundError):  # another node has just finished it
                 changed_s = max(each.stat().st_mtime for each in (folder, *folder.iterdir()))
-                if min(time.time(), folder.parent.stat().st_mtime) - changed_s > UNFINISHED_KEPT_S:
+                if min(time.time(), folder.parent.stat().st_mtime) - changed_s > UNFINISHED_RETAINED_S:
                     shutil.rmtree(folder, ignore_errors=True)
 
 
@@ -263,7 +263,7 @@ class BucketStorage(Storage):
         now_s = min(time.time(), max((each.mtime_ns / 1e9 for each in files), default=0))
         for each in files:
             folder = each.path.rpartition("/")[0]
-            if folder not in complete and now_s - each.mtime_ns / 1e9 > UNFINISHED_KEPT_S:
+            if folder not in complete and now_s - each.mtime_ns / 1e9 > UNFINISHED_RETAINED_S:
                 self._delete(folder)
 
     def _delete(self, folder: str) -> None:

@@ -73,14 +73,14 @@ class WithoutQuorumError(CommandRefusedError):
     exit_code = NO_QUORUM
 
 
-class UnansweredCommandError(click.ClickException):
+class NoCommandResponseError(click.ClickException):
     """Raised when no node answers, or the answer was lost."""
 
     exit_code = UNREACHABLE
 
     def __init__(self, message: str) -> None:
         super().__init__(message)
-        others = " or ".join(f"--url {url} (node {name})" for name, url in _answering_nodes())
+        others = " or ".join(f"--url {url} (node {name})" for name, url in _list_running_nodes())
         self.action = f"Add {others} to use a running node." if others else _START
         if "certificate is not trusted" in message:
             self.action = "Specify the CA certificate: --ca FILE (AF_CA)"
@@ -92,7 +92,7 @@ def cluster_call() -> Iterator[None]:
 
     Raises:
         CommandRefusedError: if a node refused the request.
-        UnansweredCommandError: if no node answered.
+        NoCommandResponseError: if no node answered.
     """
     try:
         yield
@@ -104,7 +104,7 @@ def cluster_call() -> Iterator[None]:
             refused = WithoutQuorumError if problem.code == "NO_QUORUM" else CommandRefusedError
             raise refused(problem) from error
         if isinstance(error, ServiceUnavailableError):
-            raise UnansweredCommandError(_sentence(str(error))) from error
+            raise NoCommandResponseError(_sentence(str(error))) from error
         raise
 
 
@@ -117,7 +117,7 @@ def problem_of(error: BaseException) -> ProblemError | None:
     return error if isinstance(error, ProblemError) else None
 
 
-def _answering_nodes() -> Iterator[tuple[str, str]]:
+def _list_running_nodes() -> Iterator[tuple[str, str]]:
     """Yield name and URL of the running nodes that the nodes of this folder know, if the command names no node."""
     context = click.get_current_context(silent=True)
     if context is None or any(context.params.get(name) for name in ("url", "daemon")):

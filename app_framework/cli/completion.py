@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
     Complete = Callable[[click.Context, click.Parameter, str], list[CompletionItem]]
 
-ANSWER_S = 1.5
+TIMEOUT_S = 1.5
 """Seconds to wait for the node."""
 
 Names = Iterator[tuple[str, str]]
@@ -54,7 +54,7 @@ def complete_cube(context: click.Context, _: click.Parameter, incomplete: str) -
 def _matching(context: click.Context, begun: str, read: Callable[[Client], Names]) -> Names:
     if context.params.get("user") is not None and context.params.get("password") is None:
         return  # the command would ask for the password
-    with contextlib.suppress(Exception), connection_of(context.params).client(timeout_s=ANSWER_S) as client:
+    with contextlib.suppress(Exception), connection_of(context.params).client(timeout_s=TIMEOUT_S) as client:
         yield from ((name, about) for name, about in read(client) if name.startswith(begun))
 
 

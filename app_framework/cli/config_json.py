@@ -17,7 +17,7 @@ from app_framework.errors import did_you_mean, near_matches
 
 NAME = "config.json"
 BYTES_MAX = 1024 * 1024
-_OWN_MARKS = frozenset({"nodeid", "distributed", "bootstrap", "peers"})
+_IDENTIFYING_KEYS = frozenset({"nodeid", "distributed", "bootstrap", "peers"})
 """Keys of which such a file has at least one. Otherwise it belongs to another program."""
 
 
@@ -62,7 +62,7 @@ def _is_ours(path: Path) -> bool:
         document = json.loads(path.read_text(encoding="utf-8"))
     except (ValueError, OSError):
         return True
-    return isinstance(document, dict) and any(str(key).lower() in _OWN_MARKS for key in document)
+    return isinstance(document, dict) and any(str(key).lower() in _IDENTIFYING_KEYS for key in document)
 
 
 def _parsed(path: Path) -> Mapping[str, Any]:

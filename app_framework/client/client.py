@@ -307,9 +307,9 @@ class Client:
         request = Request(method, path, body, only=self.url)
 
         async def received() -> AsyncIterator[bytes]:
-            async with self._failover.stream(request, STREAM_SILENCE_S) as answer:
+            async with self._failover.stream(request, STREAM_SILENCE_S) as response:
                 yield b""
-                async for part in answer.aiter_bytes():
+                async for part in response.aiter_bytes():
                     yield part
 
         parts = iterate(BACKGROUND.run, received)
@@ -374,9 +374,9 @@ class Client:
         """Return the answer to a query, and which data it lacks if its format cannot say so."""
         headers = {"Accept": accept} if accept is not None else {}
         # A query changes nothing, so another node may get it again.
-        answer = self._request("POST", path, _content(query), replaces=True, headers=headers, timeout_s=timeout_s)
-        missing, notices = (json.loads(answer.headers.get(name, "[]")) for name in ("x-missing", "x-notices"))
-        return answer.content, " ".join([missing_text(missing), *notices] if missing else notices)
+        response = self._request("POST", path, _content(query), replaces=True, headers=headers, timeout_s=timeout_s)
+        missing, notices = (json.loads(response.headers.get(name, "[]")) for name in ("x-missing", "x-notices"))
+        return response.content, " ".join([missing_text(missing), *notices] if missing else notices)
 
     def _request(
         self,
@@ -394,12 +394,12 @@ class Client:
         only = self.given_url if here else ""
         request = Request(method, path, body, {**kind, **(headers or {})}, replaces, first=first, only=only)
         limit_s = self.timeout_s if timeout_s is None else timeout_s
-        answer = self._answered(request, limit_s)
-        if not answer.is_success:
-            raise error_of(answer)
-        return answer
+        response = self._send_in_thread(request, limit_s)
+        if not response.is_success:
+            raise error_of(response)
+        return response
 
-    def _answered(self, request: Request, timeout_s: float) -> httpx.Response:
+    def _send_in_thread(self, request: Request, timeout_s: float) -> httpx.Response:
         """Send a request in this thread, and continue with other nodes in the event loop only if there is no answer.
 
         A small query takes almost twice as long through the event loop.
@@ -433,10 +433,13 @@ class _ThreadTransport(httpx.AsyncBaseTransport):
 
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
         await request.aread()
-        answer = await asyncio.to_thread(self._transport.handle_request, request)
-        assert isinstance(answer.stream, httpx.SyncByteStream)
+        response = await asyncio.to_thread(self._transport.handle_request, request)
+        assert isinstance(response.stream, httpx.SyncByteStream)
         return httpx.Response(
-            answer.status_code, headers=answer.headers, content=in_thread(answer.stream), extensions=answer.extensions
+            response.status_code,
+            headers=response.headers,
+            content=in_thread(response.stream),
+            extensions=response.extensions,
         )
 
     async def aclose(self) -> None:
@@ -453,14 +456,14 @@ def _content(body: object) -> bytes:
     return body if isinstance(body, bytes) else json.dumps(body, default=plain).encode()
 
 
-def _json(answer: httpx.Response) -> Any:
+def _json(response: httpx.Response) -> Any:
     """Return the parsed body of an answer.
 
     Raises:
         ProblemError: if it is not JSON, which means that the sender is not a node.
     """
     try:
-        return json.loads(answer.content, parse_float=exact_number)
+        return json.loads(response.content, parse_float=exact_number)
     except ValueError:
-        detail = f"the answer of {answer.url} is not JSON, so this is not the address of a node"
-        raise problem_error(str(answer.url), answer.status_code, {"code": NOT_A_NODE, "detail": detail}) from None
+        detail = f"the answer of {response.url} is not JSON, so this is not the address of a node"
+        raise problem_error(str(response.url), response.status_code, {"code": NOT_A_NODE, "detail": detail}) from None

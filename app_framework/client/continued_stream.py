@@ -20,15 +20,15 @@ RETRY_S, RETRY_MAX_S = 0.2, 5.0
 
 
 async def continued(
-    name: str, opened: Callable[[], AsyncGenerator[T, None]], patience: type[Exception] | tuple[()] = ()
+    name: str, opened: Callable[[], AsyncGenerator[T, None]], tolerated_errors: type[Exception] | tuple[()] = ()
 ) -> AsyncGenerator[T, None]:
     """Yield the values of a stream, which is opened again when it is lost, until it ends without an error.
 
     Args:
         name: the name of the stream in the log.
         opened: returns the stream, which begins where the former one was lost.
-        patience: the kind of errors that do not end a stream before its first value. Others do, because the URL may be
-            wrong.
+        tolerated_errors: the kind of errors that do not end a stream before its first value. Others do, because the
+            URL may be wrong.
     """
     is_begun, tries = False, 0
     while True:
@@ -39,7 +39,7 @@ async def continued(
                     yield value
             return
         except ServiceUnavailableError as error:
-            if not is_begun and not isinstance(error, patience):
+            if not is_begun and not isinstance(error, tolerated_errors):
                 raise
             _logger.info("%s continues soon: %s", name, error)
         # The time is random, so that clients return one by one.

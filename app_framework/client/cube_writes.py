@@ -12,7 +12,7 @@ from app_framework._internal.text.row_json import write_values
 from app_framework.client.frames import write_arrow
 
 LONG_ROWS = 100
-KEPT_S = 60.0
+RETAINED_S = 60.0
 """The time after which every node knows a write. A node that is lost for good must not fail queries for longer."""
 
 
@@ -86,7 +86,9 @@ class WrittenVersions:
             now_s = time.monotonic()
             known = {key: each for key, each in self._known.items() if each[1] > now_s}
             for node, version in versions.items():
-                known[cube, branch, node] = max(known.get((cube, branch, node), (0, 0.0)), (version, now_s + KEPT_S))
+                known[cube, branch, node] = max(
+                    known.get((cube, branch, node), (0, 0.0)), (version, now_s + RETAINED_S)
+                )
             self._known = known
 
     def note_branch(self, cube: str, change: BranchChange) -> None:

@@ -87,14 +87,14 @@ class ProblemError(UserError):
         if not self.near:
             request = self.facts.get("request_id")
             return f"{self.detail} (request_id={request})" if request and self.code == "INTERNAL" else self.detail
-        return "\n".join(_mistake(each) for each in self.errors)
+        return "\n".join(_describe_error(each) for each in self.errors)
 
     def _render_traceback_(self) -> list[str]:
         """Return the lines that a notebook shows in place of a traceback through this library."""
         return f"{type(self).__name__}: {self}".splitlines()
 
 
-def _mistake(error: Mapping[str, Any]) -> str:
+def _describe_error(error: Mapping[str, Any]) -> str:
     field = error.get("field")
     hint = did_you_mean(error.get("near") or ())
     detail = str(error.get("detail") or "")

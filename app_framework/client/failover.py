@@ -69,7 +69,7 @@ class Request:
     path: str  # the path on the node, or below the database
     body: bytes | AsyncIterable[bytes] | None = None
     headers: Mapping[str, str] = field(default_factory=dict)  # further headers
-    is_repeatable: bool = False  # whether it may be sent again if a node may have executed it
+    is_retryable: bool = False  # whether it may be sent again if a node may have executed it
     is_read: bool = False  # whether it changes nothing, so that it may go to any complete node
     key: str = ""  # a text that chooses the first node, so that work is distributed
     first: str = ""  # the URL of the node that gets it first, if the cluster has it
@@ -123,7 +123,7 @@ class FailoverClient:
 
     topology_path = "/api/cluster"
     revision_header = "x-cluster-epoch"
-    silence_s, patience = 3.0, 1.0
+    silence_s, check_delay_share = 3.0, 1.0
     """The time that a silent node has for a check, and the share of this time that passes before the first check."""
     connect_s_max = 3.0
     """The longest time to wait for a connection."""
@@ -208,12 +208,12 @@ class FailoverClient:
                     raise error_of(self.delivered(response, attempt))
                 return attempt.url, response
 
-            url, answer = await self.try_nodes(request, open_at)
+            url, response = await self.try_nodes(request, open_at)
             try:
-                yield answer
+                yield response
             except httpx.HTTPError as error:
                 self._choice = self._choice.failed(url, now_s=loop_time_s())
-                raise AnswerLostError(f"{request.method} {answer.request.url}", reason_of(error)) from None
+                raise AnswerLostError(f"{request.method} {response.request.url}", reason_of(error)) from None
 
     async def try_nodes(
         self,
@@ -248,7 +248,7 @@ class FailoverClient:
                 failures[url] = failure
                 self._note(request, url, failure)
             else:
-                self._choice = self._choice.answered(url)
+                self._choice = self._choice.record_response(url)
                 return result
         for each in failures.values():
             if each.problem is not None and each.problem.code == "NO_QUORUM":
@@ -259,7 +259,7 @@ class FailoverClient:
         """Remember that a node has failed, and raise the error of a request that may not be repeated."""
         self._choice = self._choice.failed(url, now_s=loop_time_s())
         self._is_outdated = True
-        if failure.is_sent and not request.is_repeatable:
+        if failure.is_sent and not request.is_retryable:
             raise self._lost(f"{request.method} {url}{self._path(request.path)}", failure) from None
 
     def _candidates(self, request: Request, failures: Failures) -> list[str]:
@@ -290,27 +290,27 @@ class FailoverClient:
         problems = [failure.problem for failure in failures.values() if failure.problem is not None]
         return problems[-1] if problems else UnreachableError([(url, each.reason) for url, each in failures.items()])
 
-    def delivered(self, answer: httpx.Response, attempt: Attempt) -> httpx.Response:
+    def delivered(self, response: httpx.Response, attempt: Attempt) -> httpx.Response:
         """Return an answer, and notice whether the topology has changed.
 
         Raises:
             NodeFailedError: another node may give a better one.
         """
-        revision = answer.headers.get(self.revision_header, "")
+        revision = response.headers.get(self.revision_header, "")
         if self.known is not None and revision.isdecimal() and int(revision) > self.known.revision:
             self._is_outdated = True
-        if not answer.is_success:
-            status, code = answer.status_code, problem_of(answer).get("code")
+        if not response.is_success:
+            status, code = response.status_code, problem_of(response).get("code")
             if is_for_another_node(status, code):
-                raise NodeFailedError.by(error_of(answer), is_sent=may_be_done(status, code))
-        return answer
+                raise NodeFailedError.by(error_of(response), is_sent=may_be_done(status, code))
+        return response
 
     async def _watched(self, request: Request, attempt: Attempt) -> httpx.Response:
         """Send a request, and leave the node if it does not answer short requests either."""
         if attempt.silence_s is None:
             return await self._send(request, attempt)
         sending = asyncio.create_task(self._send(request, attempt))
-        delays = backoff(attempt.silence_s * self.patience, max(SILENCE_S_MAX, attempt.silence_s))
+        delays = backoff(attempt.silence_s * self.check_delay_share, max(SILENCE_S_MAX, attempt.silence_s))
         try:
             while not (await asyncio.wait({sending}, timeout=next(delays)))[0]:
                 if await self._probe(attempt.url, attempt.silence_s) is None and not sending.done():
@@ -385,30 +385,30 @@ class FailoverClient:
 
     async def read_topology(self, timeout_s: float | None = None) -> httpx.Response:
         """Read the topology from any node, and return its answer."""
-        request = Request("GET", self.topology_path, is_repeatable=True)
+        request = Request("GET", self.topology_path, is_retryable=True)
 
         async def read(attempt: Attempt) -> httpx.Response:
-            answer = await self._watched(request, attempt)
-            self.learn(self._topology_in(answer, attempt.url))
-            return answer
+            response = await self._watched(request, attempt)
+            self.learn(self._topology_in(response, attempt.url))
+            return response
 
         return await self.try_nodes(request, read, timeout_s)
 
-    def _topology_in(self, answer: httpx.Response, url: str) -> NodeTopology:
+    def _topology_in(self, response: httpx.Response, url: str) -> NodeTopology:
         """Return the topology in the answer of a node.
 
         Raises:
             NodeFailedError: there is none, and another node may have it.
             ProblemError: the node refuses the request.
         """
-        if not answer.is_success:
-            error = error_of(answer)
+        if not response.is_success:
+            error = error_of(response)
             raise NodeFailedError.by(error) if error.status >= 500 or error.status == 404 else error
         try:
-            return self._parsed(parse(answer.content), url)
+            return self._parsed(parse(response.content), url)
         except ValueError:
             problem = {"code": NOT_A_NODE, "detail": f"{url} is not the address of a node"}
-            raise NodeFailedError.by(problem_error(str(answer.url), answer.status_code, problem)) from None
+            raise NodeFailedError.by(problem_error(str(response.url), response.status_code, problem)) from None
 
     def _parsed(self, document: Any, url: str) -> NodeTopology:
         topology = NodeTopology.of_cluster(document)
@@ -437,8 +437,8 @@ class FailoverClient:
         started_s = loop_time_s()
         try:
             async with asyncio.timeout(timeout_s):
-                answer = await self._send(Request("GET", self.topology_path), Attempt(url, timeout_s))
-            self.learn(self._topology_in(answer, url))
+                response = await self._send(Request("GET", self.topology_path), Attempt(url, timeout_s))
+            self.learn(self._topology_in(response, url))
         except (TimeoutError, NodeFailedError):
             return None
         except ProblemError:  # the node lives, and the request that follows gets the same problem
@@ -506,20 +506,20 @@ def reason_of(error: httpx.HTTPError) -> str:
     return text or "the connection was closed"
 
 
-def problem_of(answer: httpx.Response) -> Mapping[str, Any]:
+def problem_of(response: httpx.Response) -> Mapping[str, Any]:
     """Return the problem in an answer. Other answers, such as the page of a proxy, are described by their status."""
     try:
-        document = parse(answer.content)
+        document = parse(response.content)
     except ValueError:
         document = None
     if isinstance(document, dict) and "detail" in document:
         return document
-    return {"detail": f"{answer.url} answered {answer.status_code} {answer.reason_phrase}, and not as a node"}
+    return {"detail": f"{response.url} answered {response.status_code} {response.reason_phrase}, and not as a node"}
 
 
-def error_of(answer: httpx.Response) -> ProblemError:
+def error_of(response: httpx.Response) -> ProblemError:
     """Return the error that an answer describes."""
-    return problem_error(str(answer.url), answer.status_code, problem_of(answer))
+    return problem_error(str(response.url), response.status_code, problem_of(response))
 
 
 def distinct(urls: tuple[str, ...]) -> tuple[str, ...]:

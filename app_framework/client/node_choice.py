@@ -117,7 +117,7 @@ class NodeChoice:
         wait_s = backoff_delay(PROBE_AFTER_S, PROBE_AFTER_MAX_S, retries=count - 1)
         return replace(self, failures={**self.failures, url: Failure(count, now_s + wait_s)})
 
-    def answered(self, url: str) -> NodeChoice:
+    def record_response(self, url: str) -> NodeChoice:
         """Return the state after a node has answered."""
         if url not in self.failures:
             return self
@@ -125,7 +125,7 @@ class NodeChoice:
 
     def measured(self, url: str, seconds: float, *, now_s: float) -> NodeChoice:
         """Return the state after a probe was answered in some time."""
-        return replace(self.answered(url), speeds={**self.speeds, url: Speed(seconds, now_s)})
+        return replace(self.record_response(url), speeds={**self.speeds, url: Speed(seconds, now_s)})
 
     def due(self, *, now_s: float) -> tuple[str, ...]:
         """Return the nodes that should be probed now."""

@@ -167,7 +167,7 @@ class ClusterNats(NatsSource):
     @property
     def trouble(self) -> str:
         """The permissions that the cluster's own connection lacks. The health of the cluster has other problems."""
-        return str(getattr(self._backend, "trouble", ""))
+        return str(getattr(self._backend, "denials", ""))
 
 
 class EpochExchange(HeaderExchange):

@@ -67,7 +67,7 @@ class NodeIdentity:
     attempts: int = 0  # how often the migration to voters was begun here
 
     @property
-    def has_decisions(self) -> bool:
+    def has_metadata(self) -> bool:
         """True if the decisions are in this node's SQLite."""
         return self.place == "sqlite" and self.founder_uid == self.uid
 

@@ -10,7 +10,7 @@ from app_framework._internal.files.recovery import ClusterInstallation
 from app_framework.cluster.errors import NoQuorumError
 from app_framework.cluster.node import ClusterNode
 from app_framework.cluster.node_store import NodeConsensusStore
-from app_framework.cluster.store.majority import DECISIONS_S
+from app_framework.cluster.store.majority import STORE_TIMEOUT_S
 from app_framework.cluster.store.records import change_record
 
 KEY = "folders.installation"
@@ -44,10 +44,10 @@ class InstallationRecord(ClusterInstallation):
         if reason := self._node.ready_reason():
             raise NoQuorumError(reason)
         try:
-            async with asyncio.timeout(DECISIONS_S):
+            async with asyncio.timeout(STORE_TIMEOUT_S):
                 entry = await change_record(self._store, KEY, lambda found: found.value if found else record)
         except TimeoutError:
-            raise NoQuorumError(f"the voting nodes did not answer within {DECISIONS_S:g} s") from None
+            raise NoQuorumError(f"the voting nodes did not answer within {STORE_TIMEOUT_S:g} s") from None
         assert entry is not None
         return entry.value
 

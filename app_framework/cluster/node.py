@@ -186,7 +186,7 @@ class ClusterNode(ClusterService, ClusterFeatures):
                 await asyncio.sleep(COPY_POLL_S)
             if session is not None and session.registry_store.is_copied:
                 return session.registry_store.follower.entries(prefix)
-            copy = await asyncio.to_thread(session.known_decisions) if session is not None else None
+            copy = await asyncio.to_thread(session.known_metadata) if session is not None else None
             if copy is None:
                 reason = agent.ready_reason() or "it is still reading the decisions"
                 raise NoQuorumError(f"node {agent.node_name!r} does not know what its cluster has yet: {reason}")

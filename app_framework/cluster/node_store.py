@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-PAUSE_S = 0.1
+RETRY_DELAY_S = 0.1
 MOVE_S = 5.0
 """The time in which a moved store is found."""
 ELECTION_S = 15.0
@@ -80,7 +80,7 @@ class NodeConsensusStore(FollowedStore):
                     watch.close()
                     self._watches.discard(watch)
                 after = 0
-            await asyncio.sleep(PAUSE_S)
+            await asyncio.sleep(RETRY_DELAY_S)
 
     async def close(self) -> None:
         """End all watches. The store of the cluster stays open."""
@@ -123,7 +123,7 @@ class NodeConsensusStore(FollowedStore):
                 may_wait = loop.time() < began_s + ELECTION_S and self._node.expects_decisions()
             if not may_wait:
                 raise failure
-            await asyncio.sleep(PAUSE_S)
+            await asyncio.sleep(RETRY_DELAY_S)
 
     def _check_open(self) -> None:
         if self._is_closed:

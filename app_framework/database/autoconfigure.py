@@ -65,7 +65,7 @@ from app_framework.database.model.parts import TablePlacer
 from app_framework.database.model.schema import Reference, ReferenceSyntaxError, Table
 from app_framework.database.model.table_queries import MigrationDue, TableQueries
 from app_framework.database.properties import DatabaseProperties
-from app_framework.database.retention import Retention, RowRetention, check_kept_column
+from app_framework.database.retention import Retention, RowRetention, check_retention_column
 
 if TYPE_CHECKING:
     from app_framework.database.loading.rehearsal import Rehearsal
@@ -362,7 +362,7 @@ class DatabaseAutoConfiguration:
                 "Fix the error above. The data is unchanged. Run with --debug for the full traceback.",
             )
         return FailureAnalysis(
-            f"The database {error.path}{where} cannot be used: {reason}.", _cure(error, configured=configured)
+            f"The database {error.path}{where} cannot be used: {reason}.", _choose_hint(error, configured=configured)
         )
 
 
@@ -405,7 +405,7 @@ def _keep_problems(properties: DatabaseProperties, database: Database | None = N
                 types = {each.name: each.type for each in stored}
             elif column in table.columns or (table.columns and table.source is None):
                 types = {each: DataType.of_engine(kind) for each, kind in table.columns.items()}
-            problems += check_kept_column(name, column, types, references)
+            problems += check_retention_column(name, column, types, references)
     return problems
 
 
@@ -427,7 +427,7 @@ async def _with_columns(tables: Sequence[Table], queries: Sequence[TableQueries]
     ]
 
 
-def _cure(error: DatabaseError, *, configured: bool) -> str:
+def _choose_hint(error: DatabaseError, *, configured: bool) -> str:
     """Return the cure for a file that cannot be opened.
 
     The file may be the only copy of the data, so the cure is never to delete it.

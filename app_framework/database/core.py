@@ -87,9 +87,9 @@ class DatabaseCore:
         self.scratch = Scratch()
         builder = pool(engine, threads=1, queue_size=BACKGROUND_JOBS_MAX, name="key index")
         self._indexes = KeyIndexes(engine, self.scratch, builder)
-        self.sources = SourceStatuses(self.snapshots, clock, self._tell_listeners)
-        self.pool = pool(engine, threads=limits.pool_size, queue_size=limits.queue_size, repeating=True)
-        self._background = pool(engine, threads=1, queue_size=BACKGROUND_JOBS_MAX, name="background", repeating=True)
+        self.sources = SourceStatuses(self.snapshots, clock, self._notify_listeners)
+        self.pool = pool(engine, threads=limits.pool_size, queue_size=limits.queue_size, retries_jobs=True)
+        self._background = pool(engine, threads=1, queue_size=BACKGROUND_JOBS_MAX, name="background", retries_jobs=True)
         self.compression = Compression(engine, self.pool)
         self._guard = MemoryGuard(engine, () if pool is InlinePool else (self.pool, self._background))
         self.writer = Writer(
@@ -375,10 +375,10 @@ class DatabaseCore:
                 self._files = FileReader(self.engine.beside(READER_SHARE))
             return self._files
 
-    def when_reopened(self, told: Callable[[], None]) -> Callable[[], None]:
-        """Call `told` when the file was opened again after a failure. Return a function that removes the callback."""
-        self._reopened.append(told)
-        return lambda: self._reopened.remove(told) if told in self._reopened else None
+    def when_reopened(self, callback: Callable[[], None]) -> Callable[[], None]:
+        """Call `callback` when the file was opened again after a failure. Return a function that removes it."""
+        self._reopened.append(callback)
+        return lambda: self._reopened.remove(callback) if callback in self._reopened else None
 
     def close(self) -> None:
         """Interrupt running queries, finish writing and close the file."""
@@ -409,7 +409,7 @@ class DatabaseCore:
         if self._record_origin is not None:
             self._record_origin()
 
-    def _tell_listeners(self, news: Iterable[CommitNews]) -> None:
+    def _notify_listeners(self, news: Iterable[CommitNews]) -> None:
         self.writer.feed.tell(news)
 
     def _keep(self, stream: RowStream) -> None:

@@ -13,7 +13,7 @@ from app_framework.boot import ConfigGlob, ConfigPath, ConfigProperties, DataSiz
 from app_framework.database.files.formats import FORMATS, SOURCES
 from app_framework.database.files.settings import FileSettings
 from app_framework.database.limits import DatabaseLimits
-from app_framework.database.model.kept_period import parse_kept_period
+from app_framework.database.model.retention_period import parse_retention_period
 from app_framework.database.model.schema import Table
 from app_framework.database.model.source import Source
 
@@ -27,7 +27,7 @@ EVERY_MIN_S = 0.1
 _LIMITS = DatabaseLimits()
 
 Files = ConfigGlob | tuple[ConfigGlob, ...] | None
-KeptPeriod = Annotated[str, AfterValidator(lambda text: parse_kept_period(text).words)]
+RetentionPeriod = Annotated[str, AfterValidator(lambda text: parse_retention_period(text).words)]
 
 
 class FileProperties(ConfigProperties):
@@ -318,7 +318,7 @@ class TableProperties(FileProperties):
         default_factory=dict,
         description="Types by column. Required for all columns if there is no source.",
     )
-    keep: dict[str, KeptPeriod] = Field(
+    keep: dict[str, RetentionPeriod] = Field(
         default_factory=dict,
         description="A date or timestamp column and a period: `{day: last 90 days}`. Earlier rows are deleted at "
         "startup and every hour.",

@@ -22,8 +22,8 @@ from app_framework.database.database import Database, core_of
 from app_framework.database.errors import ModelProblem
 from app_framework.database.model.changes import Condition, Delete
 from app_framework.database.model.datatype import DataType
-from app_framework.database.model.kept_period import parse_kept_period
 from app_framework.database.model.quoting import quote
+from app_framework.database.model.retention_period import parse_retention_period
 from app_framework.database.model.schema import Reference
 from app_framework.database.versions.receipt import Receipt
 from app_framework.database.versions.row_origins import RowOrigins
@@ -53,7 +53,7 @@ class Retention(ABC):
     def __init__(self, name: str, period: str, database: Database, confirmed: date | None) -> None:
         self.problem = ""
         self._name = name
-        self._period = parse_kept_period(period)
+        self._period = parse_retention_period(period)
         self._setting = period
         self._database = database
         self._core = core_of(database)
@@ -73,7 +73,7 @@ class Retention(ABC):
     async def start(self) -> None:
         """Run once, and then in the background."""
         began = await self._run()
-        self._tasks.start(self._repeat(began), "hourly run")
+        self._tasks.start(self._run_hourly(began), "hourly run")
 
     async def stop(self) -> None:
         """Begin no further run."""
@@ -87,7 +87,7 @@ class Retention(ABC):
     async def _delete_before(self, first: date, receipt: Receipt) -> None:
         """Delete everything before a day, and commit the receipt of the run."""
 
-    async def _repeat(self, began: datetime) -> None:
+    async def _run_hourly(self, began: datetime) -> None:
         while True:
             # Runs begin on the hour, so that all replicas move their boundary together, at midnight.
             due_s = (began.timestamp() // INTERVAL_S + 1) * INTERVAL_S - self._clock.now().timestamp()
@@ -159,7 +159,7 @@ class RowRetention(Retention):
         return f"{self._column} < '{day}'"  # the text gets the type of the column, and sessions are in UTC
 
 
-def check_kept_column(
+def check_retention_column(
     table: str, column: str, types: Mapping[str, DataType] | None, references: Sequence[Reference]
 ) -> Iterator[ModelProblem]:
     """Yield the reasons why a table cannot have `keep` with a column. `types` is None until its files are read."""

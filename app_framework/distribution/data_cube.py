@@ -219,7 +219,7 @@ class DataCube:
     async def close(self) -> None:
         """Stop sending and answering. The data cube does not leave: query cubes still require it."""
         async with self._changing:
-            await self._stop_answering()
+            await self._stop_serving()
             await self._unsubscribe()
             self.state = "closed"
 
@@ -361,7 +361,7 @@ class DataCube:
             await self._read()
             await self._service.open(SubjectNames(self.cluster))
         except BaseException:
-            await self._stop_answering()
+            await self._stop_serving()
             raise
         self.state = "joined"
         self._tasks.start(self._beacon.run(self._send_heartbeat), "heartbeat")
@@ -370,7 +370,7 @@ class DataCube:
         if self.state == "joined":
             self.state = "stopped"
             await self._announce()
-        await self._stop_answering()
+        await self._stop_serving()
         self.state = "stopped"
 
     async def _follow_record(self) -> None:
@@ -400,7 +400,7 @@ class DataCube:
             elif self.state == "joined":
                 await self._read_and_announce()
 
-    async def _stop_answering(self) -> None:
+    async def _stop_serving(self) -> None:
         await self._tasks.stop()
         if self._service is not None:
             await self._service.close()

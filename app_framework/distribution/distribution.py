@@ -115,7 +115,7 @@ class Distribution(CubeSource):
         self._aggregations = aggregations
         self.node = node
         self.limits = limits or DistributionLimits()
-        self._troubles: dict[str, str] = {}
+        self._errors: dict[str, str] = {}
         self._declared = {each.cube: each for each in data_cubes}
         # The data cubes that `cubes` stands for are called QUERY_CUBE/CUBE here, which no other cube can be.
         self._declared |= {f"{each.name}/{one.cube}": one for each in query_cubes for one in list_private_cubes(each)}
@@ -155,7 +155,7 @@ class Distribution(CubeSource):
     @property
     def query_cubes(self) -> Mapping[str, QueryCube]:
         """The cubes that answer from the data cubes of all nodes, by name."""
-        return MappingProxyType({name: self._find_answering(cube) for name, cube in self._query_cubes.items()})
+        return MappingProxyType({name: self._find_query_cube(cube) for name, cube in self._query_cubes.items()})
 
     def __iter__(self) -> Iterator[str]:
         yield from self.data_cubes
@@ -197,7 +197,7 @@ class Distribution(CubeSource):
     @property
     def troubles(self) -> Mapping[str, str]:
         """By cube, the reason why it cannot take part, or why query cubes do not know its members."""
-        return {**{name: cube.trouble for name, cube in self._data_cubes.items() if cube.trouble}, **self._troubles}
+        return {**{name: cube.trouble for name, cube in self._data_cubes.items() if cube.trouble}, **self._errors}
 
     @property
     def waiting(self) -> frozenset[str]:
@@ -274,7 +274,7 @@ class Distribution(CubeSource):
         ]
         return self._copies.take_over([*((instead.get(cube.name, cube), [cube]) for cube in cubes), *joining])
 
-    def _find_answering(self, cube: QueryCube) -> QueryCube:
+    def _find_query_cube(self, cube: QueryCube) -> QueryCube:
         """Return a query cube as the manager has it. Over whole copies, that is its proxy."""
         return cast("QueryCube", self._copies.proxies.get(cube.name, cube)) if self._copies else cube
 
@@ -371,7 +371,7 @@ class Distribution(CubeSource):
                 try:
                     self._data_cubes[name] = self._data_cube(name, new)
                 except ModelError as error:
-                    self._trouble(name, "; ".join(problem.sentence for problem in error.problems))
+                    self._report_error(name, "; ".join(problem.sentence for problem in error.problems))
                 else:
                     if self.cluster:
                         await self._open(name)
@@ -427,7 +427,7 @@ class Distribution(CubeSource):
         """True if all expected data cubes have been discovered."""
         if self._shared is not None and self.cluster and not self._shared.comparison.is_ready:
             return False
-        can_answer = all(each.is_caught_up or each.find_answering() for each in self._copied.values())
+        can_answer = all(each.is_caught_up or each.find_serving_node() for each in self._copied.values())
         return can_answer and not self._opening and all(map(self._is_complete, self._query_cubes.values()))
 
     @property
@@ -548,7 +548,7 @@ class Distribution(CubeSource):
             if placed.get(name) is not self._query_cubes[name] or placed[name].local is not self._data_cubes[own].cube:
                 for each in (name, own):
                     await self._close(each)
-                    self._troubles.pop(each, None)
+                    self._errors.pop(each, None)
                 del self._query_cubes[name], self._data_cubes[own], self._declared[own]
         for name in sorted(placed.keys() - self._query_cubes.keys()):
             self._connect_placed(placed[name])
@@ -578,11 +578,11 @@ class Distribution(CubeSource):
 
     async def _open(self, name: str) -> None:
         cube = self.cube(name)
-        self._troubles.pop(name, None)
+        self._errors.pop(name, None)
         try:
             await cube.open()
         except ServiceUnavailableError as error:
-            self._trouble(name, str(error))
+            self._report_error(name, str(error))
             self._opening[name] = asyncio.create_task(self._open_later(name, cube), name=f"open-{name}")
 
     async def _open_later(self, name: str, cube: DataCube | QueryCube) -> None:
@@ -592,12 +592,12 @@ class Distribution(CubeSource):
             try:
                 await cube.open()
             except ServiceUnavailableError as error:
-                self._troubles[name] = str(error)
+                self._errors[name] = str(error)
                 continue
             except (UserError, FrameworkError) as error:
-                self._trouble(name, str(error))
+                self._report_error(name, str(error))
             else:
-                del self._troubles[name]
+                del self._errors[name]
             del self._opening[name]
             return
 
@@ -608,8 +608,8 @@ class Distribution(CubeSource):
             await asyncio.gather(opening, return_exceptions=True)
         await self.cube(name).close()
 
-    def _trouble(self, name: str, reason: str) -> None:
-        self._troubles[name] = reason
+    def _report_error(self, name: str, reason: str) -> None:
+        self._errors[name] = reason
         _logger.error("cube %r takes no part in distribution: %s", name, reason)
 
     def _data_cube(self, name: str, cube: Queryable) -> DataCube:

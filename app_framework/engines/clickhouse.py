@@ -46,7 +46,7 @@ LIKE_DUCKDB = {
     "enable_extended_results_for_datetime_functions": 1,  # the first days of months before 1970
 }
 """Settings with which a missing value is null, as in DuckDB, and not an empty text or 0."""
-WHOLE_ANSWERS = {
+WHOLE_RESULTS = {
     "final": 1,  # without the rows that a later merge would replace, collapse or add up
     BY_PARTITION: 0,  # a table that is read by partition says so in its subquery
     "use_skip_indexes_if_final_exact_mode": 1,
@@ -200,7 +200,7 @@ class ClickHouse(CellEngine):
                     client.close()
                     text = f"ClickHouse {client.server_version} is too old. Use version {OLDEST_VERSION} or later"
                     raise EngineUnavailableError(f"engine {self.settings.name!r}: {text}")
-                self._fixed = {**LIKE_DUCKDB, **{name: value for name, value in WHOLE_ANSWERS.items() if name in known}}
+                self._fixed = {**LIKE_DUCKDB, **{name: value for name, value in WHOLE_RESULTS.items() if name in known}}
                 self._fixed |= {name: "throw" for name in known if "overflow_mode" in name}
                 self._client = client
             return self._client

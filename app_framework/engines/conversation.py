@@ -66,7 +66,7 @@ class Conversation:
         self._zone = read_duckdb_zone(str(cursor.rows("SELECT current_setting('TimeZone')")[0][0]))
         self._trees: dict[str, SentTable] = {}
 
-    def answer(self, sql: str, values: Sequence[object]) -> pa.Table:
+    def execute(self, sql: str, values: Sequence[object]) -> pa.Table:
         """Return the answer of the engine to a query in DuckDB's SQL.
 
         Raises:
@@ -76,7 +76,7 @@ class Conversation:
         try:
             sql, trees = self._with_trees(sql)
             if levels := self._rows.lacking.find(self._model, sql):
-                return self._answer_with_members(sql, values, trees, levels)
+                return self._execute_with_members(sql, values, trees, levels)
             return self._ask(sql, _Attempt(values, trees))
         except UntranslatableError as error:
             raise _refusal("measures", f"it uses {error} in engine {self._rows.engine!r}.") from None
@@ -129,19 +129,22 @@ class Conversation:
 
     # Levels
 
-    def _answer_with_members(
+    def _execute_with_members(
         self, sql: str, values: Sequence[object], trees: Mapping[str, SentTable], levels: Sequence[LackingLevel]
     ) -> pa.Table:
-        marks = {f"#level {number}": level for number, level in enumerate(levels)}
-        marked = parse_query(replace_parts(sql, {level.sql: quote(mark) for mark, level in marks.items()}), len(values))
+        placeholders = {f"#level {number}": level for number, level in enumerate(levels)}
+        marked = parse_query(
+            replace_parts(sql, {level.sql: quote(placeholder) for placeholder, level in placeholders.items()}),
+            len(values),
+        )
         for _ in range(ATTEMPTS_MAX):
             query = marked.copy()
             attempt = _Attempt(values, {**trees})
             for select in reversed([*query.find_all(exp.Select)]):  # inner ones first
                 # Filters first, so that the other levels are not computed for rows that these leave out.
                 for part in filter(None, [select.args.get("where"), select]):
-                    for mark in dict.fromkeys(each.name for each in _find_marks(part, marks)):
-                        self._join_members(select, mark, marks, attempt)
+                    for placeholder in dict.fromkeys(each.name for each in _find_placeholders(part, placeholders)):
+                        self._join_members(select, placeholder, placeholders, attempt)
             found = self._ask(query, attempt)
             # Engines have no transactions. A row with a value that came in between has found no member.
             if all(
@@ -153,19 +156,19 @@ class Conversation:
         raise EngineUnavailableError(f"engine {self._rows.engine!r}: {text}. Add a column to its table instead")
 
     def _join_members(
-        self, select: exp.Select, mark: str, marks: Mapping[str, LackingLevel], attempt: _Attempt
+        self, select: exp.Select, placeholder: str, placeholders: Mapping[str, LackingLevel], attempt: _Attempt
     ) -> None:
         """Join the members of a level to a query, if that reads its tables and not a query around it."""
-        level = marks[mark]
+        level = placeholders[placeholder]
         sources = [each.this for each in (select.args.get("from_"), *select.args.get("joins", ())) if each]
         if not {alias for alias, _ in level.columns} <= {each.alias_or_name for each in sources}:
             return
         name = f"#members {len(attempt.inputs)}"
         columns = [exp.column(column, alias, quoted=True) for alias, column in level.columns]
         key = call(KEY, *(each.copy() for each in columns))
-        keys = attempt.inputs[name] = _select_distinct(select, [key, *columns], marks)
+        keys = attempt.inputs[name] = _select_distinct(select, [key, *columns], placeholders)
         members = attempt.tables[name] = self._compute_members(level, self._ask(keys, attempt))
-        for each in _find_marks(select, {mark: level}):
+        for each in _find_placeholders(select, {placeholder: level}):
             place = each.parent
             while isinstance(place, exp.Paren | exp.Tuple):
                 place = place.parent
@@ -194,18 +197,20 @@ class Conversation:
             return read_sent_table(self._cursor, sql, self._rows.sent_types)
 
 
-def _find_marks(part: exp.Expr, marks: Mapping[str, LackingLevel]) -> list[exp.Column]:
-    return [each for each in part.find_all(exp.Column, bfs=False) if not each.table and each.name in marks]
+def _find_placeholders(part: exp.Expr, placeholders: Mapping[str, LackingLevel]) -> list[exp.Column]:
+    return [each for each in part.find_all(exp.Column, bfs=False) if not each.table and each.name in placeholders]
 
 
-def _select_distinct(select: exp.Select, values: Sequence[exp.Expr], marks: Mapping[str, LackingLevel]) -> exp.Select:
+def _select_distinct(
+    select: exp.Select, values: Sequence[exp.Expr], placeholders: Mapping[str, LackingLevel]
+) -> exp.Select:
     """Return the query for some values in the rows of another, under the conditions that the engine can test."""
     found = exp.select(*(each.as_(f"#input {i}", quoted=True) for i, each in enumerate(values))).distinct()
     found.set("from_", select.args["from_"].copy())
     found.set("joins", [each.copy() for each in select.args.get("joins", ())])
     if where := select.args.get("where"):
         parts = where.this.flatten() if isinstance(where.this, exp.And) else [where.this]
-        found = found.where(*(each.copy() for each in parts if not _find_marks(each, marks)))
+        found = found.where(*(each.copy() for each in parts if not _find_placeholders(each, placeholders)))
     return found.limit(SENT_ROWS_MAX + 1)
 
 

@@ -22,7 +22,7 @@ from app_framework.olap.model.tree import name_member
 if TYPE_CHECKING:
     from app_framework.olap.model.cube_model import CubeModel
 
-LEVELS_KEPT = 500
+LEVELS_CACHED = 500
 _ODD_TIME = re.compile(r"(infinity|[ T]0[123]:[0-9:.]+)$", re.IGNORECASE)
 """Infinity, or a local time in the hours that clocks skip or repeat."""
 _QUOTED = r"""'(?:[^']|'')*'|"(?:[^"]|"")*\""""
@@ -53,7 +53,7 @@ class LackingLevels:
             for depth, level in enumerate(each.levels, 1):
                 if each.tree:
                     self._types[joins[each.tree.path].alias, name_member(depth)] = level.type.sql
-        self._tried = lru_cache(LEVELS_KEPT)(self._try)
+        self._tried = lru_cache(LEVELS_CACHED)(self._try)
 
     def find(self, model: CubeModel, sql: str) -> list[LackingLevel]:
         """Return those levels of a model that a query has, and the engine lacks."""

@@ -37,9 +37,9 @@ if TYPE_CHECKING:
     from app_framework.olap.planner.stages import AggregateRows
 
 
-TEXTS_KEPT = 500
+TEXTS_CACHED = 500
 """The number of translated queries that a cube remembers."""
-TREES_KEPT = 8
+TREES_CACHED = 8
 
 
 class EngineRows(OutsideRows):
@@ -60,7 +60,7 @@ class EngineRows(OutsideRows):
         model: CubeModel,
     ) -> None:
         self.lacking = LackingLevels(model, engine.translator)
-        self.trees = RecentValues[object, SentTable](TREES_KEPT)
+        self.trees = RecentValues[object, SentTable](TREES_CACHED)
         self.sent_types = engine._sent_types
         self._keys = keys
         self._checking = Lock()
@@ -69,7 +69,7 @@ class EngineRows(OutsideRows):
         self._engine = engine
         self._openers = tables
         # The values of filters are bound, so dashboards ask with few texts.
-        self._text = lru_cache(TEXTS_KEPT)(lambda sql, kinds: engine.translator.translate(sql, kinds, self._tables))
+        self._text = lru_cache(TEXTS_CACHED)(lambda sql, kinds: engine.translator.translate(sql, kinds, self._tables))
 
     @cached_property
     def _tables(self) -> Mapping[str, EngineTable]:
@@ -92,7 +92,7 @@ class EngineRows(OutsideRows):
             def aggregate(sql: str, values: Sequence[object]) -> str:
                 nonlocal number
                 number += 1
-                found = conversation.answer(sql, values)
+                found = conversation.execute(sql, values)
                 if not found.num_rows:  # DuckDB has a total of no rows, other engines may not
                     found = _numbered(cursor.arrow(sql, values))
                 registered.enter_context(cursor.registered(f"##engine {number}", found))
@@ -200,18 +200,18 @@ class _CellRows:
             raise QueryError.of([QueryProblem(INVALID_QUERY, "columns", error.reason)]) from error
 
     def query(self, sql: str, parameters: Sequence[object] = ()) -> list[Row]:
-        with self._answered(sql, parameters) as read:
+        with self._register_result(sql, parameters) as read:
             return self._stream.query(read)
 
     def use_time_zone(self, name: str) -> None:
         self._stream.use_time_zone(name)
 
     def rows(self, sql: str, parameters: Sequence[object] = ()) -> Iterator[list[Row]]:
-        with self._answered(sql, parameters) as read:
+        with self._register_result(sql, parameters) as read:
             yield from self._stream.rows(read)
 
     def arrow(self, sql: str, parameters: Sequence[object], batch_rows: int) -> Iterator[ArrowBatch]:
-        with self._answered(sql, parameters) as read:
+        with self._register_result(sql, parameters) as read:
             yield from self._stream.arrow(read, (), batch_rows)
 
     def close(self) -> None:
@@ -220,9 +220,9 @@ class _CellRows:
 
     def _fetch(self, sql: str, parameters: Sequence[object]) -> pa.Table:
         with self._stream._borrow_cursor() as own:
-            return Conversation(self._rows, self._model, own, self._until_s - time.monotonic()).answer(sql, parameters)
+            return Conversation(self._rows, self._model, own, self._until_s - time.monotonic()).execute(sql, parameters)
 
-    def _answered(self, sql: str, parameters: Sequence[object]) -> AbstractContextManager[str]:
+    def _register_result(self, sql: str, parameters: Sequence[object]) -> AbstractContextManager[str]:
         found = self._prefetched.pop(sql) if sql in self._prefetched else self._fetch(sql, parameters)
         return self._stream.registered(
             "##engine", found, lambda cursor: _converted(cursor, sql, parameters, "##engine")

@@ -10,7 +10,7 @@ from pydantic import model_validator
 from app_framework.boot import ConfigPath, ConfigProperties, DataSize, Duration, Field
 from app_framework.boot.config.properties import format_size
 from app_framework.database.files.formats import FileFormat
-from app_framework.database.properties import FileProperties, KeptPeriod
+from app_framework.database.properties import FileProperties, RetentionPeriod
 from app_framework.feeds import defaults
 from app_framework.olap.execution.row_formats import ROW_FORMATS
 
@@ -55,7 +55,7 @@ class FeedProperties(FileProperties):
         default=defaults.AFTERWARDS,
         description="Whether processed files are moved to the folders `done` and `failed`, or stay.",
     )
-    keep: KeptPeriod | None = Field(
+    keep: RetentionPeriod | None = Field(
         default=None,
         description="Period for which committed files stay in `done`, such as `last 30 days`. Default: forever.",
     )

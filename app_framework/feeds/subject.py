@@ -39,7 +39,7 @@ COLUMNS: tuple[RowFormat, ...] = ("arrow", "parquet")
 
 RETRY_S = 0.05
 FIELDS_NAMED_MAX = 100
-EVENTS_KEPT = 50_000
+EVENTS_RETAINED = 50_000
 """The number of durable events whose repetition is recognized by its id."""
 
 
@@ -121,7 +121,7 @@ class SubjectFeed:
         self._changed = asyncio.Event()
         self._hurried = False
         self._has_event = False  # whether a durable event waits, whose sender holds back the next ones
-        self._events = RecentValues[bytes, asyncio.Future[MessageResult]](EVENTS_KEPT)
+        self._events = RecentValues[bytes, asyncio.Future[MessageResult]](EVENTS_RETAINED)
         self._ended = False
         self._service: Service | None = None
         self._task: asyncio.Task[None] | None = None
@@ -164,7 +164,7 @@ class SubjectFeed:
     async def _arrive(self, call: Call) -> bytes:
         """Return the answer for the sender of a message after its commit."""
         if TYPE_HEADER not in call.headers or ID_HEADER not in call.headers:
-            return await self._answer(self._enqueue(call).outcome)
+            return await self._await_result(self._enqueue(call).outcome)
         if not self._schema.key:
             self.state.refused += 1
             self.state.last_refusal = f"table {self.table!r} {NEEDS_KEY}"
@@ -180,7 +180,7 @@ class SubjectFeed:
             message.optional = optional
             outcome = self._events.keep(event, message.outcome)
             self._has_event = True
-        return await self._answer(outcome)
+        return await self._await_result(outcome)
 
     def _enqueue(self, call: Call) -> PendingMessage:
         rules = self._rules
@@ -200,7 +200,7 @@ class SubjectFeed:
         self._changed.set()
         return message
 
-    async def _answer(self, pending: asyncio.Future[MessageResult]) -> bytes:
+    async def _await_result(self, pending: asyncio.Future[MessageResult]) -> bytes:
         # The sender may cancel its request. The message is committed nevertheless.
         outcome = await asyncio.shield(pending)
         if isinstance(outcome, Exception):

@@ -25,7 +25,7 @@ class FieldNames:
     def __init__(self, columns: Iterable[str], taken: Iterable[str] = ()) -> None:
         self._columns = {name.casefold() for name in columns}
         self._taken = {RESERVED, *map(str.casefold, taken)}
-        self._kept: set[str] = set()  # the names of columns that other fields have asked for
+        self._reserved: set[str] = set()  # the names of columns that other fields have asked for
         self.moved: dict[str, str] = {}
 
     def reserve(self, alias: str) -> None:
@@ -42,13 +42,13 @@ class FieldNames:
         names = chain([plain], (f"{plain}_{number}" for number in count(2)))
         name = next(each for each in names if each.casefold() not in self._taken)
         self._taken.add(name.casefold())
-        if plain == owner and plain.casefold() in self._kept:
-            self._kept.remove(plain.casefold())
+        if plain == owner and plain.casefold() in self._reserved:
+            self._reserved.remove(plain.casefold())
             if name.casefold() not in self._columns:
                 self.moved[name] = plain
             return plain
         if name.casefold() in self._columns and name != owner:
-            self._kept.add(name.casefold())
+            self._reserved.add(name.casefold())
             return self.choose(f"{name}_{suffix}")
         return name
 

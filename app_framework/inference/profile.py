@@ -211,8 +211,8 @@ def _details(column: ColumnProfile) -> list[str]:
     return []
 
 
-def _number(column: ColumnProfile, answers: Sequence[object]) -> ColumnProfile:
-    quantiles, zeros, digits, is_clock = answers
+def _number(column: ColumnProfile, results: Sequence[object]) -> ColumnProfile:
+    quantiles, zeros, digits, is_clock = results
     low, middle, high = quantiles if isinstance(quantiles, list) else (0.0, 0.0, 0.0)
     whole = column.kind == "decimal" and digits == 0 and column.type.family == "float"
     return replace(

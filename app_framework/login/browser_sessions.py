@@ -43,7 +43,7 @@ SECURE_PREFIX = "__Host-"
 CLIENT_CHARS_MAX = 200
 DETAILS_BYTES_MAX = 256 * 1024
 """The largest details of a session: about 5,000 group ids."""
-STORED_KEPT_MAX = 1_000
+STORED_CACHED_MAX = 1_000
 """The number of large sessions that a node keeps parsed."""
 QUERY_CHARS_MAX = 3_000
 """The longest query of the login page that leaves room for the other headers behind nginx."""
@@ -98,7 +98,7 @@ class BrowserSessions(Sessions, Lifecycle):
         self._records: SessionRecords | None = None
         self._principal_of = principal_of
         self._stamps = SessionStamps(cookie, version_of)
-        self._stored = RecentValues[str, Session](STORED_KEPT_MAX)
+        self._stored = RecentValues[str, Session](STORED_CACHED_MAX)
         self._key = None if key is None else SessionKey(key)
         self._tasks = BackgroundTasks("the sessions of browsers")
         self._sweeper = BackgroundTasks("the expired sessions")

@@ -88,32 +88,32 @@ class CompanyLogin:
         }
         return LoginRequest(with_query(await self.provider.required_address("authorization_endpoint"), query), state)
 
-    async def finish(self, key: SessionKey, callback: str, answer: Mapping[str, str]) -> CompanyUser:
+    async def finish(self, key: SessionKey, callback: str, response: Mapping[str, str]) -> CompanyUser:
         """Return the person who has logged in.
 
         Args:
             key: the key of the sessions.
             callback: the address to which the provider has sent the browser back.
-            answer: the query of that address. The caller has checked that this browser began its ``state``.
+            response: the query of that address. The caller has checked that this browser began its ``state``.
 
         Raises:
             UnauthenticatedError: the answer of the provider is not valid.
             ProviderAwayError: the provider does not answer.
         """
-        if "error" in answer or not answer.get("code"):
-            raise UnauthenticatedError(describe_refusal(answer))
-        await self.provider.check_redirect(answer.get("iss"))
+        if "error" in response or not response.get("code"):
+            raise UnauthenticatedError(describe_refusal(response))
+        await self.provider.check_redirect(response.get("iss"))
         form = {
             "grant_type": "authorization_code",
-            "code": answer["code"],
+            "code": response["code"],
             "redirect_uri": callback,
-            "code_verifier": key.word("verifier", answer["state"]),
+            "code_verifier": key.word("verifier", response["state"]),
         }
         client_id = self._settings.client_id
         secret = self._settings.client_secret.get_secret_value()
         id_token, access_token = await self.provider.exchange(form, client_id, secret)
         token = await self.provider.verify(id_token, is_from_provider=True)
-        token.check_id_token(client_id, key.word("nonce", answer["state"]))
+        token.check_id_token(client_id, key.word("nonce", response["state"]))
         claims = token.claims
         if not self._mapping.is_complete(claims):
             user_info = await self.provider.read_user_info(access_token, client_id)

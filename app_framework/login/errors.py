@@ -35,11 +35,11 @@ class ProviderAwayError(ServiceUnavailableError):
             _logger.warning("the identity provider %s does not answer: %r", issuer, reason)
 
 
-def describe_refusal(answer: Mapping[str, Any]) -> str:
+def describe_refusal(response: Mapping[str, Any]) -> str:
     """Return the reason in an error response of the provider (RFC 6749, 4.1.2.1 and 5.2).
 
     >>> describe_refusal({"error": "access_denied", "error_description": "Not assigned"})
     'the identity provider refused it (access_denied: Not assigned)'
     """
-    said = ": ".join(str(answer[name]) for name in ("error", "error_description") if answer.get(name))
+    said = ": ".join(str(response[name]) for name in ("error", "error_description") if response.get(name))
     return f"the identity provider refused it ({' '.join(said.split())[:REASON_CHARS_MAX] or 'without a reason'})"

@@ -40,7 +40,7 @@ TIMEOUT_S = 5.0
 KNOWN_KEYS_WAIT_S = 2.0
 """The time that a token with a known key waits for the hourly read of the keys."""
 WARN_AGAIN_S = 60.0
-ANSWER_CHARS = 300
+RESPONSE_CHARS = 300
 """The beginning of an unexpected answer that the log shows."""
 DISCOVERY = "/.well-known/openid-configuration"
 ENDPOINTS = ("jwks_uri", "authorization_endpoint", "token_endpoint", "userinfo_endpoint", "end_session_endpoint")
@@ -50,7 +50,7 @@ ENTRA_VERSION_1 = (
     ". This is a version 1 token of Entra ID: set requestedAccessTokenVersion to 2 in the manifest of the API's app"
     " registration, and use its application (client) ID as security.oidc.audience"
 )
-_BAD_ANSWER = (httpx.HTTPError, httpx.InvalidURL, ValueError, KeyError, TypeError)
+_BAD_RESPONSE = (httpx.HTTPError, httpx.InvalidURL, ValueError, KeyError, TypeError)
 
 
 class IdentityProvider:
@@ -72,7 +72,7 @@ class IdentityProvider:
         self._failure: Exception = ValueError("it was not asked yet")
         self._tasks = BackgroundTasks("the identity provider")
         self._reading: asyncio.Task[None] | None = None
-        with suppress(OSError, *_BAD_ANSWER):
+        with suppress(OSError, *_BAD_RESPONSE):
             known = json.loads(file.read_text(encoding="utf-8"))
             self._check_addresses(known["addresses"])
             self._addresses, self._keys = known["addresses"], signing_keys(known["keys"])
@@ -179,16 +179,16 @@ class IdentityProvider:
         if address is None or not access_token:
             return None
         try:
-            answer = await self._client.get(address, headers={"Authorization": f"Bearer {access_token}"})
-            if answer.is_client_error and answer.status_code not in (408, 429):
+            response = await self._client.get(address, headers={"Authorization": f"Bearer {access_token}"})
+            if response.is_client_error and response.status_code not in (408, 429):
                 # Entra ID and AD FS answer so if `scopes` names an API, because the token is then for that API.
-                _logger.warning("%s answers %d, so only the ID token describes the user", address, answer.status_code)
+                _logger.warning("%s answers %d, so only the ID token describes the user", address, response.status_code)
                 return None
-            if not answer.raise_for_status().headers.get("content-type", "").startswith("application/jwt"):
-                return _json_object(answer)
-        except _BAD_ANSWER as error:
+            if not response.raise_for_status().headers.get("content-type", "").startswith("application/jwt"):
+                return _json_object(response)
+        except _BAD_RESPONSE as error:
             raise ProviderAwayError(self.issuer, error) from error
-        token = await self.verify(answer.text.strip(), is_from_provider=True)
+        token = await self.verify(response.text.strip(), is_from_provider=True)
         token.check_user_info(client_id)
         return token.claims
 
@@ -198,17 +198,17 @@ class IdentityProvider:
         try:
             if method == BASIC:  # RFC 6749, 2.3.1: both parts are form-encoded first
                 pair = (quote(client_id, safe=""), quote(secret, safe=""))
-                answer = await self._client.post(address, data=form, auth=pair)
+                response = await self._client.post(address, data=form, auth=pair)
             else:
-                answer = await self._client.post(
+                response = await self._client.post(
                     address, data={**form, "client_id": client_id, "client_secret": secret}
                 )
-            if answer.status_code == httpx.codes.UNAUTHORIZED and not answer.content:
-                return answer.status_code, {}
-            if answer.is_server_error:
-                raise ValueError(f"status {answer.status_code}, {answer.text[:ANSWER_CHARS]!r}")
-            return answer.status_code, _json_object(answer)
-        except _BAD_ANSWER as error:
+            if response.status_code == httpx.codes.UNAUTHORIZED and not response.content:
+                return response.status_code, {}
+            if response.is_server_error:
+                raise ValueError(f"status {response.status_code}, {response.text[:RESPONSE_CHARS]!r}")
+            return response.status_code, _json_object(response)
+        except _BAD_RESPONSE as error:
             raise ProviderAwayError(self.issuer, error) from error
 
     def _check_issuer(self, claims: Mapping[str, Any], what: str) -> None:
@@ -217,7 +217,7 @@ class IdentityProvider:
         expected = self._addresses["issuer"]
         if issuer == expected or (expected == GOOGLE and issuer == "accounts.google.com"):  # both are documented
             return
-        named = f"of the issuer {issuer[:ANSWER_CHARS]!r}" if isinstance(issuer, str) else "without an issuer"
+        named = f"of the issuer {issuer[:RESPONSE_CHARS]!r}" if isinstance(issuer, str) else "without an issuer"
         reason = f"{what} {named}, but security.oidc.issuer is {expected!r}"
         if claims.get("ver") == "1.0" or str(issuer).startswith("https://sts.windows.net/"):
             reason += ENTRA_VERSION_1
@@ -253,7 +253,7 @@ class IdentityProvider:
             self._check_addresses(addresses)
             keys = await self._document(addresses["jwks_uri"])
             self._addresses, self._keys = addresses, signing_keys(keys)
-        except _BAD_ANSWER as error:
+        except _BAD_RESPONSE as error:
             _logger.warning("the identity provider %s gives no keys: %s", self.issuer, error)
             self._failure = error
         else:
@@ -282,10 +282,10 @@ class IdentityProvider:
         return f"<IdentityProvider {self.issuer}>"
 
 
-def _json_object(answer: httpx.Response) -> dict[str, Any]:
+def _json_object(response: httpx.Response) -> dict[str, Any]:
     with suppress(ValueError):
-        if isinstance(document := answer.json(), dict):
+        if isinstance(document := response.json(), dict):
             return document
     # The text of a success could contain tokens.
-    shown = repr(answer.text[:ANSWER_CHARS]) if answer.is_error else "which is not a JSON object"
-    raise ValueError(f"{answer.url} answers with status {answer.status_code}, {shown}")
+    shown = repr(response.text[:RESPONSE_CHARS]) if response.is_error else "which is not a JSON object"
+    raise ValueError(f"{response.url} answers with status {response.status_code}, {shown}")

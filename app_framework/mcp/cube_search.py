@@ -19,18 +19,18 @@ FILLERS = re.compile(
 """The words of a question that say nothing about its subject."""
 
 
-def rank_cubes(question: str, texts: Mapping[str, str]) -> list[str]:
+def rank_cubes(text: str, texts: Mapping[str, str]) -> list[str]:
     """Return the cubes that have a word of a question, the best first. Rare words count more than common ones.
 
     Args:
-        question: words or a sentence. If it is empty, all cubes are returned.
+        text: words or a sentence. If it is empty, all cubes are returned.
         texts: the names, captions and descriptions in each cube.
 
     >>> cubes = {"stock": "city product", "sales": "city netRevenue", "staff": "salary"}
     >>> rank_cubes("Which cities had the most revenues?", cubes)
     ['sales', 'stock']
     """
-    words = _split(question[: WORDS_MAX * WORD_CHARS_MAX])
+    words = _split(text[: WORDS_MAX * WORD_CHARS_MAX])
     if not words:
         return list(texts)
     wanted = dict.fromkeys(map(_stem, [word for word in words if not FILLERS.fullmatch(word)] or words))

@@ -6,7 +6,7 @@ import re
 import time
 from dataclasses import dataclass
 
-PUBLISH_KEPT_S = 60.0
+PUBLISH_RETAINED_S = 60.0
 """The time for which a denied message counts. No server reports that it would accept the next one."""
 SHOWN_MAX = 8
 """The number of denials that a text names, and of denied messages that are kept."""
@@ -35,7 +35,7 @@ class Denial:
         return f"{'subscribe' if self.is_subscription else 'publish'} to {self.subject}"
 
 
-def trouble_of(bus: object) -> str:
+def describe_denials(bus: object) -> str:
     """Return the permissions that a bus lacks, or an empty text. Only some kinds of bus have permissions."""
     return str(getattr(bus, "trouble", ""))
 
@@ -60,7 +60,7 @@ class Denials:
 
     def describe(self) -> str:
         """Return the missing permissions, or an empty text."""
-        since_s = time.monotonic() - PUBLISH_KEPT_S
+        since_s = time.monotonic() - PUBLISH_RETAINED_S
         found = [*self.subscriptions, *(each for each, at_s in self._published_s.items() if at_s > since_s)]
         more = f", and {len(found) - SHOWN_MAX} more" if len(found) > SHOWN_MAX else ""
         return f"NATS denies this user permission to {', '.join(map(str, found[:SHOWN_MAX]))}{more}" if found else ""

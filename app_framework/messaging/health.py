@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from app_framework.boot import Health, HealthIndicator
 from app_framework.messaging.connection import NatsSource
-from app_framework.messaging.denials import trouble_of
+from app_framework.messaging.denials import describe_denials
 from app_framework.messaging.messengers import Messengers
 
 
@@ -21,7 +21,7 @@ class MessagingHealth(HealthIndicator):
         details: dict[str, object] = {"default": self._messengers.default.protocol, "connected": connected}
         if lost:
             return Health.down(f"not connected: {', '.join(lost)}", **details)
-        troubles = [trouble for messenger in self._messengers if (trouble := trouble_of(messenger.bus))]
+        troubles = [trouble for messenger in self._messengers if (trouble := describe_denials(messenger.bus))]
         return Health.down("; ".join(troubles), **details) if troubles else Health.up(**details)
 
 

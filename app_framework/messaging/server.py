@@ -31,7 +31,7 @@ from app_framework.messaging.server_config import NatsServerSettings, configurat
 
 _logger = logging.getLogger(__name__)
 
-RESTART_PAUSE_S, RESTART_PAUSE_MAX_S = 0.2, 5.0
+RESTART_BACKOFF_S, RESTART_BACKOFF_MAX_S = 0.2, 5.0
 """The first and the longest pause before a server that has ended is started again."""
 
 PORTS = range(20_000, 32_000)
@@ -224,14 +224,14 @@ async def keep_running(server: NatsServer, start_timeout_s: float = defaults.NAT
     The pauses grow while it does not stay. It is never given up, because the cause may be a full disk.
     """
     now_s = asyncio.get_running_loop().time
-    delays = backoff(RESTART_PAUSE_S, RESTART_PAUSE_MAX_S)
+    delays = backoff(RESTART_BACKOFF_S, RESTART_BACKOFF_MAX_S)
     said = ""
     while True:
         since_s = now_s()
         await server.exited()
-        stayed = now_s() - since_s > RESTART_PAUSE_MAX_S
+        stayed = now_s() - since_s > RESTART_BACKOFF_MAX_S
         if stayed:
-            delays = backoff(RESTART_PAUSE_S, RESTART_PAUSE_MAX_S)
+            delays = backoff(RESTART_BACKOFF_S, RESTART_BACKOFF_MAX_S)
         if stayed or server.reason != said:
             said = server.reason
             _logger.warning(

@@ -18,7 +18,7 @@ replicated streams (2.9.10: in 105 of 200 races)."""
 MESSAGING_VERSION = (2, 2, 0)
 """The oldest version for plain messaging, which needs headers and the status "no responders"."""
 
-_ANSWER_WITHIN_S = 5.0
+_RESPONSE_TIMEOUT_S = 5.0
 _VERSION = re.compile(r"(\d+)\.(\d+)\.(\d+)")
 
 
@@ -83,7 +83,7 @@ def server_version(binary: Path) -> str:
     """
     try:
         done = subprocess.run(  # noqa: S603 the operator's own program
-            [binary, "--version"], capture_output=True, encoding="latin-1", check=False, timeout=_ANSWER_WITHIN_S
+            [binary, "--version"], capture_output=True, encoding="latin-1", check=False, timeout=_RESPONSE_TIMEOUT_S
         )
     except (OSError, subprocess.TimeoutExpired) as error:
         raise NatsServerError(PROGRAM, f"{binary} --version: {error}") from error

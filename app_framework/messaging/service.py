@@ -227,7 +227,7 @@ class Service:
             enter_traceparent(trace, headers.get(TRACESTATE))
         try:
             async with asyncio.timeout_at(job.call.deadline_s):
-                await self._answer(job)
+                await self._run_handler(job)
         except TimeoutError:
             self._count_timeout(job)
         except asyncio.CancelledError:
@@ -244,14 +244,14 @@ class Service:
         else:
             self._rpc.count_loss(self.subject, "it was not handled in time (messaging.request-timeout)")
 
-    async def _answer(self, job: Job) -> None:
+    async def _run_handler(self, job: Job) -> None:
         try:
             result = self._handler(job.call)
             if not isinstance(result, Awaitable):
                 async with aclosing(_generator(result)) as chunks:
-                    await self._answer_with_chunks(job, chunks)
+                    await self._respond_with_chunks(job, chunks)
             elif job.window_bytes:
-                await self._answer_with_chunks(job, _once(await result))
+                await self._respond_with_chunks(job, _once(await result))
             else:
                 await self._reply(job, await result)
         except asyncio.CancelledError:
@@ -266,15 +266,15 @@ class Service:
         if job.message.reply:
             await self._rpc.send(job.message.reply, data, headers=self._rpc.outgoing())
 
-    async def _answer_with_chunks(self, job: Job, chunks: AsyncIterator[bytes]) -> None:
+    async def _respond_with_chunks(self, job: Job, chunks: AsyncIterator[bytes]) -> None:
         if not job.window_bytes:
             await self._reply(job, await _collect(chunks, self._rpc.bus.message_bytes_max))
         elif self._direct is not None:
-            await self._answer_directly(job, chunks, self._direct)
+            await self._respond_directly(job, chunks, self._direct)
         else:
             await Producer(self._rpc, job.message.reply, job.window_bytes, job.cancel).run(chunks)
 
-    async def _answer_directly(self, job: Job, chunks: AsyncIterator[bytes], direct: DirectStreams) -> None:
+    async def _respond_directly(self, job: Job, chunks: AsyncIterator[bytes], direct: DirectStreams) -> None:
         payload = await direct.open(chunks)
         try:
             headers = self._rpc.outgoing()

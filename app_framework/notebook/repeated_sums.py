@@ -11,7 +11,7 @@ from app_framework.olap.model.dimension import Path
 
 UNCHANGED = frozenset({"min", "max", "single_value", "first", "last", "count_distinct", "approx_count_distinct"})
 """The aggregations whose result does not depend on how often a row is repeated."""
-WITH_CURE = frozenset({"sum", "avg", "count", "median", "stddev", "variance"})
+WITH_HINT = frozenset({"sum", "avg", "count", "median", "stddev", "variance"})
 
 
 def describe_repeated_sums(model: CubeModel, definitions: Definitions) -> Iterator[str]:
@@ -31,7 +31,7 @@ def describe_repeated_sums(model: CubeModel, definitions: Definitions) -> Iterat
             yield (
                 f"{part.owner}: {measure.kind}({measure.text}) counts a row of {reference.target} once for each row of"
                 f" {model.joins.base.name} that refers to it. To count it once, use `per`"
-                + (f": define(**{cure})" if measure.kind in WITH_CURE else ".")
+                + (f": define(**{cure})" if measure.kind in WITH_HINT else ".")
             )
 
 

@@ -164,7 +164,7 @@ class Dispatcher:
                 await self._claim_ready()
         except IntegrityError:  # another process has begun one of the keys
             self._may_have_work = True
-            self._pause(GATHER_S)
+            self._delay_claims(GATHER_S)
         except Exception as error:
             _logger.warning("events for %s cannot be claimed now: %s", self.target.label, describe_error(error))
 
@@ -215,9 +215,9 @@ class Dispatcher:
         self._window = min(2 * window, WINDOW_MAX) if read == window and not claims else 0
         if 0 < read < window and len(claims) < count:
             busy_s = GATHER_FACTOR * (loop_time_s() - began_s) if read > 1 else 0
-            self._pause(min(max(GATHER_S, busy_s), BATCH_S))
+            self._delay_claims(min(max(GATHER_S, busy_s), BATCH_S))
         elif read and not claims and self._workers:  # parking a backlog leaves time for deliveries
-            self._pause(GATHER_S)
+            self._delay_claims(GATHER_S)
         self._start_workers(claims)
 
     def _count_free_places(self) -> int:
@@ -250,7 +250,7 @@ class Dispatcher:
     def _can_begin(self, claim: Claim) -> bool:
         return not self._is_stopping and bool(claim.claimed_until - self._clock.now_s() >= self.target.longest_s)
 
-    def _pause(self, seconds: float) -> None:
+    def _delay_claims(self, seconds: float) -> None:
         self._next_claim_s = max(self._next_claim_s, loop_time_s() + seconds)
 
     async def _deliver(self, claim: Claim, worker: asyncio.Task[None], *, claims_next: bool) -> Claim | None:
@@ -291,43 +291,43 @@ class Dispatcher:
     async def _fail(self, claim: Claim, error: Exception) -> None:
         name = self.target.label
         reason = describe_error(error)
-        pause_s = self.target.choose_pause(claim, error)
+        backoff_s = self.target.choose_backoff(claim, error)
         is_recorded = None
         if not (isinstance(error, ReadOnlyDatabaseError) and error.section == self._sessions.database.settings.section):
             with suppress(Exception):
-                is_recorded = await self._sessions.commit(self._queue.fail, claim, reason, pause_s)
+                is_recorded = await self._sessions.commit(self._queue.fail, claim, reason, backoff_s)
         if is_recorded is None:  # the database is away or switching over, which costs the event no attempt
             _logger.warning("%s: event %s has failed and waits for the database: %s", name, claim.event, reason)
             self._returned.append(claim)
-            self._rest(self._poll_s)
+            self._back_off(self._poll_s)
             return
         if not is_recorded:
             _logger.warning("%s: event %s was committed or taken over before this error: %s", name, claim.event, reason)
             return
-        self.outcomes["dead" if pause_s is None else "failed"] += 1
+        self.outcomes["dead" if backoff_s is None else "failed"] += 1
         unexpected = None if isinstance(error, UserError | FrameworkError) else error
-        if pause_s is None and self.target.was_dead(claim, reason):
+        if backoff_s is None and self.target.was_dead(claim, reason):
             _logger.info("%s: dead letter %d was refused again: %s", name, claim.id, reason)
-        elif pause_s is None:
+        elif backoff_s is None:
             report_error(error)
             text = "%s: event %s is dead letter %d now: %s. Retry or discard it with `af messages`"
             _logger.error(text, name, claim.event, claim.id, reason, exc_info=unexpected)
         elif self.target.is_absent(error):
             _logger.warning("%s: events wait for their receiver: %s", name, reason)
-            self._rest(min(pause_s, self._poll_s))
+            self._back_off(min(backoff_s, self._poll_s))
         else:
             text = "%s: attempt %d for event %s has failed, the next is in %.3g s: %s"
             trace = unexpected if claim.error is None else None
-            _logger.warning(text, name, claim.attempts, claim.event, pause_s, reason, exc_info=trace)
-        if pause_s is not None and pause_s < 10 * self._poll_s:  # for longer pauses, polling is exact enough
-            asyncio.get_running_loop().call_later(pause_s, self.wake)
+            _logger.warning(text, name, claim.attempts, claim.event, backoff_s, reason, exc_info=trace)
+        if backoff_s is not None and backoff_s < 10 * self._poll_s:  # for longer pauses, polling is exact enough
+            asyncio.get_running_loop().call_later(backoff_s, self.wake)
 
-    def _rest(self, seconds: float) -> None:
+    def _back_off(self, seconds: float) -> None:
         """Stop trying for a while, and then begin with a small batch."""
         self._returned += self._claimed
         self._claimed.clear()
         self._attempt_s = BATCH_S
-        self._pause(seconds)
+        self._delay_claims(seconds)
 
 
 def describe_error(error: Exception) -> str:

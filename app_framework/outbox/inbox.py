@@ -12,7 +12,7 @@ from urllib.parse import quote
 from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework.errors import FrameworkError
 from app_framework.messaging.bus import Message
-from app_framework.messaging.denials import trouble_of
+from app_framework.messaging.denials import describe_denials
 from app_framework.messaging.errors import MessengerError, RemoteError
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.properties import MessagingProperties
@@ -118,7 +118,9 @@ class Inbox:
         try:
             raise_jetstream_error(api, (await self._messenger.ask(api, body.encode(), timeout_s=ACK_WAIT_S)).data)
         except (MessengerError, RemoteError) as error:
-            reason = "; ".join(filter(None, (str(getattr(error, "detail", error)), trouble_of(self._messenger.bus))))
+            reason = "; ".join(
+                filter(None, (str(getattr(error, "detail", error)), describe_denials(self._messenger.bus)))
+            )
             raise FrameworkError(
                 f"the stream {stream!r} of messaging.streams cannot be read: {reason}. Create it on servers with "
                 "JetStream, and allow this user to publish to $JS.API.> and $JS.ACK.>. If it is in another JetStream "

@@ -200,7 +200,7 @@ class Outbox(EventStore):
             if self._failed_s > asked_s:  # callers that have queued up do not each wait for their own failure
                 raise ServiceUnavailableError("the subscriptions cannot be read from the database of sql.url now")
             try:
-                await self.sessions.read_aside(self.subscriptions.read)
+                await self.sessions.read_outside_pool(self.subscriptions.read)
             except ServiceUnavailableError:
                 self._failed_s = time.monotonic()
                 raise

@@ -68,7 +68,7 @@ _CANDIDATES = (
 )
 _CLAIM = deliveries.update().where(_IS_LISTED).values(_CLAIMED).returning(deliveries)
 _UNLOCKED = sa.select(_other.id).where(_other.id.in_(_value("ids", expanding=True))).with_for_update(skip_locked=True)
-_MARK = deliveries.update().where(_row.id.in_(_UNLOCKED)).values(has_followers=True).returning(_row.id)
+_FLAG_FOLLOWERS = deliveries.update().where(_row.id.in_(_UNLOCKED)).values(has_followers=True).returning(_row.id)
 _SET_DUE = deliveries.update().where(_IS_LISTED).values(due=_value("at"))
 _DELETE = deliveries.delete().where(_IS_STILL_CLAIMED, _row.has_followers == _value("is_marked"))
 _NEXT = deliveries.update().where(_row.id == _select_first(_value("of"))).values(has_followers=True)
@@ -120,17 +120,17 @@ class Queue:
         ready = [name for name, first_s, _ in found if first_s <= now_s]
         return ready, [name for name, _, last_s in found if last_s > now_s + AHEAD_S], has_expired
 
-    def has_wrong_times(self, connection: sa.Connection, target: str, pause_s_max: float) -> bool:
+    def has_wrong_times(self, connection: sa.Connection, target: str, backoff_s_max: float) -> bool:
         """Return whether a delivery waits for a time that only a wrong clock can have given it."""
-        query = sa.select(sa.exists().where(self._match_wrong_times(target, pause_s_max)))
+        query = sa.select(sa.exists().where(self._match_wrong_times(target, backoff_s_max)))
         return bool(connection.scalar(query, {"own": self.application}))
 
-    def correct_times(self, connection: sa.Connection, target: str, pause_s_max: float) -> None:
+    def correct_times(self, connection: sa.Connection, target: str, backoff_s_max: float) -> None:
         """Make those deliveries ready. Parked ones become due at the time of their creation, so correct that, too."""
         self.prepare(connection)
         now_s = self.clock.now_s()
         is_early = _IS_OURS & (_row.target == target) & (_row.created > now_s) & _row.claim.is_(None)
-        for column, is_wrong in (("due", self._match_wrong_times(target, pause_s_max)), ("created", is_early)):
+        for column, is_wrong in (("due", self._match_wrong_times(target, backoff_s_max)), ("created", is_early)):
             ids = sa.select(_row.id).where(is_wrong).with_for_update(skip_locked=True).correlate(None)
             change = deliveries.update().where(_row.id.in_(ids)).values({column: now_s})
             connection.execute(change, {"own": self.application})
@@ -152,7 +152,7 @@ class Queue:
         found = connection.execute(_CANDIDATES, values).all()
         if blocked := {each: first for each, first in found if each != first}:
             # The mark locks the first row. So its deletion sees both the mark and the parked rows, or comes before.
-            marked = set(connection.scalars(_MARK, {"ids": sorted(set(blocked.values()))}))
+            marked = set(connection.scalars(_FLAG_FOLLOWERS, {"ids": sorted(set(blocked.values()))}))
             for is_parked, due in ((True, None), (False, self.clock.now_s())):
                 if ids := [each for each, first in blocked.items() if (first in marked) == is_parked]:
                     connection.execute(_SET_DUE, {"ids": ids, "at": due})
@@ -218,10 +218,10 @@ class Queue:
             unpark_next(connection, claim.sequence)
         return None
 
-    def fail(self, connection: sa.Connection, claim: Claim, error: str, pause_s: float | None) -> bool:
+    def fail(self, connection: sa.Connection, claim: Claim, error: str, backoff_s: float | None) -> bool:
         """Record a failed attempt, and return whether the claim still held. Without a pause, it is a dead letter."""
         self.prepare(connection)
-        state = {"dead_since": self.clock.now_s()} if pause_s is None else {"due": self.clock.now_s() + pause_s}
+        state = {"dead_since": self.clock.now_s()} if backoff_s is None else {"due": self.clock.now_s() + backoff_s}
         change = _END_CLAIM.values(error=clean_text(error, ERROR_CHARS_MAX), takeovers=0, **state)
         return bool(connection.execute(change, {"row": claim.id, "token": claim.claim}).rowcount)
 
@@ -234,7 +234,7 @@ class Queue:
             if rows := [{"row": each.id, "token": each.claim} for each in claims if (each.id in in_threads) == waits]:
                 connection.execute(change, rows)
 
-    def skip_pauses(self, connection: sa.Connection, targets: Sequence[str]) -> None:
+    def skip_backoffs(self, connection: sa.Connection, targets: Sequence[str]) -> None:
         """Make the deliveries that wait for their next attempt ready now."""
         is_waiting = _IS_OURS & _row.target.in_(targets) & (_row.due > self.clock.now_s())
         connection.execute(deliveries.update().where(is_waiting).values(due=_row.created), {"own": self.application})
@@ -247,9 +247,9 @@ class Queue:
     def _new_claim(self) -> dict[str, object]:
         return {"token": self.process + uuid.uuid4().hex, "until": self.clock.now_s() + self.lease_s}
 
-    def _match_wrong_times(self, target: str, pause_s_max: float) -> sa.ColumnElement[bool]:
+    def _match_wrong_times(self, target: str, backoff_s_max: float) -> sa.ColumnElement[bool]:
         soon_s = self.clock.now_s() + AHEAD_S
-        is_impossible = _row.error.is_(None) | (_row.created > soon_s) | (_row.due > soon_s + pause_s_max)
+        is_impossible = _row.error.is_(None) | (_row.created > soon_s) | (_row.due > soon_s + backoff_s_max)
         return _IS_OURS & (_row.target == target) & (_row.due > soon_s) & is_impossible
 
     @property

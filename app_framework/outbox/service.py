@@ -145,7 +145,7 @@ class DurableEvents(Lifecycle):
     async def hurry(self) -> None:
         """Let listeners retry without their pauses, for tests. Within `rolled_back`, deliver in the calling task."""
         if any(each.error for each in self.outbox.backlogs.values()):
-            await self._sessions.commit(self._queue.skip_pauses, self.outbox.subscriptions.targets)
+            await self._sessions.commit(self._queue.skip_backoffs, self.outbox.subscriptions.targets)
         self.wake(*self.outbox.names)
         if self._sessions.is_in_test:
             for name, dispatcher in self.dispatchers.items():
@@ -205,8 +205,8 @@ class DurableEvents(Lifecycle):
     def _begin(self, _: Started) -> None:
         drain_timeout_s = self._properties.drain_timeout.total_seconds()
         loops = {name: each.run(drain_timeout_s) for name, each in self.dispatchers.items()}
-        loops |= {step.__name__: self._repeat(step) for step in (self._poll, self._watch_backlogs)}
-        loops["_forget_ids"] = self._repeat(self._forget_ids, FORGET_INTERVAL_S)
+        loops |= {step.__name__: self._run_periodically(step) for step in (self._poll, self._watch_backlogs)}
+        loops["_forget_ids"] = self._run_periodically(self._forget_ids, FORGET_INTERVAL_S)
         self._loops = [self._tasks.start(loop, name) for name, loop in loops.items()]
 
     def _plan_drain(self, _: Stopping) -> None:
@@ -224,16 +224,16 @@ class DurableEvents(Lifecycle):
         for each in self.dispatchers.values():
             each.request_stop()
 
-    async def _repeat(self, step: Callable[[], Awaitable[float]], pause_s: float = 0) -> None:
+    async def _run_periodically(self, step: Callable[[], Awaitable[float]], delay_s: float = 0) -> None:
         """Run a step, which returns the pause before the next one, until the stop."""
-        await wait_briefly(self._stopping, pause_s)
+        await wait_briefly(self._stopping, delay_s)
         while not self._stopping.is_set():
             try:
-                pause_s = self._poll_s if self._sessions.is_in_test else await step()
+                delay_s = self._poll_s if self._sessions.is_in_test else await step()
             except Exception as error:
                 _logger.warning("durable events cannot be read now: %s", describe_error(error))
-                pause_s = self._poll_s
-            await wait_briefly(self._stopping, pause_s)
+                delay_s = self._poll_s
+            await wait_briefly(self._stopping, delay_s)
 
     async def _poll(self) -> float:
         ready, mistimed, has_expired, has_due = await self._sessions.read(self._find_work)
@@ -241,7 +241,7 @@ class DurableEvents(Lifecycle):
         if has_expired:
             self._look_for_takeovers()
         for target in mistimed:
-            await self._sessions.commit(self._queue.correct_times, target.name, target.pause_s_max)
+            await self._sessions.commit(self._queue.correct_times, target.name, target.backoff_s_max)
             self.wake(target.name)
         moved = await self._sessions.commit(self._delays.move_due) if has_due else 0
         if moved:
@@ -251,7 +251,7 @@ class DurableEvents(Lifecycle):
     def _find_work(self, connection: Connection) -> tuple[list[str], list[Target], bool, bool]:
         ready, later, has_expired = self._queue.find_work(connection, list(self.dispatchers))
         targets = (self.dispatchers[name].target for name in later)
-        mistimed = [each for each in targets if self._queue.has_wrong_times(connection, each.name, each.pause_s_max)]
+        mistimed = [each for each in targets if self._queue.has_wrong_times(connection, each.name, each.backoff_s_max)]
         return ready, mistimed, has_expired, self._delays.has_due(connection)
 
     def _look_for_takeovers(self) -> None:

@@ -49,7 +49,7 @@ class Sessions:
         async with transaction(new=True, read_only=True):
             return await self.join(work, *args, **kwargs)
 
-    async def read_aside(self, work: Callable[[Connection], object]) -> None:
+    async def read_outside_pool(self, work: Callable[[Connection], object]) -> None:
         """Call a function on a connection outside of the pool, whose last one the caller may be holding."""
         token = GUARD.set(None)
         try:
@@ -63,7 +63,7 @@ class Sessions:
             GUARD.reset(token)
 
     async def close(self) -> None:
-        """Close the connection of `read_aside`."""
+        """Close the connection of `read_outside_pool`."""
         await self._spare.close()
 
     async def begin_writing(self, whole: Transaction) -> None:

@@ -23,7 +23,7 @@ from app_framework.boot.context import core_of
 from app_framework.messaging.typed.declarations import (
     Declaration,
     ListenerError,
-    describe_mistake,
+    describe_declaration_error,
     read_declarations,
     read_switched_off,
 )
@@ -279,7 +279,9 @@ class Subscriptions:
             if (other := owners.setdefault(target, name)) != name:
                 mistake = f"has durable={name!r}, but {name!r} and {other!r} are names of one renamed listener"
                 cure = "Give the new listener a name that was not used before"
-                raise ListenerError([describe_mistake(each.component.provided_class, each.method, mistake, cure)])
+                raise ListenerError(
+                    [describe_declaration_error(each.component.provided_class, each.method, mistake, cure)]
+                )
             is_apart = former and self.find_target(former) != target and self.find_target(former) in self.targets
             if is_apart and not self._is_checked:
                 _logger.warning(

@@ -38,8 +38,8 @@ from app_framework.sql.transactions import READS_ONLY, current_transaction, roll
 Completion: TypeAlias = Callable[[], Awaitable[None]]
 """Deletes the delivery in the current transaction, or in a new one."""
 
-PAUSE_S_MAX = 600.0
-ABSENT_PAUSE_S_MAX = 10.0
+BACKOFF_S_MAX = 600.0
+ABSENT_BACKOFF_S_MAX = 10.0
 OFFER_AGAIN_S = 5.0
 """The shortest pause before a receiver gets a dead letter again. It grows to a quarter of the event's age."""
 JITTER = 1.2
@@ -63,7 +63,7 @@ class Target(ABC):
         self.concurrency = properties.concurrency
         self.attempts = ATTEMPTS
         self.timeout_s = self.longest_s = properties.timeout.total_seconds()  # the latter includes overdue threads
-        self.pause_s_max = PAUSE_S_MAX * JITTER
+        self.backoff_s_max = BACKOFF_S_MAX * JITTER
 
     def takes(self, subject: str) -> bool:
         """Return whether this process can deliver a type."""
@@ -82,7 +82,7 @@ class Target(ABC):
         """Make one attempt, and return when the completion is committed."""
 
     @abstractmethod
-    def choose_pause(self, claim: Claim, error: Exception) -> float | None:
+    def choose_backoff(self, claim: Claim, error: Exception) -> float | None:
         """Return the seconds before the next attempt, or None to give up."""
 
     def is_absent(self, error: Exception) -> bool:
@@ -121,7 +121,7 @@ class ListenerTarget(Target):
         self.timeout_s = max(self._timeouts.values())
         has_threads = not all(inspect.iscoroutinefunction(each.function) for each in listeners)
         self.longest_s = self.timeout_s * (OVERDUE_FACTOR if has_threads else 1)
-        self.pause_s_max = max(PAUSE_S_MAX, *(each.options.backoff_s for each in listeners)) * JITTER
+        self.backoff_s_max = max(BACKOFF_S_MAX, *(each.options.backoff_s for each in listeners)) * JITTER
         is_sqlite = sessions.database.settings.url.get_backend_name() == "sqlite"
         self._readers = {each for each in listeners if is_sqlite and getattr(each.function, READS_ONLY, False)}
         self._unreadable: set[int] = set()  # the refused deliveries that this version cannot read either
@@ -179,11 +179,11 @@ class ListenerTarget(Target):
         return [each for each in ids if each not in self._unreadable]
 
     @override
-    def choose_pause(self, claim: Claim, error: Exception) -> float | None:
+    def choose_backoff(self, claim: Claim, error: Exception) -> float | None:
         options = self._listeners[claim.type].options if claim.type in self._listeners else None
         if isinstance(error, UndeliverableError) or claim.attempts >= (options.attempts if options else ATTEMPTS):
             return None
-        return _back_off(options.backoff_s if options else BACKOFF_S, claim.attempts, PAUSE_S_MAX)
+        return _back_off(options.backoff_s if options else BACKOFF_S, claim.attempts, BACKOFF_S_MAX)
 
     @as_application  # the commit of a request may have started this worker
     async def _call(
@@ -239,7 +239,7 @@ class ReceiverTarget(Target):
     def find_revivable(self, connection: sa.Connection, queue: Queue) -> list[int]:
         # Nothing tells a publisher that its receiver was upgraded.
         rested = sa.func.abs(queue.clock.now_s() - _row.dead_since)
-        is_due = (rested > PAUSE_S_MAX) | ((rested > OFFER_AGAIN_S) & (rested * 4 > _row.dead_since - _row.created))
+        is_due = (rested > BACKOFF_S_MAX) | ((rested > OFFER_AGAIN_S) & (rested * 4 > _row.dead_since - _row.created))
         return list(
             connection.scalars(self._select_refused(queue).where(is_due).order_by(_row.dead_since).limit(REVIVED_MAX))
         )
@@ -256,15 +256,15 @@ class ReceiverTarget(Target):
         await complete()
 
     @override
-    def choose_pause(self, claim: Claim, error: Exception) -> float | None:
+    def choose_backoff(self, claim: Claim, error: Exception) -> float | None:
         status = _read_status(error)
         if status >= 500 or status in (408, 429):
             return _back_off(
-                BACKOFF_S / 4, claim.attempts, ABSENT_PAUSE_S_MAX if self.is_absent(error) else PAUSE_S_MAX
+                BACKOFF_S / 4, claim.attempts, ABSENT_BACKOFF_S_MAX if self.is_absent(error) else BACKOFF_S_MAX
             )
         if status in (400, 413, 422) or claim.attempts >= ATTEMPTS:
             return None
-        return _back_off(BACKOFF_S, claim.attempts, PAUSE_S_MAX)
+        return _back_off(BACKOFF_S, claim.attempts, BACKOFF_S_MAX)
 
     @override
     def is_absent(self, error: Exception) -> bool:
@@ -275,10 +275,10 @@ class ReceiverTarget(Target):
         return bool(claim.error == reason and claim.attempts not in (1, ATTEMPTS))
 
 
-def raise_jetstream_error(subject: str, answer: bytes) -> None:
+def raise_jetstream_error(subject: str, response: bytes) -> None:
     """Raise the error in an answer of JetStream, which has no error headers."""
     try:
-        document = json.loads(answer)
+        document = json.loads(response)
     except ValueError:
         return
     match document:

@@ -57,7 +57,7 @@ class SqlTablesHealth(HealthIndicator):
         }
         if warnings := {table: each["warning"] for table, each in reports.items() if each["warning"]}:
             details["warnings"] = warnings
-        if broken := {feed.table: feed.state.trouble for feed in self._feeds if feed.state.trouble}:
+        if broken := {feed.table: feed.state.error for feed in self._feeds if feed.state.error}:
             return Health.down("; ".join(f"{table}: {trouble}" for table, trouble in broken.items()), **details)
         if copying := [feed.table for feed in self._feeds if not feed.state.is_complete]:
             return Health.unknown(reason=f"not complete yet: {', '.join(copying)}", **details)

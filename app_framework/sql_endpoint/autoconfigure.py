@@ -139,14 +139,14 @@ class SqlEndpointAutoConfiguration:
         from app_framework.olap import Manager
         from app_framework.sql_endpoint.protocol.client_stream import StreamLimits
         from app_framework.sql_endpoint.protocol.connection import ConnectionSetup, SqlConnection
-        from app_framework.sql_endpoint.protocol.cursors import AnswerMemory
+        from app_framework.sql_endpoint.protocol.cursors import ResultMemory
         from app_framework.sql_endpoint.protocol.login import CubeLogin
         from app_framework.sql_endpoint.protocol.server import SqlServer
         from app_framework.sql_endpoint.protocol.session import SessionLimits
 
         catalog = self._catalog(environment)
         catalog.prepare()
-        memory = AnswerMemory(properties.max_buffered_size)
+        memory = ResultMemory(properties.max_buffered_size)
         phase_s = environment.bind(AppProperties).lifecycle.timeout_per_phase.total_seconds()
         login = CubeLogin(
             Lazy(lambda: context[Manager]), catalog, authenticator, app.settings, properties.authentication

@@ -88,7 +88,7 @@ class SqlEndpointProperties(ConfigProperties, prefix=SECTION):
     )
     max_cursors: int = Field(default=defaults.CURSORS_MAX, ge=1, description="Most open cursors of a connection.")
     patience: Duration = Field(
-        default=timedelta(seconds=defaults.PATIENCE_S),
+        default=timedelta(seconds=defaults.SEND_TIMEOUT_S),
         description="Time for a client to receive a part of an answer; the connection is closed after it.",
     )
 

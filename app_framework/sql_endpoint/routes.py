@@ -80,7 +80,7 @@ def sql_router(catalog: Callable[[], SqlCatalog]) -> APIRouter:
         principal = principal_of(request)
         statements = CubeStatements(manager, access_of(request), principal.name if principal else "", catalog=catalog())
         try:
-            rows = await while_connected(request, _answered(statements, asked))
+            rows = await while_connected(request, _run_statement(statements, asked))
         finally:
             statements.close()
         response = await rows_response(rows, media_type, "answer")
@@ -91,7 +91,7 @@ def sql_router(catalog: Callable[[], SqlCatalog]) -> APIRouter:
     return router
 
 
-class _Answer(RowSet):
+class _StatementResult(RowSet):
     """The rows of a statement with its notices."""
 
     notices: Sequence[str] = ()
@@ -101,7 +101,7 @@ class _Answer(RowSet):
         return super().head() | ({"notices": self.notices} if self.notices else {})
 
 
-async def _answered(statements: CubeStatements, asked: Mapping[str, Any]) -> _Answer:
+async def _run_statement(statements: CubeStatements, asked: Mapping[str, Any]) -> _StatementResult:
     settings = {"timezone": asked.get("time-zone", "UTC")} | ({"measures": "lenient"} if asked.get("lenient") else {})
     settings |= {"partial_answers": "on"} if asked.get("partial") else {}
     values = asked.get("parameters", ())
@@ -126,10 +126,12 @@ def _checked(document: object) -> Mapping[str, Any]:
     return document
 
 
-def _row_set(table: pa.Table) -> _Answer:
+def _row_set(table: pa.Table) -> _StatementResult:
     columns = [RowSetColumn(field.name, type_name(field.type)) for field in table.schema]
     rows = ArrowRows(columns, table.num_rows, {}, table)
-    return _Answer("", columns, count=table.num_rows, versions={}, stream=rows, statement=CubeStatement("", (), False))
+    return _StatementResult(
+        "", columns, count=table.num_rows, versions={}, stream=rows, statement=CubeStatement("", (), False)
+    )
 
 
 def type_name(kind: pa.DataType) -> str:

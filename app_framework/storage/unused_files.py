@@ -16,7 +16,7 @@ from collections.abc import Callable, Collection, Sequence
 from contextlib import closing
 from pathlib import Path
 
-from app_framework._internal.files.damage import describe_set_aside
+from app_framework._internal.files.damage import describe_quarantined
 from app_framework._internal.files.data_files import Evidence, delete_data
 from app_framework.cluster.store.deletions import REVOKED, deletion_key
 from app_framework.cluster.store.interface import ConsensusStore
@@ -61,7 +61,7 @@ class UnusedFiles:
 
     def describe(self) -> str:
         """Return the kept files and what to do with them; empty without any."""
-        return "; ".join(filter(None, (self._describe_unused(), describe_set_aside(self._folder))))
+        return "; ".join(filter(None, (self._describe_unused(), describe_quarantined(self._folder))))
 
     def _describe_unused(self) -> str:
         kept = [

@@ -15,7 +15,7 @@ from contextlib import ExitStack, closing, contextmanager
 from dataclasses import replace
 from pathlib import Path
 
-from app_framework._internal.files.damage import check_json_text, find_loss, refuse_zeros, set_aside
+from app_framework._internal.files.damage import check_json_text, find_loss, quarantine, refuse_zeros
 from app_framework._internal.files.disk import with_free_space
 from app_framework._internal.system.durability import SQLITE_FULL_SYNC, set_synchronous
 from app_framework._internal.text.json_text import parse
@@ -79,7 +79,7 @@ class TableFile:
         if path.exists():
             self.soundness.check_before_use()
         else:
-            set_aside(path, path.parent)  # a new file must not get the log of a lost one
+            quarantine(path, path.parent)  # a new file must not get the log of a lost one
             _create(path)
         try:
             with ExitStack() as opened:

@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Any
 
 from app_framework._internal.concurrency.background import BackgroundTasks
-from app_framework._internal.files.damage import set_aside
+from app_framework._internal.files.damage import quarantine
 from app_framework.documents.subjects import subject_of
 from app_framework.errors import ServiceUnavailableError
 from app_framework.messaging.bus import Message
@@ -220,7 +220,7 @@ class OwnedTables(ForwardingEngine):
                 return TableFile(path, is_durable=is_durable)
             except DamagedFileError as error:
                 self._damage[path] = error.damage
-        kept = set_aside(path, self._folder)
+        kept = quarantine(path, self._folder)
         _logger.warning("the file %s %s%s", path, self._damage.pop(path), f"; it is kept as {kept}" if kept else "")
         return TableFile(path, is_durable=is_durable)
 

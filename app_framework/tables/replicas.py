@@ -12,7 +12,7 @@ from contextlib import contextmanager, suppress
 from typing import Any, NamedTuple
 
 from app_framework._internal.concurrency.background import BackgroundTasks
-from app_framework._internal.files.disk import disk_trouble
+from app_framework._internal.files.disk import diagnose_disk
 from app_framework.documents.errors import DatabaseWriteError, TooManyWritesError
 from app_framework.storage.soundness import DamagedFileError
 from app_framework.tables.copy_window import CopyWindow
@@ -340,7 +340,7 @@ class TableReplicas(StoredPartitions):
     async def _tick(self) -> None:
         while True:
             if self.is_full:
-                self._leave_if(bool(await asyncio.to_thread(disk_trouble, self.file.path.parent, ROOM_BYTES)))
+                self._leave_if(bool(await asyncio.to_thread(diagnose_disk, self.file.path.parent, ROOM_BYTES)))
                 self.receive_records(self._records)  # the file may lack some
             now_s = self._loop.time()
             for number in (due := self._due_partitions(now_s)):

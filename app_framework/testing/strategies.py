@@ -45,12 +45,12 @@ except ImportError as error:
     raise HypothesisMissingError from error
 
 Row = Mapping[str, object]
-Question = Mapping[str, Any]
+QueryDocument = Mapping[str, Any]
 CITIES = {"Graz": "AT", "Wien": "AT", "Bern": "CH", "Genf": None, "": "CH", "É": "FR"}
 WORDS = ("", "a", "A", "ab", "b", "é", "Ω", "\U0001f6e9", "z'\"z")
 NODES_MAX = 5
 ROWS_MAX = 14
-QUESTIONS_MAX = 6
+QUERIES_MAX = 6
 
 
 @dataclass(frozen=True)
@@ -59,7 +59,7 @@ class DistributedCase:
 
     model: GeneratedModel  # the model of every node
     parts: tuple[tuple[Row, ...], ...]  # the rows of each node
-    questions: tuple[Question, ...] = ()  # the queries as documents of `CubeQuery`
+    questions: tuple[QueryDocument, ...] = ()  # the queries as documents of `CubeQuery`
     overlap: bool = False  # whether several nodes have the same rows
     later: tuple[int, ...] = ()  # the number of rows of each node that are inserted after some of the queries
 
@@ -94,7 +94,9 @@ class DistributedCase:
                 distribution.commit(f"n{number}", "facts", rows)
         self._compare(world, distribution, self.questions[half:])
 
-    def _compare(self, world: QueryNode, distribution: DistributionTestHelper, questions: Sequence[Question]) -> None:
+    def _compare(
+        self, world: QueryNode, distribution: DistributionTestHelper, questions: Sequence[QueryDocument]
+    ) -> None:
         if questions:
             oracle = distribution.oracle().with_measures(self.model.world_measures)
             for query in questions:
@@ -125,9 +127,7 @@ def check_same(world: Asking, oracle: Asking, question: CubeQuery) -> None:
     world.ask(question).assert_equals(expected)
 
 
-def distributed_cubes(
-    nodes_max: int = NODES_MAX, questions_max: int = QUESTIONS_MAX
-) -> SearchStrategy[DistributedCase]:
+def distributed_cubes(nodes_max: int = NODES_MAX, questions_max: int = QUERIES_MAX) -> SearchStrategy[DistributedCase]:
     """Return a strategy for models with rows and queries, up to these numbers of nodes and queries."""
 
     @st.composite
@@ -199,7 +199,7 @@ def splits(
     return split()
 
 
-def questions(model: GeneratedModel) -> SearchStrategy[Question]:
+def questions(model: GeneratedModel) -> SearchStrategy[QueryDocument]:
     """Return a strategy for queries to a generated model, with filters, totals, order, limits and top rows."""
 
     def maybe(strategy: SearchStrategy[Any]) -> SearchStrategy[Any]:
@@ -209,7 +209,7 @@ def questions(model: GeneratedModel) -> SearchStrategy[Question]:
     names = sorted([*model.measures, *model.world_measures])
 
     @st.composite
-    def question(draw: DrawFn) -> Question:
+    def question(draw: DrawFn) -> QueryDocument:
         levels = draw(st.lists(st.sampled_from(model.levels), max_size=3, unique=True))
         measures = draw(st.lists(st.sampled_from(names), min_size=1, max_size=4, unique=True))
         totals = draw(st.sampled_from(["none", "grand", "all"]))

@@ -11,7 +11,7 @@ from random import Random
 from typing import TYPE_CHECKING, Any, cast
 
 from app_framework.verify.aggregations import NotVerifiedError
-from app_framework.verify.statement import NaiveStatement, Question, names_in
+from app_framework.verify.statement import NaiveStatement, QueryDocument, names_in
 
 if TYPE_CHECKING:
     from app_framework.database.model.rows import Row
@@ -45,18 +45,18 @@ WHOLE_CHARS_MAX = 3_000
 class Difference:
     """A number that is not the one of the rows, or a cell that is missing or too much."""
 
-    question: Question
+    question: QueryDocument
     measure: str  # empty if the answer has other cells
     cell: Mapping[str, object]
     product: object  # the value in the answer
     rows: object  # the value of the naive statement
     sql: str  # the naive statement
     law: str = ""  # the law that it breaks. `rows` is then the value in the answer to `counterpart`.
-    counterpart: Question | None = None
+    counterpart: QueryDocument | None = None
 
 
 def compare(
-    raw: RawRows, question: Question, answer: CellSet, chance: Random, *, whole: bool, is_hurried: bool = False
+    raw: RawRows, question: QueryDocument, answer: CellSet, chance: Random, *, whole: bool, is_hurried: bool = False
 ) -> Difference | None:
     """Compare the cells of an answer and some of its numbers, or with `whole` all numbers of detail rows.
 
@@ -82,7 +82,7 @@ def compare(
     return None
 
 
-def compare_arranged(question: Question, answer: CellSet, arranged: CellSet) -> Difference | None:
+def compare_arranged(question: QueryDocument, answer: CellSet, arranged: CellSet) -> Difference | None:
     """Compare an answer with conditions on measures, an order and limits with the same rows of the whole answer.
 
     Args:
@@ -126,7 +126,7 @@ def _passes(value: object, wanted: object) -> bool:
     return value != bound if key == "not" else value is not None and COMPARED[key](value, bound)
 
 
-def _best(question: Question, details: list[Row], names: Sequence[str]) -> list[Row]:
+def _best(question: QueryDocument, details: list[Row], names: Sequence[str]) -> list[Row]:
     """Return the first rows of each group if the question has `top`."""
     top = cast("Mapping[str, Any] | None", question.get("top"))
     if top is None:
@@ -139,7 +139,7 @@ def _best(question: Question, details: list[Row], names: Sequence[str]) -> list[
 
 
 def _other_cells(
-    raw: RawRows, question: Question, rows: Sequence[Row], levels: Sequence[NaiveLevel]
+    raw: RawRows, question: QueryDocument, rows: Sequence[Row], levels: Sequence[NaiveLevel]
 ) -> Difference | None:
     """Return the difference if an answer has other members than the rows."""
     sql = NaiveStatement(raw, question).members(levels)
@@ -155,7 +155,7 @@ def _other_cells(
 
 
 def _missing_periods(
-    raw: RawRows, question: Question, found: Sequence[Row], levels: Sequence[NaiveLevel], with_rows: set[Row]
+    raw: RawRows, question: QueryDocument, found: Sequence[Row], levels: Sequence[NaiveLevel], with_rows: set[Row]
 ) -> Difference | None:
     """Return the difference if an answer with `all-members` lacks a cell with rows, or a period between them."""
     statement = NaiveStatement(raw, question)
@@ -179,7 +179,7 @@ def _cells(count: int, only_here: set[Row]) -> str:
 
 
 def _suspects(
-    raw: RawRows, question: Question, rows: Sequence[Row], details: Sequence[int], levels: Sequence[NaiveLevel]
+    raw: RawRows, question: QueryDocument, rows: Sequence[Row], details: Sequence[int], levels: Sequence[NaiveLevel]
 ) -> list[int]:
     """Compute all detail rows again, and return the places of some with a difference."""
     if not 0 < len(details) <= WHOLE_MAX:
@@ -198,7 +198,7 @@ def _suspects(
 
 
 def _other_number(
-    raw: RawRows, question: Question, row: Row, bits: int, levels: Sequence[NaiveLevel]
+    raw: RawRows, question: QueryDocument, row: Row, bits: int, levels: Sequence[NaiveLevel]
 ) -> Difference | None:
     """Return the difference if a row of an answer has another number than the rows."""
     cell = {level: row[i] for i, level in enumerate(levels) if not bits >> i & 1}

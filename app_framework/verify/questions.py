@@ -40,7 +40,7 @@ class Topics:
         object.__setattr__(self, "free", {name: levels for name, levels in known.items() if levels})
 
 
-class QuestionGenerator:
+class QueryGenerator:
     """Draws questions.
 
     Args:

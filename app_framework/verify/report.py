@@ -12,7 +12,7 @@ from app_framework.verify.statement import names_in
 
 if TYPE_CHECKING:
     from app_framework.verify.comparison import Difference
-    from app_framework.verify.statement import Question
+    from app_framework.verify.statement import QueryDocument
 
 NAMES_SHOWN = 8
 """The most names that a line lists."""
@@ -102,7 +102,7 @@ class Report:
         yield from ("", "The statement of the cube:", self.statement, "", "The statement over the rows:", found.sql, "")
 
 
-def _command(cube: str, question: Question) -> str:
+def _command(cube: str, question: QueryDocument) -> str:
     """Return the command that asks a question; the JSON of the question if no command can."""
     words = ["af", "query", cube]
     in_json = json.dumps(question, default=str, ensure_ascii=False)

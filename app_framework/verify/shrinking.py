@@ -6,13 +6,13 @@ from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, cast
 
 from app_framework.verify.comparison import ARRANGEMENT
-from app_framework.verify.statement import NaiveStatement, Question, names_in
+from app_framework.verify.statement import NaiveStatement, QueryDocument, names_in
 
 if TYPE_CHECKING:
     from app_framework.verify.raw_rows import RawRows
 
 
-def smaller(raw: RawRows, question: Question) -> Iterator[Question]:
+def smaller(raw: RawRows, question: QueryDocument) -> Iterator[QueryDocument]:
     """Yield the questions that lack one part of a question."""
     yield from _with_simpler_measures(raw, question)
     listed = cast("list[Mapping[str, object]]", question.get("any") or [])
@@ -38,7 +38,7 @@ def smaller(raw: RawRows, question: Question) -> Iterator[Question]:
                 yield _but(question, where={**where, name: {"not": [member]} if is_negated else [member]})
 
 
-def _with_simpler_measures(raw: RawRows, question: Question) -> Iterator[Question]:
+def _with_simpler_measures(raw: RawRows, question: QueryDocument) -> Iterator[QueryDocument]:
     measures = names_in(question, "measures")
     if len(measures) > 1:
         yield from (_but(question, measures=[name]) for name in measures)
@@ -48,7 +48,7 @@ def _with_simpler_measures(raw: RawRows, question: Question) -> Iterator[Questio
     yield from (_but(question, measures=[name]) for name in below)
 
 
-def _but(question: Question, **changed: object) -> Question:
+def _but(question: QueryDocument, **changed: object) -> QueryDocument:
     """Return a question with some parts replaced, without parts that are empty or not used."""
     found = {**question, **changed}
     define = cast("Mapping[str, object]", found.get("define") or {})

@@ -36,7 +36,7 @@ from app_framework.verify.words import REFUSED, WORDS
 if TYPE_CHECKING:
     from app_framework.verify.raw_rows import RawRows
 
-Question = Mapping[str, object]
+QueryDocument = Mapping[str, object]
 """A query as its JSON document."""
 
 MOVING = ("shift", "cumulative", "closing", "opening", "date_shift")
@@ -60,7 +60,7 @@ class NaiveStatement:
         read: the conditions of all rows that the steps read.
     """
 
-    def __init__(self, raw: RawRows, question: Question) -> None:
+    def __init__(self, raw: RawRows, question: QueryDocument) -> None:
         self.model = model = raw.model
         self.calendars = raw.calendars
         self.measures = {**model.measures, **defined_by(question)}
@@ -118,7 +118,7 @@ class NaiveStatement:
             raise NotVerifiedError("a count of another period without rows can be 0 or null")
 
     def common(
-        self, question: Question, cell: Mapping[NaiveLevel, object]
+        self, question: QueryDocument, cell: Mapping[NaiveLevel, object]
     ) -> tuple[dict[str, object], dict[str, object]]:
         """Return the filters of the question, and the members of a cell, that all rows pass which the steps read."""
         where = question.get("where") or {}
@@ -364,7 +364,7 @@ class NaiveStatement:
         ]
         return ("WITH\n" + ",\n".join(steps) + "\n" if steps else "") + answer
 
-    def _filters(self, question: Question) -> tuple[NaiveCondition, ...]:
+    def _filters(self, question: QueryDocument) -> tuple[NaiveCondition, ...]:
         """Return the filters of the question, with the default members of slicing hierarchies that it does not name."""
         where = question.get("where") or {}
         listed = question.get("any") or []
@@ -383,7 +383,7 @@ class NaiveStatement:
         return {level.hierarchy for level in self.fixed_levels(*measures)} & sliced
 
 
-def defined_by(question: Question) -> dict[str, MeasureDefinition]:
+def defined_by(question: QueryDocument) -> dict[str, MeasureDefinition]:
     """Return the measures that a question defines."""
     define = question.get("define") or {}
     assert isinstance(define, Mapping)
@@ -394,7 +394,7 @@ def defined_by(question: Question) -> dict[str, MeasureDefinition]:
     return {measure.name: measure for measure in read.measures}
 
 
-def names_in(question: Question, key: str) -> list[str]:
+def names_in(question: QueryDocument, key: str) -> list[str]:
     """Return the names in a list of a question."""
     found = question.get(key) or []
     assert isinstance(found, Sequence)

@@ -24,11 +24,11 @@ from app_framework.verify.laws.pairs import PairLaws
 from app_framework.verify.naive_model import TIMES, NaiveLevel
 from app_framework.verify.private_copy import PrivateCopy
 from app_framework.verify.query_cubes import GatheredCube
-from app_framework.verify.questions import QuestionGenerator, Topics
+from app_framework.verify.questions import QueryGenerator, Topics
 from app_framework.verify.raw_rows import RawRows
 from app_framework.verify.report import Report
 from app_framework.verify.shrinking import smaller
-from app_framework.verify.statement import NaiveStatement, Question, names_in
+from app_framework.verify.statement import NaiveStatement, QueryDocument, names_in
 
 if TYPE_CHECKING:
     from app_framework.distribution import QueryCube
@@ -92,7 +92,7 @@ class Verification:
         self._stopping = stopping
         self._began = self._asking = time.monotonic()
         self._seconds = seconds
-        self._questions_max = questions_max or math.inf
+        self._queries_max = questions_max or math.inf
         self._chance = Random(seed)  # noqa: S311 - it chooses the cells that are compared
         self._report = Report(subject.cube.name, seed)
         self._sizes: dict[str, int] = {}
@@ -103,24 +103,24 @@ class Verification:
         """Ask questions until one differs or the time is over."""
         try:
             with _skipping_timeouts():
-                self._ask_questions()
+                self._run_queries()
         except NotVerifiedError as reason:
             self._report.not_checked["further questions"] = str(reason)
         self._report.seconds = time.monotonic() - self._began
         return self._report
 
-    def _ask_questions(self) -> None:
+    def _run_queries(self) -> None:
         self._load()
         topics = self._topics()
         seed = self._report.seed
-        self._generator = QuestionGenerator(topics, Random(seed))  # noqa: S311
+        self._generator = QueryGenerator(topics, Random(seed))  # noqa: S311
         pairs = PairLaws(self._subject.cube, self._raw, topics, Random(seed), self._query)  # noqa: S311
         self._asking = time.monotonic()  # copying the rows takes no time from the questions
         changes = self._subject.changes  # rows are added, and then some are removed
         if not changes:
             self._report.advice = [*advise(self._raw)]
-        kept: list[Question] = []  # the questions with an aggregate
-        again: list[Question] = []  # those that are asked again, because the rows have changed
+        kept: list[QueryDocument] = []  # the questions with an aggregate
+        again: list[QueryDocument] = []  # those that are asked again, because the rows have changed
         number = 0
         while not self._stopping.is_set() and (spent := self._spent(number)) < 1:
             if changes and spent > 1 - len(changes) / 3:
@@ -129,7 +129,7 @@ class Verification:
             if number % ZONE_EVERY == 0 and self._has_zones():
                 self._time_zone = self._chance.choice(TIME_ZONES)
                 self._raw.show(self._time_zone.get("time-zone", ""))
-            question: Question = again.pop() if again else self._generator.question()
+            question: QueryDocument = again.pop() if again else self._generator.question()
             if number % AGGREGATE_EVERY == 0:
                 self._aggregate(question)
                 kept.append(question)
@@ -152,7 +152,7 @@ class Verification:
     def _keeping_pace(self) -> Iterator[None]:
         """Compare fewer rows and laws of an answer while a few slow ones would use up the time of all others."""
         is_late = time.monotonic() - self._asking > (self._report.answers + 1) * ANSWER_S
-        self._is_hurried = is_late and self._questions_max == math.inf
+        self._is_hurried = is_late and self._queries_max == math.inf
         self._raw.limit_time(HURRIED_S if self._is_hurried else STATEMENT_S)
         yield
         self._is_hurried = False
@@ -190,7 +190,7 @@ class Verification:
 
     def _spent(self, number: int) -> float:
         """Return the part of the time, or of the questions, that is over."""
-        return max(number / self._questions_max, (time.monotonic() - self._asking) / self._seconds)
+        return max(number / self._queries_max, (time.monotonic() - self._asking) / self._seconds)
 
     def _topics(self) -> Topics:
         """Return what the questions can be about. Levels with too many members are left out."""
@@ -246,7 +246,7 @@ class Verification:
             return False
         return True
 
-    def _aggregate(self, question: Question) -> None:
+    def _aggregate(self, question: QueryDocument) -> None:
         """Build an aggregate from which the question can be answered."""
         sliced = [first.name for first in self._raw.model.slicing]
         read = sorted(
@@ -259,7 +259,7 @@ class Verification:
         if read and math.prod(sizes) <= AGGREGATE_CELLS_MAX:
             self._subject.prepare(read)
 
-    def _difference(self, question: Question, *, whole: bool) -> Difference | None:
+    def _difference(self, question: QueryDocument, *, whole: bool) -> Difference | None:
         """Return how the answer to a question differs from the rows; None if it is equal or not compared."""
         if math.prod(self._sizes[level] for level in cast("list[str]", question["levels"])) > CELLS_MAX:
             return None
@@ -285,14 +285,14 @@ class Verification:
             found = less
         return found
 
-    def _still(self, question: Question) -> Difference | None:
+    def _still(self, question: QueryDocument) -> Difference | None:
         try:
             with _skipping_timeouts():
                 return self._compared(question, whole=True)
         except (QueryError, NotVerifiedError):
             return None
 
-    def _compared(self, question: Question, *, whole: bool) -> Difference | None:
+    def _compared(self, question: QueryDocument, *, whole: bool) -> Difference | None:
         plain = {key: part for key, part in question.items() if key not in ARRANGEMENT}
         try:
             with _skipping_timeouts():
@@ -325,7 +325,7 @@ class Verification:
         except QueryError:
             return None
 
-    def _arrangement(self, question: Question, answer: CellSet) -> Question:
+    def _arrangement(self, question: QueryDocument, answer: CellSet) -> QueryDocument:
         """Return conditions on measures, an order and limits for an answer."""
         levels = names_in(question, "levels")
         # Doubles of two queries may differ in their last digit, so nothing is sorted or selected by them.
@@ -335,7 +335,7 @@ class Verification:
         order = self._generator.arrangement(question, [name for _, name in exact])
         return order | self._generator.selection(levels, values)
 
-    def _query(self, question: Question) -> CubeQuery:
+    def _query(self, question: QueryDocument) -> CubeQuery:
         """Return a question as a query of the version that the raw rows have."""
         return CubeQuery.parse({**question, "version": self._subject.versions})
 
@@ -351,7 +351,7 @@ def _skipping_timeouts() -> Iterator[None]:
         raise NotVerifiedError("the time ran out") from error
 
 
-def _described(question: Question) -> str:
+def _described(question: QueryDocument) -> str:
     """Return the calculation of a question, without its names."""
     define = cast("Mapping[str, Mapping[str, object]]", question.get("define") or {})
     return " and ".join(f"`{' '.join(body)}`" for body in define.values()) or "a filter"

@@ -33,7 +33,7 @@ from app_framework.web.application.route_tree import serves_frontend
 from app_framework.web.autowired import REQUEST_CONTEXT, HandlerComponents
 from app_framework.web.errors import BodyTooLargeError, RequestError
 from app_framework.web.exception_handlers import ExceptionHandlers
-from app_framework.web.problems import Mistake, Problem, ProblemPages, explained, problem_of
+from app_framework.web.problems import ErrorEntry, Problem, ProblemPages, explained, problem_of
 from app_framework.web.request_scope import direct_wiring
 from app_framework.web.request_scope.router_layer import wrap_routers
 from app_framework.web.routing import FastPath, HeadRequests, LaterRoutes, NodeRoutes, usable
@@ -258,7 +258,7 @@ async def _answer_http(request: Request, error: Exception) -> Response:
         detail = f"There is nothing at {request.method} {path}."
         nearby = await asyncio.to_thread(_routes_near, request)  # this may import deferred routes
         near = near_matches(routed_path(request.scope), _plain_paths(nearby))
-        problem = Problem("NOT_FOUND", detail, (Mistake("NOT_FOUND", detail, "path", near),))
+        problem = Problem("NOT_FOUND", detail, (ErrorEntry("NOT_FOUND", detail, "path", near),))
         return explained(problem, request.scope).response()
     if problem.status == 405:
         # The router only names the methods of the first route with this path.
@@ -268,7 +268,7 @@ async def _answer_http(request: Request, error: Exception) -> Response:
         methods = sorted({method for route in fitting for method in route.methods or ()})
         allowed = ", ".join(methods) or problem.headers.get("Allow", "")
         detail = f"{request.method} is not allowed here; allowed: {allowed or 'nothing'}."
-        mistake = Mistake(problem.code, detail, "method")
+        mistake = ErrorEntry(problem.code, detail, "method")
         return Problem(problem.code, detail, (mistake,), headers={"Allow": allowed}).response()
     return problem.response()
 

@@ -24,7 +24,13 @@ from starlette.websockets import WebSocket
 from typing_extensions import TypedDict
 
 from app_framework._internal.error_codes import CODES as CODES
-from app_framework._internal.problems import Mistake as Mistake, list_mistakes, merge_mistakes, read_facts, read_mistake
+from app_framework._internal.problems import (
+    ErrorEntry as ErrorEntry,
+    list_error_entries,
+    merge_error_entries,
+    read_error_entry,
+    read_facts,
+)
 from app_framework.errors import FrameworkError, UserError, did_you_mean
 from app_framework.security import Role
 from app_framework.web.content.encoding import dumps, loads
@@ -81,7 +87,7 @@ class Problem:
 
     code: str  # a code of `CODES`
     detail: str  # the sentence for this case
-    errors: tuple[Mistake, ...] = ()  # the single mistakes, at least one
+    errors: tuple[ErrorEntry, ...] = ()  # the single mistakes, at least one
     facts: Mapping[str, object] = field(default_factory=dict)  # further fields from the error, see `Facts`
     status: int = 0  # the HTTP status, by default that of the code
     headers: Mapping[str, str] = field(default_factory=dict)  # further response headers, such as ``Allow``
@@ -104,7 +110,7 @@ class Problem:
 
     def as_json(self) -> dict[str, object]:
         """Return the body of the response as JSON."""
-        errors = self.errors or (Mistake(self.code, self.detail),)
+        errors = self.errors or (ErrorEntry(self.code, self.detail),)
         return {
             "type": f"urn:app-framework:problem:{self.code.lower().replace('_', '-')}",
             "title": self.title,
@@ -139,7 +145,7 @@ def explained(problem: Problem, scope: Scope) -> Problem:
         detail = "The path has a slash within a name (%2F). Only ids of documents and keys of entries have slashes."
     else:
         return problem
-    return Problem("INVALID_REQUEST", detail, (Mistake("INVALID_REQUEST", detail, "path"),))
+    return Problem("INVALID_REQUEST", detail, (ErrorEntry("INVALID_REQUEST", detail, "path"),))
 
 
 _KEY_OF_ENTRY = re.compile("(?<=/entries/).*")
@@ -169,7 +175,7 @@ def problem_of(error: BaseException) -> Problem:
     code = getattr(error, "code", "INTERNAL")
     if isinstance(error, UserError) or (isinstance(error, FrameworkError) and code != "INTERNAL"):
         if re.fullmatch("[45][0-9][0-9]", str(code)):  # the error of another NATS service
-            return Problem(code_of_status(int(code)), read_mistake(error, code).detail, status=int(code))
+            return Problem(code_of_status(int(code)), read_error_entry(error, code).detail, status=int(code))
         return _of_own(error)
     return Problem("INTERNAL", "Internal error. Search the node's log for this request id.")
 
@@ -180,8 +186,8 @@ def code_of_status(status: int) -> str:
 
 
 def _of_own(error: BaseException) -> Problem:
-    mistakes = list_mistakes(error)
-    code, detail = merge_mistakes(mistakes)
+    mistakes = list_error_entries(error)
+    code, detail = merge_error_entries(mistakes)
     challenges = CHALLENGES if code == "UNAUTHENTICATED" else ()
     retry_after_s = getattr(error, "retry_after_s", RETRY_AFTER_S)
     return Problem(code, detail, mistakes, read_facts(error), challenges=challenges, retry_after_s=retry_after_s)
@@ -200,7 +206,7 @@ def unwrap_too_large(error: E) -> E | BodyTooLargeError:
 
 def _of_validation(error: RequestValidationError) -> Problem:
     """Convert a failed validation by FastAPI. The problem names the field and the reason, never the value."""
-    mistakes = tuple(Mistake("INVALID_REQUEST", str(found["msg"]), _field(found["loc"])) for found in error.errors())
+    mistakes = tuple(ErrorEntry("INVALID_REQUEST", str(found["msg"]), _field(found["loc"])) for found in error.errors())
     detail = "; ".join(f"{mistake.field}: {mistake.detail}" for mistake in mistakes)
     return Problem("INVALID_REQUEST", detail, mistakes)
 

@@ -16,7 +16,7 @@ import pytest
 from app_framework.backup import Backup, BackupRepository, open_storage, storage
 from app_framework.backup.errors import DamagedBackupError, UnknownBackupError
 from app_framework.backup.source import BackupContent
-from app_framework.backup.storage import UNFINISHED_KEPT_S
+from app_framework.backup.storage import UNFINISHED_RETAINED_S
 from app_framework.database.files import remote
 from tests.acceptance.trouble import free_port
 
@@ -179,7 +179,7 @@ def test_remains_of_interrupted_backups_are_removed_when_they_are_old(tmp_path: 
     for folder in (old, young):
         folder.mkdir()
         (folder / "documents.db").write_text("half")
-    long_ago = time.time() - UNFINISHED_KEPT_S - 1
+    long_ago = time.time() - UNFINISHED_RETAINED_S - 1
     for path in (old / "documents.db", old):
         os.utime(path, (long_ago, long_ago))
     repository.remove_old("databases", "Spade", before=START)

@@ -12,7 +12,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from app_framework._internal.files.disk import MEGABYTE, DiskReserve, disk_trouble, temporary_files
+from app_framework._internal.files.disk import MEGABYTE, DiskReserve, diagnose_disk, temporary_files
 from app_framework.boot import bean
 from app_framework.testing import ContextRunner
 
@@ -121,9 +121,9 @@ def test_a_disk_with_free_space_may_not_accept_data(
     def refuse(*_: object) -> None:
         raise OSError(number, os.strerror(number))
 
-    assert disk_trouble(tmp_path, MEGABYTE) == ""
+    assert diagnose_disk(tmp_path, MEGABYTE) == ""
     monkeypatch.setattr(os, "fsync", refuse)
-    assert disk_trouble(tmp_path, MEGABYTE) == f"the disk of {tmp_path} does not accept data: {os.strerror(number)}"
+    assert diagnose_disk(tmp_path, MEGABYTE) == f"the disk of {tmp_path} does not accept data: {os.strerror(number)}"
     assert not any(tmp_path.iterdir())
 
 

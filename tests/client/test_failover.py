@@ -19,7 +19,7 @@ from tests.examples import examples
 
 A, B, C = "http://a", "http://b", "http://c"
 Reply = Callable[[httpx.Request], httpx.Response]
-REPEATABLE = Request("POST", "/do", b"{}", is_repeatable=True)
+REPEATABLE = Request("POST", "/do", b"{}", is_retryable=True)
 ONCE = Request("POST", "/do", b"{}")
 
 

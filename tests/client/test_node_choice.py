@@ -95,7 +95,7 @@ def test_every_node_is_in_the_order_exactly_once(seed: int) -> None:
         if event == 0:
             choice = choice.failed(url, now_s=now_s)
         elif event == 1:
-            choice = choice.answered(url)
+            choice = choice.record_response(url)
         elif event == 2:
             choice = choice.counted_read()
         else:

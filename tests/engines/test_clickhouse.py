@@ -20,7 +20,7 @@ from app_framework.messaging.autoconfigure import MessagingAutoConfiguration
 from app_framework.olap import CubeQuery, Drillthrough, Manager
 from app_framework.security.cube_rules import ReadablePart
 from app_framework.verify.proof import prove
-from app_framework.verify.questions import QuestionGenerator
+from app_framework.verify.questions import QueryGenerator
 from tests.engines.sample import TABLES, asked, file, in_engine, on_node, topics
 from tests.examples import sample
 
@@ -65,7 +65,7 @@ def clickhouse(tables: Client) -> Iterator[ApplicationContext]:
 def test_generated_questions_have_equal_answers(
     duckdb: ApplicationContext, clickhouse: ApplicationContext, seed: int
 ) -> None:
-    generator = QuestionGenerator(topics(duckdb), Random(seed))
+    generator = QueryGenerator(topics(duckdb), Random(seed))
     for _ in range(QUESTIONS):
         question = generator.question()
         assert are_equal(asked(duckdb, question), asked(clickhouse, question)), question

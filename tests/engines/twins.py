@@ -21,7 +21,7 @@ from app_framework.engines.comparison import are_equal
 from app_framework.olap import CubeQuery, Drillthrough, Manager, QueryError
 from app_framework.testing import ContextRunner
 from app_framework.verify.conditions import in_json
-from app_framework.verify.questions import QuestionGenerator, Topics
+from app_framework.verify.questions import QueryGenerator, Topics
 from tests.olap.books import ACCOUNTS
 from tests.sql_endpoint.differential import servers
 from tests.sql_endpoint.differential.comparison import FAULTS, INVALID, REFUSED, Comparison, Report
@@ -112,7 +112,7 @@ class Twins:
             accounts=["town"], plain=["booked"], trees={"Account": ["Expenses", "Goods", "Other (49)"]},
         )  # fmt: skip
         draw, refused, answered = Random(seed), [], 0
-        generator = QuestionGenerator(topics, draw)
+        generator = QueryGenerator(topics, draw)
         for _ in range(count):
             question = generator.question() | {"time-zone": draw.choice(["UTC", "America/New_York", "Asia/Kolkata"])}
             expected, found = self.ask(question)

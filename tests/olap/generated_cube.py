@@ -11,7 +11,7 @@ from typing import Any, cast
 from hypothesis import strategies as st
 
 from app_framework.olap import CubeDefinition
-from app_framework.verify.questions import QuestionGenerator, Topics
+from app_framework.verify.questions import QueryGenerator, Topics
 from tests.olap.oracle import (
     OracleCube,
     OracleMeasure,
@@ -179,7 +179,7 @@ def completed(draw: st.DrawFn, levels: Sequence[str]) -> list[str]:
 TOPICS = Topics({family[0]: family for family in FAMILIES}, dict.fromkeys(LEVELS, (None,)), MEASURES)
 
 
-class DrawnQuestions(QuestionGenerator):
+class DrawnQuestions(QueryGenerator):
     """The questions of `af verify`, with filters that are hard to answer."""
 
     def __init__(self, draw: st.DrawFn, topics: Topics = TOPICS) -> None:

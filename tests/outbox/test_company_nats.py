@@ -76,7 +76,7 @@ def test_a_denied_acknowledgement_shows_in_health_for_a_while(
             wait_until(lambda: read_health(shop)["components"]["messaging"]["status"] == "DOWN")
             assert "permission to publish to $JS.ACK." in str(read_health(shop))
             assert 'Publish to "$JS.ACK.' in caplog.text
-            monkeypatch.setattr(denials, "PUBLISH_KEPT_S", 0)
+            monkeypatch.setattr(denials, "PUBLISH_RETAINED_S", 0)
             assert read_health(shop)["components"]["messaging"]["status"] == "UP"
 
 

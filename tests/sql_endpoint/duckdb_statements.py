@@ -18,7 +18,7 @@ from app_framework.security import UnauthenticatedError
 from app_framework.sql_endpoint import SqlError, types
 from app_framework.sql_endpoint.protocol.client_stream import StreamLimits
 from app_framework.sql_endpoint.protocol.connection import ConnectionSetup, SqlConnection
-from app_framework.sql_endpoint.protocol.cursors import AnswerMemory
+from app_framework.sql_endpoint.protocol.cursors import ResultMemory
 from app_framework.sql_endpoint.protocol.password_exchange import PasswordExchange
 from app_framework.sql_endpoint.protocol.server import SqlServer
 from app_framework.sql_endpoint.protocol.session import SessionLimits
@@ -132,7 +132,7 @@ def sql_server(
     """Run a server on a free port, in a thread of its own."""
     setup = ConnectionSetup(
         login or AnyLogin(),
-        AnswerMemory(buffered_bytes_max),
+        ResultMemory(buffered_bytes_max),
         limits or SessionLimits(),
         stream_limits or StreamLimits(),
         login_timeout_s,

@@ -86,7 +86,7 @@ def test_a_table_follows_a_new_table_with_the_name_of_a_deleted_one(tmp_path: Pa
                 async with feed(nodes, database, source) as following:
                     await until(lambda: has(database, "SELECT value FROM events", [(1,)]))
                     await b.delete("gates")
-                    await until(lambda: "There is no table 'gates'" in following.state.trouble)
+                    await until(lambda: "There is no table 'gates'" in following.state.error)
                     assert database.query("SELECT value FROM events") == [(1,)]
                     for value in (2, 3):
                         await a.create("gates", kind)

@@ -140,7 +140,7 @@ def test_other_nodes_go_on_without_one_whose_disk_is_full(tmp_path: Path, monkey
                 yield
 
             monkeypatch.setattr(full, "transaction", full_disk)
-            monkeypatch.setattr("app_framework.tables.replicas.disk_trouble", lambda *_: "it is full")
+            monkeypatch.setattr("app_framework.tables.replicas.diagnose_disk", lambda *_: "it is full")
             began_s = loop.time()
             for number in range(100):
                 await nodes.nodes["ac"[number % 2]].execute(

@@ -22,7 +22,7 @@ from tests.engines.sample import AUTO
 from tests.examples import examples, sample
 from tests.verify.calendars import ALONG_TIME, BY_DATE, CALENDARS, DAYS, SPELLINGS, Spelling
 
-Question = dict[str, Any]
+QueryDocument = dict[str, Any]
 Numbers = dict[frozenset[tuple[str, object]], tuple[object, ...]]
 Cubes = Callable[[str], CubeTester]
 
@@ -39,7 +39,7 @@ def cubes() -> Iterator[Cubes]:
         yield cache(lambda name: opened.enter_context(SPELLINGS[name].open()))
 
 
-def draw_questions(name: str, count: int, levels: list[str] | None = None) -> Iterator[Question]:
+def draw_questions(name: str, count: int, levels: list[str] | None = None) -> Iterator[QueryDocument]:
     """Yield questions with two measures along time, some levels, and filters on time and shops."""
     chance = Random(f"{name} {levels}")
     for _ in range(examples(count)):
@@ -56,7 +56,7 @@ def draw_questions(name: str, count: int, levels: list[str] | None = None) -> It
         yield {"measures": measures, "levels": shown, "where": where, "totals": chance.choice(["none", "grand"])}
 
 
-def draw_with_relative_dates(name: str, count: int) -> Iterator[Question]:
+def draw_with_relative_dates(name: str, count: int) -> Iterator[QueryDocument]:
     """Yield questions, and then some whose days are counted from the last sale."""
     yield from draw_questions(name, count)
     for words in ("last 3 months", *(["fiscal year to date"] if SPELLINGS[name].calendar != "civil" else [])):
@@ -64,7 +64,7 @@ def draw_with_relative_dates(name: str, count: int) -> Iterator[Question]:
         yield {"measures": ["units", "year_ago"], "levels": ["shop"], "where": where, "totals": "grand"}
 
 
-def read_numbers(answer: CellSet, question: Question, without: str = "") -> Numbers:
+def read_numbers(answer: CellSet, question: QueryDocument, without: str = "") -> Numbers:
     """Return the numbers of an answer by the members of their cells."""
     levels = question["levels"]
     return {
@@ -75,7 +75,7 @@ def read_numbers(answer: CellSet, question: Question, without: str = "") -> Numb
     }
 
 
-def ask(cube: Any, question: Question, without: str = "") -> Numbers:
+def ask(cube: Any, question: QueryDocument, without: str = "") -> Numbers:
     return read_numbers(cube.ask(CubeQuery.parse(question)).cells, question, without)
 
 

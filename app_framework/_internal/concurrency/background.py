@@ -53,14 +53,14 @@ class BackgroundTasks:
             _logger.error("%s ended", task.get_name(), exc_info=error)
 
 
-async def begin_again(work: Callable[[], Coroutine[Any, Any, None]], name: str, pause_s: float) -> None:
+async def begin_again(work: Callable[[], Coroutine[Any, Any, None]], name: str, delay_s: float) -> None:
     """Run work until it ends. After a failure, log it and begin again, because others need the work."""
     while True:
         try:
             return await work()
         except Exception:
             _logger.exception("%s failed and is restarting", name)
-            await asyncio.sleep(pause_s)
+            await asyncio.sleep(delay_s)
 
 
 async def wait_briefly(event: asyncio.Event, seconds: float) -> None:

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from app_framework._internal.system.durability import sync
 
-KEPT = "damaged"
+QUARANTINE = "damaged"
 """The folder of the files that were set aside. Only an operator deletes them."""
 CHECKED_AT_START_BYTES = 32 << 20
 """The largest file that is read completely before it is used. A larger one would delay the start."""
@@ -91,7 +91,7 @@ def describe_corruption(finding: object) -> str:
     return f"is truncated or damaged ({finding})"
 
 
-def set_aside(path: Path, folder: Path) -> Path | None:
+def quarantine(path: Path, folder: Path) -> Path | None:
     """Move a file with its logs, or a folder, into a new folder below ``folder/damaged``, and return its new path.
 
     Return None if there was nothing to move.
@@ -100,8 +100,8 @@ def set_aside(path: Path, folder: Path) -> Path | None:
     moved = [each for each in (*(Path(f"{path}{suffix}") for suffix in _COMPANIONS), path) if each.exists()]
     if not moved:
         return None
-    (folder / KEPT).mkdir(exist_ok=True)
-    target = Path(tempfile.mkdtemp(prefix=f"{path.relative_to(folder).parts[0]}.", dir=folder / KEPT))
+    (folder / QUARANTINE).mkdir(exist_ok=True)
+    target = Path(tempfile.mkdtemp(prefix=f"{path.relative_to(folder).parts[0]}.", dir=folder / QUARANTINE))
     for each in moved:
         each.rename(target / each.name)
     for each in (target, target.parent, path.parent):
@@ -109,9 +109,9 @@ def set_aside(path: Path, folder: Path) -> Path | None:
     return target / path.name
 
 
-def describe_set_aside(folder: Path) -> str:
+def describe_quarantined(folder: Path) -> str:
     """Return the replicas that were set aside in a folder, and what to do with them; empty without any."""
-    files = ", ".join(map(str, sorted((folder / KEPT).glob("*/*.db"))))
+    files = ", ".join(map(str, sorted((folder / QUARANTINE).glob("*/*.db"))))
     return files and (
         f"damaged files were set aside: {files}. Changes that no other node had received are only in them. Check the "
         "disk, and then delete them"

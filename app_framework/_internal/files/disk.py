@@ -54,7 +54,7 @@ class DiskReserve:
         """Give the space back if the disk is full, and return what is wrong with it; empty if nothing was given."""
         if not self._file.exists():
             return ""
-        trouble = disk_trouble(self._folder, 2 * self._size() - self._present())
+        trouble = diagnose_disk(self._folder, 2 * self._size() - self._present())
         if trouble:
             with suppress(OSError):  # the disk is read-only
                 os.truncate(self._file, 0)  # the file stays, so that the space is taken again even after a killed start
@@ -133,12 +133,12 @@ def _is_ours(folder: int) -> bool:
         return False
 
 
-def disk_trouble(folder: Path, size: int) -> str:
+def diagnose_disk(folder: Path, size: int) -> str:
     """Return why the disk of a folder does not accept data of this size now; empty if it does.
 
     Only writing shows that, because a disk can also have a quota, be read-only or fail.
 
-    >>> disk_trouble(Path.cwd(), 1)
+    >>> diagnose_disk(Path.cwd(), 1)
     ''
     """
     probe = folder / ".probe"

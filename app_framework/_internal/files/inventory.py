@@ -18,7 +18,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import TypeVar
 
-from app_framework._internal.files.damage import check_pages, describe_corruption, find_damage, find_loss, set_aside
+from app_framework._internal.files.damage import check_pages, describe_corruption, find_damage, find_loss, quarantine
 from app_framework._internal.files.disk import LostFileError, replace_file
 
 T = TypeVar("T")
@@ -111,7 +111,7 @@ class Inventory:
                 f"once with --app.begin-empty={','.join([*self._given_up, id_])}. What is left of {remains} is kept."
                 f"{always if section else ''}",
             )
-        kept = set_aside(remains, remains.parent)
+        kept = quarantine(remains, remains.parent)
         setting = f"{section}.disposable" if is_disposable else "app.begin-empty"
         outcome = "is rebuilt from its sources" if is_derived else f"begins empty, as {setting} says"
         _logger.warning("%s %s, and %s%s", path, damage, outcome, f". Its remains are in {kept.parent}" if kept else "")
@@ -133,7 +133,7 @@ class Inventory:
         damage = ""
         if self.find(role, path) or was_used or not find_loss(path):
             with suppress(sqlite3.OperationalError):  # opening the file reports it
-                damage = find_damage(path, check_pages, _check_decisions)
+                damage = find_damage(path, check_pages, _check_metadata)
         if damage:
             restore = "begin empty, and then run 'af restore ADDRESS'."
             self.settle_loss(role, path, damage, restore, remains=path.parent if has_folder else None)
@@ -159,7 +159,7 @@ class Inventory:
             return {}
         except (ValueError, TypeError, KeyError, AttributeError):
             with suppress(OSError):
-                kept = set_aside(self._folder / FILE, self._folder)
+                kept = quarantine(self._folder / FILE, self._folder)
                 _logger.warning("%s is damaged; a new inventory lists the files that are there now", kept)
             return {}
 
@@ -174,7 +174,7 @@ def create_file_id() -> str:
     return f"f{secrets.token_hex(8)[1:]}"
 
 
-def _check_decisions(connection: sqlite3.Connection) -> str:
+def _check_metadata(connection: sqlite3.Connection) -> str:
     """Find a zeroed last page of a long value, which SQLite accepts."""
     found = connection.execute("SELECT 1 FROM entry WHERE substr(value, -16) = zeroblob(16) LIMIT 1").fetchall()
     return describe_corruption("a decision ends with zeros") if found else ""

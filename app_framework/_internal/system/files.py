@@ -11,7 +11,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import IO
 
-_RENAME_PAUSES_S = (0.01, 0.05, 0.2, 1.0) if sys.platform == "win32" else ()
+_RENAME_BACKOFF_S = (0.01, 0.05, 0.2, 1.0) if sys.platform == "win32" else ()
 
 
 def find_user_id() -> int | None:
@@ -34,7 +34,7 @@ def read_url_path(path: str) -> Path:
 
 def rename_over(source: Path, target: Path) -> None:
     """Put a file in the place of another one. Windows refuses that while a reader or a virus scanner has one open."""
-    for pause_s in _RENAME_PAUSES_S:
+    for pause_s in _RENAME_BACKOFF_S:
         with suppress(PermissionError):
             source.replace(target)
             return

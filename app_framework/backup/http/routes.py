@@ -245,10 +245,12 @@ async def _respond(work: Coroutine[Any, Any, dict[str, Any]], stack: ExitStack, 
     done, _ = await asyncio.wait({task}, timeout=SIGN_OF_LIFE_S)
     if done:
         task.result()
-    return StreamingResponse(_answer(task, path, stack.pop_all()), media_type=BINARY)
+    return StreamingResponse(_stream_response(task, path, stack.pop_all()), media_type=BINARY)
 
 
-async def _answer(task: asyncio.Task[dict[str, Any]], path: Path | None, stack: ExitStack) -> AsyncIterator[bytes]:
+async def _stream_response(
+    task: asyncio.Task[dict[str, Any]], path: Path | None, stack: ExitStack
+) -> AsyncIterator[bytes]:
     """Yield the answer to a long request: signs of life, the result, and the file that it describes."""
     try:
         while not task.done():

@@ -44,7 +44,7 @@ def _pass_on(client: Client, line: bytes) -> bytes:
     headers = {"Content-Type": "application/json"}
     with suppress(ValueError, RecursionError):  # the node says what is wrong
         headers |= routing_headers(json.loads(line))
-    answer = client._answered(Request("POST", "/mcp", line, headers, is_repeatable=True), client.timeout_s)
+    answer = client._send_in_thread(Request("POST", "/mcp", line, headers, is_retryable=True), client.timeout_s)
     if not answer.is_success and not answer.content.startswith(b'{"jsonrpc"'):
         raise error_of(answer)
     return answer.content

@@ -41,7 +41,7 @@ CALENDAR_FILE = re.compile(r"calendar\d*\.parquet")
 """The folder of a proof, and its files."""
 
 TIMEOUT_S = 30.0
-PATIENCE_S = 3600.0
+DEFAULT_TIMEOUT_S = 3600.0
 """The time to wait for an answer without --timeout. The node has limits of its own, which usually end it before."""
 MEASURES_SHOWN = 20
 QUERY_PARTS = (
@@ -185,7 +185,7 @@ def command(
     if fresh and (sql is not None or follow):
         raise CommandError("--fresh is for a single query of a cube.", "Omit either --fresh, or --sql and --follow.")
     if sql is not None:
-        _answer_sql(connection, sql, time_zone, timeout or PATIENCE_S, output, partial=partial)
+        _print_sql_result(connection, sql, time_zone, timeout or DEFAULT_TIMEOUT_S, output, partial=partial)
         return
     if cube is None:
         raise click.UsageError("Specify a cube. `af cubes` lists them.", click.get_current_context())
@@ -209,7 +209,7 @@ def command(
     query |= {"time-zone": time_zone} if time_zone is not None else {}
     query |= {"branch": branch} if branch is not None else {}
     query |= {"fresh": True} if fresh else {}
-    with cluster_call(), connection.client(timeout_s=TIMEOUT_S if timeout else PATIENCE_S) as client:
+    with cluster_call(), connection.client(timeout_s=TIMEOUT_S if timeout else DEFAULT_TIMEOUT_S) as client:
         target = client.cubes[cube]
         if not query["measures"]:
             raise _without_measures(target)
@@ -228,7 +228,7 @@ def command(
             _write(target, query, output)
 
 
-def _answer_sql(
+def _print_sql_result(
     connection: Connection, sql: str, time_zone: str | None, timeout: float, output: str, *, partial: bool
 ) -> None:
     """Print the answer to a statement. Options for the parts of a query are refused, because the statement has them."""

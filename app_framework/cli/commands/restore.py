@@ -64,7 +64,7 @@ def command(
             raise CommandError(
                 f"{address} is a single file, which needs only a name.", "Write af restore FILE --as NAME."
             )
-        _restore_kept_file(connection, Path(address), new_name)
+        _restore_retained_file(connection, Path(address), new_name)
         return
     repository = open_repository(address, "ADDRESS", connection)
     until = time_of(at)
@@ -80,10 +80,10 @@ def command(
     _restore(connection, _choose_backups(repository, installation, items, until, connection), wanted, new_name, until)
 
 
-def _restore_kept_file(connection: Connection, path: Path, name: str) -> None:
+def _restore_retained_file(connection: Connection, path: Path, name: str) -> None:
     import sqlite3
 
-    from app_framework.backup.kept_files import open_as_repository
+    from app_framework.backup.retained_files import open_as_repository
 
     try:
         with open_as_repository(path, name) as repository:

@@ -20,7 +20,7 @@ HELP = """Manage tasks that send documents to other systems and tables.
 Exit codes: 0 done, 1 refused, 2 no quorum, 3 unreachable.
 """
 HEADS = ("TASK", "KIND", "STATE", "NODE", "WAITING", "LAST RUN", "NEXT RUN", "REASON")
-ANSWERED = ("name", "kind", "documents", "lastRun")
+STATUS_FIELDS = ("name", "kind", "documents", "lastRun")
 """The fields of an answer that do not belong to the definition of a task."""
 
 command = CommandGroup("tasks", help=HELP)
@@ -123,7 +123,7 @@ def pin(connection: Connection, database: str, name: str, node: str | None, is_a
         raise CommandError("A task runs either on one given node or on any node.", "Specify either NODE or --any.")
     with _calling(), connection.client() as client:
         tasks = client.tasks[database]
-        definition = {key: value for key, value in tasks.get(name).items() if key not in (*ANSWERED, "node")}
+        definition = {key: value for key, value in tasks.get(name).items() if key not in (*STATUS_FIELDS, "node")}
         tasks.put_definition(name, {**definition, **({"node": node} if node is not None else {})})
     click.echo(f"task {name} of {database}: {f'only {node} does it' if node else 'any node does it'}")
 

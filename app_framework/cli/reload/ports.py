@@ -97,7 +97,7 @@ class _ErrorPage(BaseHTTPRequestHandler):
     server: _ErrorServer
     timeout = 5
 
-    def _answer(self) -> None:
+    def _respond(self) -> None:
         # Nobody logs in here, and the reason may quote code and settings.
         is_local = is_loopback(self.client_address[0].removeprefix("::ffff:"))
         body = (self.server.text if is_local else NOT_RUNNING).encode()
@@ -112,7 +112,7 @@ class _ErrorPage(BaseHTTPRequestHandler):
             while self.connection.recv(1 << 16):  # closing with an unread body would reset the connection
                 pass
 
-    do_GET = do_HEAD = do_POST = do_PUT = do_PATCH = do_DELETE = do_OPTIONS = _answer  # noqa: N815
+    do_GET = do_HEAD = do_POST = do_PUT = do_PATCH = do_DELETE = do_OPTIONS = _respond  # noqa: N815
 
     def log_message(self, *_: object) -> None:
         """Write no line for each request."""

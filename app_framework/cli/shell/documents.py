@@ -90,9 +90,9 @@ class Documents:
     def _at(self, id_: str) -> str:
         return f"{self._path}{document_path(id_)}"
 
-    def _written(self, answer: str) -> Lines:
-        document = parse(answer)
-        yield answer if self._json else f"{document['@id']}  {document['@change-vector']}"
+    def _written(self, response: str) -> Lines:
+        document = parse(response)
+        yield response if self._json else f"{document['@id']}  {document['@change-vector']}"
 
 
 def query_of(given: Sequence[str]) -> dict[str, Any]:

@@ -95,7 +95,7 @@ class HttpCubeAccess(CubeAccess):
         try:
             done = self._client.post_json(path, body, headers=headers)
         except (AnswerLostError, UnavailableProblemError) as error:
-            if not self._may_repeat(cube, write, error):
+            if not self._may_retry(cube, write, error):
                 raise
             done = self._client.post_json(path, body, headers=headers, replaces=True)
         if "version" not in done:  # a cube on one node always sees its own commits
@@ -124,7 +124,7 @@ class HttpCubeAccess(CubeAccess):
         """Return the address of a cube's page."""
         return f"{self.place}/studio{_path_of(cube)}"
 
-    def _may_repeat(self, cube: str, write: CubeWrite, error: AnswerLostError | ProblemError) -> bool:
+    def _may_retry(self, cube: str, write: CubeWrite, error: AnswerLostError | ProblemError) -> bool:
         """Return whether a write without an outcome can be sent again. Only a table with a log counts it once."""
         if isinstance(error, ProblemError) and not error.code.startswith("HTTP_"):  # those are pages of proxies
             return error.code == MAYBE_WRITTEN

@@ -189,16 +189,16 @@ class BulkInsertContext:
         return BulkInsert(self._run(self.__aenter__()), self._run)
 
     def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
-        self._run(self.__aexit__(kind, error, trace))
+        self._run(self.__aexit__(kind, error, traceback))
 
     async def __aenter__(self) -> AsyncBulkInsert:
         self._bulk = AsyncBulkInsert(_Batches(self._access(), self._on_progress))
         return self._bulk
 
     async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
         if error is None:
             await self._bulk.flush()

@@ -50,7 +50,7 @@ class HttpAccess(FailoverClient):
 
     topology_path = "/topology"
     revision_header = "x-database-revision"
-    silence_s, patience = 0.4, 0.5
+    silence_s, check_delay_share = 0.4, 0.5
 
     def __init__(self, settings: Settings) -> None:
         self.connect_s_max = settings.timeout_s
@@ -59,11 +59,11 @@ class HttpAccess(FailoverClient):
 
     async def load(self, id_: str) -> Document | None:
         """Return a document, or None."""
-        answer = await self.send(_read("GET", document_path(id_)))
-        if answer.status_code == 404 and "x-database-revision" in answer.headers:
+        response = await self.send(_read("GET", document_path(id_)))
+        if response.status_code == 404 and "x-database-revision" in response.headers:
             return None
-        _check(answer)
-        found: Document = parse(answer.content)
+        _check(response)
+        found: Document = parse(response.content)
         return found
 
     async def write(self, writes: Sequence[DocumentWrite], *, replicas: Replicas, wait_s: float) -> list[str]:
@@ -75,26 +75,26 @@ class HttpAccess(FailoverClient):
         body = f"[{','.join(map(_entry, writes))}]".encode()
         headers = {"X-Wait-Replicas": str(replicas), "X-Wait-Timeout": f"{wait_s:g}s"} if replicas else {}
         timeout_s = self.settings.timeout_s + (wait_s if replicas else 0.0)
-        request = Request("POST", "/docs", body, headers, is_repeatable=self.settings.retry_writes)
+        request = Request("POST", "/docs", body, headers, is_retryable=self.settings.retry_writes)
         failures: Failures = {}
-        answer = await self.send(request, timeout_s, failures)
+        response = await self.send(request, timeout_s, failures)
         is_repeated = any(failure.is_sent for failure in failures.values())
-        if is_repeated and not answer.is_success and problem_of(answer).get("code") in CONCURRENCY_CODES:
+        if is_repeated and not response.is_success and problem_of(response).get("code") in CONCURRENCY_CODES:
             vectors = await already_written(self, writes)
             if vectors is not None:
                 return vectors
-        _check(answer)
-        return [str(each["@change-vector"]) for each in json.loads(answer.content)]
+        _check(response)
+        return [str(each["@change-vector"]) for each in json.loads(response.content)]
 
     async def _checked(self, request: Request, timeout_s: float | None = None) -> httpx.Response:
-        answer = await self.send(request, timeout_s)
-        _check(answer)
-        return answer
+        response = await self.send(request, timeout_s)
+        _check(response)
+        return response
 
     async def query(self, query: Mapping[str, Any]) -> Mapping[str, Any]:
         """Return the answer to a query."""
-        answer = await self._checked(_read("POST", "/query", write(query).encode()))
-        found: Mapping[str, Any] = parse(answer.content)
+        response = await self._checked(_read("POST", "/query", write(query).encode()))
+        found: Mapping[str, Any] = parse(response.content)
         return found
 
     async def changes(self, *, after: str, collection: str) -> AsyncGenerator[DocumentChange, None]:
@@ -106,9 +106,9 @@ class HttpAccess(FailoverClient):
             """Yield the changes of one connection, and None for other signs of life."""
             nonlocal position
             headers = {"Last-Event-ID": position} if position else {}
-            async with self.stream(_read("GET", path, headers=headers), IDLE_S) as answer:
+            async with self.stream(_read("GET", path, headers=headers), IDLE_S) as response:
                 id_ = data = ""
-                async for line in answer.aiter_lines():
+                async for line in response.aiter_lines():
                     name, _, value = line.partition(":")
                     if name == "id":
                         id_ = value.strip()
@@ -134,8 +134,8 @@ class HttpAccess(FailoverClient):
         path = "/".join(["/subscriptions", *(quote(part, safe="") for part in (name, operation) if part)])
         body = None if request is None else write(request).encode()
         method = "GET" if request is None else "POST"
-        answer = await self._checked(_read(method, path, body, key=name), timeout_s)
-        found: Mapping[str, Any] = parse(answer.content)
+        response = await self._checked(_read(method, path, body, key=name), timeout_s)
+        found: Mapping[str, Any] = parse(response.content)
         return found
 
     async def topology(self) -> Mapping[str, Any]:
@@ -146,24 +146,24 @@ class HttpAccess(FailoverClient):
     async def _watched(self, request: Request, attempt: Attempt) -> httpx.Response:
         """Send a request, and again while the node has too much to do."""
         loop = asyncio.get_running_loop()
-        answer = await super()._watched(request, attempt)
+        response = await super()._watched(request, attempt)
         busy_until_s = loop.time() + (attempt.left_s if attempt.silence_s is None else min(attempt.left_s, BUSY_S))
         for delay_s in backoff(BUSY_WAIT_S, BUSY_WAIT_S_MAX):
-            if answer.status_code != 429 or loop.time() + delay_s >= busy_until_s:
+            if response.status_code != 429 or loop.time() + delay_s >= busy_until_s:
                 break
             await asyncio.sleep(delay_s)
-            answer = await super()._watched(request, attempt)
-        return answer
+            response = await super()._watched(request, attempt)
+        return response
 
-    def delivered(self, answer: httpx.Response, attempt: Attempt) -> httpx.Response:
+    def delivered(self, response: httpx.Response, attempt: Attempt) -> httpx.Response:
         """Return an answer, unless another node may give a better one."""
-        if answer.status_code == 429 and attempt.silence_s is not None:
-            raise NodeFailedError(str(problem_of(answer)["detail"]), is_silent=True)
+        if response.status_code == 429 and attempt.silence_s is not None:
+            raise NodeFailedError(str(problem_of(response)["detail"]), is_silent=True)
         try:
-            return super().delivered(answer, attempt)
+            return super().delivered(response, attempt)
         except NodeFailedError as failure:
             # A node that has forwarded the request cannot tell whether another node executed it.
-            failure.is_sent = failure.is_sent or (answer.status_code != 421 and not self._is_direct(attempt.url))
+            failure.is_sent = failure.is_sent or (response.status_code != 421 and not self._is_direct(attempt.url))
             raise
 
     def _headers(self, request: Request, url: str) -> Mapping[str, str]:
@@ -189,8 +189,8 @@ class HttpAccess(FailoverClient):
         tried = [(url, failure.reason) for url, failure in failures.items()]
         return next(missing, AllNodesDownError(self.settings.database, tried))
 
-    def _topology_in(self, answer: httpx.Response, url: str) -> NodeTopology:
-        topology = super()._topology_in(answer, url)
+    def _topology_in(self, response: httpx.Response, url: str) -> NodeTopology:
+        topology = super()._topology_in(response, url)
         # A given node is right about the database even if it was deleted and created again.
         if url not in self.settings.urls and topology.id != (self.known or self._cached).id:
             raise NodeFailedError("another database of the same name is there now")
@@ -210,7 +210,7 @@ class HttpAccess(FailoverClient):
 
 def _read(method: str, path: str, body: bytes | None = None, **more: Any) -> Request:
     """Return a request that changes nothing, or that can be sent twice."""
-    return Request(method, path, body, is_repeatable=True, is_read=True, **more)
+    return Request(method, path, body, is_retryable=True, is_read=True, **more)
 
 
 def _entry(each: DocumentWrite) -> str:
@@ -231,7 +231,7 @@ def _change(document: Mapping[str, Any], position: str) -> DocumentChange:
     )
 
 
-def _check(answer: httpx.Response) -> None:
+def _check(response: httpx.Response) -> None:
     """Raise the error that an answer describes."""
-    if not answer.is_success:
-        raise error_of(str(answer.url), problem_of(answer), answer.status_code)
+    if not response.is_success:
+        raise error_of(str(response.url), problem_of(response), response.status_code)

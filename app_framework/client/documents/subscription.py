@@ -88,7 +88,7 @@ class Subscription(Generic[T]):
         loop = asyncio.get_running_loop()
         acknowledge, waits_since_s = "", loop.time()
 
-        async def answers() -> AsyncGenerator[Mapping[str, Any], None]:
+        async def responses() -> AsyncGenerator[Mapping[str, Any], None]:
             """Yield the answers to requests for batches, until there is no document for `idle_s`."""
             nonlocal acknowledge
             if self._query is not None and not self._is_begun:
@@ -113,7 +113,7 @@ class Subscription(Generic[T]):
 
         # That the cluster cannot decide now is an answer, too.
         patience = ServiceUnavailableError if self._is_begun else UnavailableProblemError
-        batches = continued(f"subscription {self.name!r}", answers, patience)
+        batches = continued(f"subscription {self.name!r}", responses, patience)
         try:
             async for answer in batches:
                 if not answer["documents"]:

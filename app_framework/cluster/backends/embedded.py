@@ -15,7 +15,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from app_framework._internal.files.disk import MEGABYTE, disk_trouble
+from app_framework._internal.files.disk import MEGABYTE, diagnose_disk
 from app_framework.cluster.backends.interface import ClusterBackend, QuorumStore
 from app_framework.cluster.backends.servers import ServerSet
 from app_framework.cluster.backends.voter_files import VoterFiles, read_voter_files
@@ -49,7 +49,7 @@ REMOVE_TIMEOUT_S = 0.5
 REMOVE_ATTEMPTS = 8
 ROOM_BYTES = 16 * MEGABYTE
 """The room that a voting server needs to start again after its disk was full."""
-MEND_PAUSE_S = 10.0
+MEND_INTERVAL_S = 10.0
 """The shortest time between two such starts, after which the server has had the time to write something."""
 FAILED_WRITES = ("JetStream not enabled", "write error", "not running")
 """Parts of what a server reports when it has stopped to vote because of a failed write. It needs a restart then."""
@@ -201,10 +201,13 @@ class EmbeddedBackend(ClusterBackend):
                 continue
             if not any(sign in complaint for sign in FAILED_WRITES):
                 continue
-            if trouble := await asyncio.to_thread(disk_trouble, self._directory, ROOM_BYTES):
+            if trouble := await asyncio.to_thread(diagnose_disk, self._directory, ROOM_BYTES):
                 return trouble
             async with self._changing:
-                if servers.names.get(slot) == name and now_s - self._mended_s.get(name, -MEND_PAUSE_S) >= MEND_PAUSE_S:
+                if (
+                    servers.names.get(slot) == name
+                    and now_s - self._mended_s.get(name, -MEND_INTERVAL_S) >= MEND_INTERVAL_S
+                ):
                     self._mended_s[name] = now_s
                     _logger.warning("the disk of voter %s accepts data again, so the server is restarted", name)
                     await servers.restart(slot)

@@ -15,7 +15,7 @@ from app_framework.cluster.store.jetstream import JetStreamConsensusStore
 from app_framework.errors import FrameworkError
 from app_framework.messaging.connection import NatsConnection, server_info
 from app_framework.messaging.defaults import NATS_CONNECT_TIMEOUT_S
-from app_framework.messaging.denials import trouble_of
+from app_framework.messaging.denials import describe_denials
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.nats_bus import NatsBus
 from app_framework.messaging.nats_source import ExternalNats
@@ -53,9 +53,9 @@ class ExternalBackend(ClusterBackend):
         return self._connection
 
     @property
-    def trouble(self) -> str:
+    def denials(self) -> str:
         """The permissions that the servers deny. It is empty if none is known."""
-        return trouble_of(self._messenger.bus) if self._messenger is not None else ""
+        return describe_denials(self._messenger.bus) if self._messenger is not None else ""
 
     async def enter(self, identity: NodeIdentity, routes: Sequence[str]) -> NodeIdentity:
         """Connect to the servers."""
@@ -119,8 +119,8 @@ class ExternalBackend(ClusterBackend):
                     )
                 return store
         servers = self._connection.servers
-        if self.trouble:
-            raise JetStreamMissingError(servers, self.trouble)
+        if self.denials:
+            raise JetStreamMissingError(servers, self.denials)
         if isinstance(failure, UnstableError):
             raise JetStreamMissingError(servers, f"they refuse the stream: {failure.reason}")
         if (await server_info(servers[0], login=self._connection)).jetstream:

@@ -21,7 +21,7 @@ from app_framework.security.tls import TlsFiles
 _logger = logging.getLogger("app_framework.cluster.servers")
 
 LOOPBACK = "127.0.0.1"
-ROUTE_KEPT_S = 10.0
+ROUTE_RETAINED_S = 10.0
 """The time for which an unlisted route is still dialled. A new server may run before the registry lists it."""
 _TAKEN = "address already in use"
 
@@ -172,7 +172,7 @@ class ServerSet:
         configured = {route for server in self._servers.values() for route in server.settings.routes}
         unlisted = configured - {*listed, *map(self.route, self._servers)}
         self._unlisted_since_s = {route: self._unlisted_since_s.get(route, now_s) for route in unlisted}
-        gone = {route for route, since_s in self._unlisted_since_s.items() if now_s >= since_s + ROUTE_KEPT_S}
+        gone = {route for route, since_s in self._unlisted_since_s.items() if now_s >= since_s + ROUTE_RETAINED_S}
         for server in (each for each in self._servers.values() if each.settings.jetstream):  # see `reload`
             with contextlib.suppress(OSError):  # the disk is full; the next call tries again
                 server._dial_only(configured - gone)

@@ -40,14 +40,14 @@ FORWARDED_BY = "x-forwarded-by"
 """The header with the node that forwarded a request. The next node answers itself or refuses, so no request circles."""
 
 CONNECT_S = 2.0
-PATIENCE_S = 5.0
+FAILOVER_TIMEOUT_S = 5.0
 """The time in which a node must begin to answer a read while another one could answer it."""
 WRITE_S = 20.0
 """The time in which a node must answer a write that does not wait for other copies. Other requests have as much time as
 the client's."""
 SILENCE_S = 60.0
 """The longest pause within an answer. Streams of changes send something more often."""
-KEPT_BYTES_MAX = 1 << 20
+BUFFERED_BYTES_MAX = 1 << 20
 """The largest body that is kept for a second node. A larger one is sent while it arrives."""
 
 BATCH_ROUTE = "/databases/{database}/subscriptions/{name}/batch"
@@ -95,10 +95,10 @@ class OutgoingRequest:
         return self.request.method in SAFE_METHODS or (self.request.method == "POST" and below in ONLY_READ_BY_POST)
 
     @property
-    def patience_s(self) -> float | None:
+    def failover_timeout_s(self) -> float | None:
         """The time in which a node must begin to answer while another one could do it; None without a limit."""
         if self.is_safe:
-            return PATIENCE_S
+            return FAILOVER_TIMEOUT_S
         waits = "x-wait-replicas" in self.request.headers or route_template(self.request.scope) == BATCH_ROUTE
         return WRITE_S if self.is_complete and not waits else None
 
@@ -140,7 +140,7 @@ class DatabaseForwarder:
     async def read(self, request: Request) -> OutgoingRequest:
         """Read the beginning of a request's body, to be able to send it more than once."""
         received = bytearray()
-        while len(received) <= KEPT_BYTES_MAX:
+        while len(received) <= BUFFERED_BYTES_MAX:
             message = await request.receive()
             received += message.get("body", b"")
             if not message.get("more_body", False):
@@ -164,7 +164,7 @@ class DatabaseForwarder:
         if (trouble := self.find().view().reason).startswith(DIVERGED):
             raise NodeUnavailableError(f"this node forwards nothing, because {trouble}", may_try_another=True)
         request = outgoing.request
-        patience_s = None if outgoing.is_safe and is_last else outgoing.patience_s
+        failover_timeout_s = None if outgoing.is_safe and is_last else outgoing.failover_timeout_s
         body = _ForwardedBody(outgoing)
         url, client = self._client(url)
         sent = client.build_request(
@@ -174,7 +174,7 @@ class DatabaseForwarder:
             content=outgoing.beginning if outgoing.is_complete else body,
         )
         try:
-            async with asyncio.timeout(patience_s):
+            async with asyncio.timeout(failover_timeout_s):
                 sending = client.send(sent, stream=True)
                 # A node that was paused must not find the request of a client that has left.
                 answer = await (while_connected(request, sending) if outgoing.is_complete else sending)
@@ -279,17 +279,17 @@ def _target(request: Request) -> bytes:
     return b"?".join(chain((path,), (query,) if query else ()))
 
 
-def _streamed_response(answer: httpx.Response) -> Response:
-    response = StreamingResponse(_pieces(answer), answer.status_code)
+def _streamed_response(upstream: httpx.Response) -> Response:
+    response = StreamingResponse(_pieces(upstream), upstream.status_code)
     response.raw_headers = [
         (name.lower(), value)
-        for name, value in answer.headers.raw
+        for name, value in upstream.headers.raw
         if name.lower().decode("latin-1") not in _NOT_RETURNED and not name.lower().startswith(b"access-control-")
     ]
     return response
 
 
-async def _pieces(answer: httpx.Response) -> AsyncIterator[bytes]:
+async def _pieces(upstream: httpx.Response) -> AsyncIterator[bytes]:
     """Yield the body of an answer as it arrives.
 
     Raises:
@@ -297,7 +297,7 @@ async def _pieces(answer: httpx.Response) -> AsyncIterator[bytes]:
     """
     import httpx
 
-    pieces = answer.aiter_raw()
+    pieces = upstream.aiter_raw()
     try:
         while True:
             async with asyncio.timeout(SILENCE_S):
@@ -309,4 +309,4 @@ async def _pieces(answer: httpx.Response) -> AsyncIterator[bytes]:
         raise NodeUnavailableError("the other node stopped within its answer", may_try_another=False) from None
     finally:
         with suppress(httpx.TransportError):
-            await answer.aclose()
+            await upstream.aclose()

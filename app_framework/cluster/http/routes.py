@@ -31,7 +31,7 @@ from app_framework.web.autowired import REQUEST_CONTEXT
 from app_framework.web.content.encoding import dumps, loads, read_body, read_json
 from app_framework.web.content.request_body import JsonBody, RequestBody
 from app_framework.web.errors import InvalidBodyError
-from app_framework.web.problems import Mistake, Problem, problem_of
+from app_framework.web.problems import ErrorEntry, Problem, problem_of
 from app_framework.web.serving.request_log import reason_of
 
 CHANGE_BYTES_MAX = 16 * 1024
@@ -251,7 +251,7 @@ def _add_node_routes(router: APIRouter, find: Find) -> None:
             f"{request.method} /raft/rpc/{method} is not an endpoint: voters use connections of their own. "
             "Members are read and changed at /api/cluster; GET /raft/rpc/status returns the term."
         )
-        mistake = Mistake("METHOD_NOT_ALLOWED", detail, "path", ("/api/cluster",))
+        mistake = ErrorEntry("METHOD_NOT_ALLOWED", detail, "path", ("/api/cluster",))
         allowed = {"Allow": "GET, HEAD" if method == "status" else ""}
         return Problem("METHOD_NOT_ALLOWED", detail, (mistake,), headers=allowed).response()
 
@@ -262,10 +262,12 @@ def _add_node_routes(router: APIRouter, find: Find) -> None:
         body = read_json(await read_body(request, PEER_BYTES_MAX) or b"{}", loads)
         if not isinstance(body, Mapping):
             raise InvalidBodyError("the body is an object with the call of a node")
-        return await _answer(request, service, lambda: _answer_peer(service, operation, body, request))
+        return await _respond(request, service, lambda: _handle_peer_call(service, operation, body, request))
 
 
-async def _answer_peer(service: ClusterService, operation: str, body: Mapping[str, Any], request: Request) -> Response:
+async def _handle_peer_call(
+    service: ClusterService, operation: str, body: Mapping[str, Any], request: Request
+) -> Response:
     near = request.client is None or is_loopback(request.client.host)
     return _json(dict(await service.peer_call(operation, body, near=near)), service.view())
 
@@ -277,10 +279,10 @@ async def _change(request: Request, service: ClusterService, change: Change, nod
         document = await change(node, forward=may_forward(request))
         return _json({"status": done, "node": document.as_json()}, service.view())
 
-    return await _answer(request, service, changed)
+    return await _respond(request, service, changed)
 
 
-async def _answer(request: Request, service: ClusterService, work: Callable[[], Awaitable[Response]]) -> Response:
+async def _respond(request: Request, service: ClusterService, work: Callable[[], Awaitable[Response]]) -> Response:
     """Return the answer of `work`. If the cluster cannot answer now, the error contains the known leader and epoch."""
     try:
         return await work()

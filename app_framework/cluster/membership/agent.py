@@ -45,11 +45,11 @@ from app_framework.cluster.membership.peers import PeerClient, check_signature, 
 from app_framework.cluster.membership.releases import MemberReleases
 from app_framework.cluster.membership.session import ClusterSession
 from app_framework.cluster.membership.status import raft_status
-from app_framework.cluster.membership.voter_comparison import has_forked, repeat
+from app_framework.cluster.membership.voter_comparison import has_forked, retry
 from app_framework.cluster.state.registry import KEY, Registry
 from app_framework.cluster.state.timings import ClusterRules
 from app_framework.cluster.state.view import ClusterView, Decision, NodeDocument, NodeType
-from app_framework.cluster.store.snapshot import NO_DECISIONS, Snapshot, find_snapshot
+from app_framework.cluster.store.snapshot import EMPTY_SNAPSHOT, Snapshot, find_snapshot
 from app_framework.errors import FrameworkError, UserError
 from app_framework.security.secret import ClusterSecret
 
@@ -57,15 +57,15 @@ _logger = logging.getLogger("app_framework.cluster.agent")
 
 DEFAULT_CLUSTER = "Cluster"
 PEER_TIMEOUT_S = 5.0
-JOIN_PAUSE_S = 0.25
-JOIN_PAUSE_MAX_S = 2.0
+JOIN_BACKOFF_S = 0.25
+JOIN_BACKOFF_MAX_S = 2.0
 FAILURES_SHOWN_MAX = 5
 """The most seeds whose refusals are shown."""
 ACTIVE_POLL_S = 0.02
 COMPARISON_S = 10.0
 """The time that a voter waits for a majority of running nodes before it starts. Their election takes up to 9 s."""
 
-CERTIFICATE_PAUSE_S = 10.0
+CERTIFICATE_RETRY_S = 10.0
 NATS_PURPOSE = "nats"
 NO_LEADER = "the cluster has no leader, because no majority of its voting nodes can be reached"
 
@@ -223,7 +223,7 @@ class ClusterAgent:
                 self._session = None
 
     async def _is_fresh(self) -> bool:
-        return self._me.identity.has_decisions and await is_fresh(self._me.local)
+        return self._me.identity.has_metadata and await is_fresh(self._me.local)
 
     async def _found(self) -> None:
         """Found a cluster of one node, which leads at once and keeps its decisions in SQLite."""
@@ -309,8 +309,8 @@ class ClusterAgent:
         """
         copy = find_snapshot(self.folder.snapshot_path, identity.cluster_uid) if identity.servers else None
         if self.folder.diverged_path.exists():
-            return copy or NO_DECISIONS
-        known = await self._backend.check_stores(identity, copy or NO_DECISIONS)
+            return copy or EMPTY_SNAPSHOT
+        known = await self._backend.check_stores(identity, copy or EMPTY_SNAPSHOT)
         if (entry := known.entry(KEY)) is None:
             return None
         if known != copy:
@@ -321,9 +321,7 @@ class ClusterAgent:
             with suppress(TimeoutError):  # they need the vote of this node, and the session compares later
                 async with asyncio.timeout(COMPARISON_S):
                     return (
-                        known
-                        if await repeat(partial(has_forked, self._backend.quorum_store(identity), known))
-                        else None
+                        known if await retry(partial(has_forked, self._backend.quorum_store(identity), known)) else None
                     )
         return None
 
@@ -348,7 +346,7 @@ class ClusterAgent:
         """Greet one other node after the other, which logs a certificate that is not valid any more."""
         last = ""
         while True:
-            await asyncio.sleep(CERTIFICATE_PAUSE_S)
+            await asyncio.sleep(CERTIFICATE_RETRY_S)
             members = session.registry.members if session.registry is not None else ()
             urls = sorted(
                 each.url
@@ -374,7 +372,7 @@ class ClusterAgent:
     async def _join_forever(self) -> None:
         """Try one seed after the other until the node is a member or is refused."""
         failures: dict[str, str] = {}
-        delays = backoff(JOIN_PAUSE_S, JOIN_PAUSE_MAX_S)
+        delays = backoff(JOIN_BACKOFF_S, JOIN_BACKOFF_MAX_S)
         while self._session is None:
             for seed in self._seeds:
                 if not failures:
@@ -443,21 +441,21 @@ class ClusterAgent:
         for greeting in await self._discovery.greet([url]):
             check_release(self.node_name, url, greeting.version or await self._peers.read_version(url))
 
-    async def _accept(self, answer: Mapping[str, Any]) -> None:
+    async def _accept(self, response: Mapping[str, Any]) -> None:
         """Enter the cluster that has admitted the node. The node was fresh, so its own store is cleared."""
-        uid = str(answer["cluster_uid"])
+        uid = str(response["cluster_uid"])
         identity = replace(
             self._me.identity.alone(),
-            cluster_id=str(answer["cluster_id"]),
+            cluster_id=str(response["cluster_id"]),
             cluster_uid=uid,
-            key=self._key(uid) if self._secret is not None else str(answer["key"]),
-            place=answer["place"],
-            founder=str(answer["founder"]),
-            founder_uid=str(answer["founder_uid"]),
+            key=self._key(uid) if self._secret is not None else str(response["key"]),
+            place=response["place"],
+            founder=str(response["founder"]),
+            founder_uid=str(response["founder_uid"]),
         )
         await self._me.local.clear()
-        await self._connect(identity, [str(route) for route in answer["routes"]])
-        if "version" not in answer:
+        await self._connect(identity, [str(route) for route in response["routes"]])
+        if "version" not in response:
             try:
                 await listen_for_older_nodes(self._backend.messenger, identity, self._rules, is_new=True)
             except OlderNodeError:
@@ -475,7 +473,7 @@ class ClusterAgent:
                 await session.calls.ask_leader("join", self._joining_args())
             except (FrameworkError, UserError) as error:
                 self._waiting_reason = str(error)
-            await asyncio.sleep(JOIN_PAUSE_S)
+            await asyncio.sleep(JOIN_BACKOFF_S)
 
     def _is_announced(self, session: ClusterSession) -> bool:
         member = session.registry.member(self.node_name) if session.registry else None
@@ -519,9 +517,9 @@ class ClusterAgent:
             return None
         view = session.status.view()
         if view.is_electing:
-            return session.election.trouble or "a leader election is in progress"
+            return session.election.error or "a leader election is in progress"
         if view.leader_id is None:
-            return session.election.trouble or view.trouble or NO_LEADER
+            return session.election.error or view.trouble or NO_LEADER
         return "the cluster has not seen this node yet"
 
     # -- for users -----------------------------------------------------------------------------------------------------
@@ -600,11 +598,11 @@ class ClusterAgent:
 
     # -- calls of other nodes over HTTP --------------------------------------------------------------------------------
 
-    async def peer_call(self, door: str, body: Mapping[str, Any], *, near: bool = True) -> Mapping[str, Any]:
+    async def peer_call(self, endpoint: str, body: Mapping[str, Any], *, near: bool = True) -> Mapping[str, Any]:
         """Answer a call of another node; see `ClusterService.peer_call`."""
         if self._secret is None and not near:
             raise SecretMissingError(str(body.get("node", "?")))
-        return await PeerService(self, self._secret).answer(door, body)
+        return await PeerService(self, self._secret).handle(endpoint, body)
 
     async def invited_by(self, leader: str, cluster_id: str, cluster_uid: str) -> None:
         """Join the cluster that invites the node, unless the node has a cluster with content.

@@ -23,8 +23,8 @@ from app_framework.messaging.service import Call
 
 Handler = Callable[[str, dict[str, Any]], Awaitable[Mapping[str, Any]]]
 
-ATTEMPT_PAUSE_S = 0.1
-ANSWER_MARGIN_S = 0.5
+RETRY_DELAY_S = 0.1
+RESPONSE_MARGIN_S = 0.5
 NO_LEADER = "there is no leader, because no majority of the voting nodes can be reached"
 CALL_TIMEOUT_MIN_S = 0.5
 
@@ -59,8 +59,8 @@ class NodeCalls:
         identity = self._registry.me.identity
         own = identity.subject_of(identity.uid)
         return [
-            await self._messenger.serve(f"{own}.ask", self._answer(self._on_operation)),
-            await self._messenger.serve(f"{own}.order", self._answer(self._on_command)),
+            await self._messenger.serve(f"{own}.ask", self._wrap_handler(self._on_operation)),
+            await self._messenger.serve(f"{own}.order", self._wrap_handler(self._on_command)),
         ]
 
     async def ask_leader(self, what: str, args: Mapping[str, Any], *, forward: bool = True) -> Mapping[str, Any]:
@@ -83,21 +83,21 @@ class NodeCalls:
             except (NotLeaderError, MessengerError, UnstableError) as error:
                 if not forward or self._registry.clock.monotonic_s() >= deadline_s:
                     raise self._final_error(error) from error
-            await asyncio.sleep(ATTEMPT_PAUSE_S)
+            await asyncio.sleep(RETRY_DELAY_S)
 
     def _final_error(self, error: Exception) -> Exception:
         """Return the error for the caller after the last attempt."""
         identity = self._registry.me.identity
         if isinstance(error, NotLeaderError) and error.leader is not None:
             return error
-        if trouble := self._election.trouble:
+        if trouble := self._election.error:
             return NoQuorumError(trouble, "It recovers automatically after that")
         status = self._status
         if status.quorum().is_lost:
             return NoQuorumError("its majority is lost", status.view().advice.rstrip("."))
         if isinstance(error, NotLeaderError) and status.is_electing(status.quorum()):
             return UnstableError("a leader election is in progress")
-        if identity.place == "sqlite" and not identity.has_decisions:
+        if identity.place == "sqlite" and not identity.has_metadata:
             keeper = f"node {identity.founder!r}, which keeps the decisions of two nodes, does not answer"
             return NoQuorumError(keeper, "It recovers automatically when that node is back")
         if isinstance(error, NotLeaderError):
@@ -110,7 +110,7 @@ class NodeCalls:
         leader = self._registry.newest.member(leader_id) if self._registry.newest and leader_id else None
         if leader is None:
             raise NotLeaderError(None)
-        left_s = max(deadline_s - self._registry.clock.monotonic_s(), CALL_TIMEOUT_MIN_S) + ANSWER_MARGIN_S
+        left_s = max(deadline_s - self._registry.clock.monotonic_s(), CALL_TIMEOUT_MIN_S) + RESPONSE_MARGIN_S
         return await self.call(leader.uid, "ask", {"what": what, **args}, timeout_s=left_s)
 
     async def call(self, uid: str, service: str, body: Mapping[str, Any], *, timeout_s: float) -> Mapping[str, Any]:
@@ -122,15 +122,15 @@ class NodeCalls:
             if error.code == "NOT_LEADER":
                 raise NotLeaderError(error.facts.get("leader")) from None
             raise RemoteOperationError(error.code, error.detail) from None
-        answer: Mapping[str, Any] = json.loads(reply.data)
-        return answer
+        response: Mapping[str, Any] = json.loads(reply.data)
+        return response
 
-    def _answer(self, act: Handler) -> Callable[[Call], Awaitable[bytes]]:
-        async def answer(call: Call) -> bytes:
+    def _wrap_handler(self, act: Handler) -> Callable[[Call], Awaitable[bytes]]:
+        async def handle(call: Call) -> bytes:
             body = json.loads(call.data)
             return write(await act(str(body.pop("what")), body)).encode()
 
-        return answer
+        return handle
 
     async def _on_operation(self, what: str, args: dict[str, Any]) -> Mapping[str, Any]:
         if not self._registry.leads:

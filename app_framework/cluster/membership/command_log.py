@@ -30,8 +30,8 @@ from app_framework.errors import FrameworkError, UserError
 Run = Callable[[Coroutine[Any, Any, None], str], None]
 """Runs a coroutine with a name in the background."""
 
-COMMANDS_KEPT = 200
-ATTEMPT_PAUSE_S = 0.1
+COMMANDS_RETAINED = 200
+RETRY_DELAY_S = 0.1
 STORE_MARGIN_S = 0.25
 """The time by which the store gives up earlier, because only it knows whether something was written."""
 
@@ -92,7 +92,7 @@ class CommandLog:
             content = json.loads(entry.value)
             if not content.get("done"):
                 await self._finish(entry, content)
-        for entry in logged[: max(0, len(logged) - COMMANDS_KEPT)]:
+        for entry in logged[: max(0, len(logged) - COMMANDS_RETAINED)]:
             await self._forget(entry)
 
     async def _finish(self, entry: Entry, content: dict[str, Any]) -> None:
@@ -125,7 +125,7 @@ class CommandLog:
                 try:
                     return await call()
                 except StoreMovedError:
-                    await asyncio.sleep(ATTEMPT_PAUSE_S)
+                    await asyncio.sleep(RETRY_DELAY_S)
 
     def _log_entry(self, command: Command) -> dict[str, Any]:
         now = self._registry.clock.now()

@@ -45,11 +45,11 @@ class Greeting:
     version: str = ""  # its version of app-framework; empty before 0.7
 
     @classmethod
-    def read(cls, url: str, answer: Body) -> Greeting:
+    def read(cls, url: str, response: Body) -> Greeting:
         """Return the greeting from an answer. Missing fields are empty."""
-        texts = {key: str(answer.get(key) or "") for key in _TEXTS}
-        expects = answer.get("expects")
-        encrypted = answer.get("encrypted") is True
+        texts = {key: str(response.get(key) or "") for key in _TEXTS}
+        expects = response.get("expects")
+        encrypted = response.get("encrypted") is True
         return cls(url, **texts, expects=expects if isinstance(expects, int) else 0, encrypted=encrypted)
 
 
@@ -117,15 +117,15 @@ class Discovery:
         identity = self._me.identity
         call = signed({"node": identity.name, "uid": identity.uid}, self._secret, "hello")
         try:
-            answer = await self._peers.call(url, "hello", call, timeout_s=HELLO_TIMEOUT_S)
-            check_signature(answer, self._secret, f"hello/{call['nonce']}", url)
+            response = await self._peers.call(url, "hello", call, timeout_s=HELLO_TIMEOUT_S)
+            check_signature(response, self._secret, f"hello/{call['nonce']}", url)
         except (FrameworkError, UserError) as error:
             if isinstance(error, UntrustedNodeError) and self._untrusted.get(url) != error.reason:
                 self._untrusted[url] = error.reason
                 _logger.warning("%s", error)
             return None
         self._untrusted.pop(url, None)
-        return Greeting.read(url, answer)
+        return Greeting.read(url, response)
 
 
 def cluster_names(cluster_id: str, cluster_uid: str, ours: NodeIdentity) -> tuple[str, str]:

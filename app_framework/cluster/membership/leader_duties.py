@@ -130,7 +130,7 @@ class LeaderDuties:
         self._session.election.tolerates = 0
         self._settled = True
         enough = len(wanted_voters(registry, self._session.rules.voters_max)) >= 3
-        if not enough or not self._session.me.identity.has_decisions:
+        if not enough or not self._session.me.identity.has_metadata:
             return
         try:
             await StoreMigration(self._session, self._clock).run()

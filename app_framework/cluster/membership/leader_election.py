@@ -51,7 +51,7 @@ class LeaderElection:
         state: the state of the election.
         since_s: the time at which this node last became the leader.
         tolerates: the number of voters that may fail, as this node has observed while it leads.
-        trouble: the reason why the leadership cannot be taken or renewed; empty if none is known.
+        error: the reason why the leadership cannot be taken or renewed; empty if none is known.
     """
 
     def __init__(
@@ -73,7 +73,7 @@ class LeaderElection:
         self.state = ElectionState(registry.me.identity.name, registry.me.nonce, registry.rules.leader)
         self.since_s = 0.0
         self.tolerates = 0
-        self.trouble = ""
+        self.error = ""
         self._taken_because = ""
 
     def dispatch(self, event: Event) -> None:
@@ -132,15 +132,15 @@ class LeaderElection:
         except (FrameworkError, UserError, TimeoutError) as error:
             trouble = str(error) if isinstance(error, StoreWriteError) else ""
             # A full disk needs somebody; a busy store does not.
-            level = logging.WARNING if trouble and trouble != self.trouble else logging.DEBUG
+            level = logging.WARNING if trouble and trouble != self.error else logging.DEBUG
             _logger.log(level, "the leadership could not be taken or renewed: %s", brief(error))
-            self.trouble = trouble
+            self.error = trouble
             self.dispatch(LeaseFailed())
             return
         if not written:
             self.dispatch(LeaseFailed(conflict=True))
             return
-        self.trouble = ""
+        self.error = ""
         self._taken_because = reason or self._taken_because
         self.dispatch(LeaseConfirmed(changed.term, changed.lease.sequence, sent_s))
         if taking:

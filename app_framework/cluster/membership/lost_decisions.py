@@ -41,7 +41,7 @@ _logger = logging.getLogger("app_framework.cluster.lost_decisions")
 RETRY_S = 0.1
 STARTS = "folders.store"
 """The key of the list of starts. Each has an id, and the last revision before it."""
-STARTS_KEPT = 100
+STARTS_RETAINED = 100
 TOGETHER = ("documents.transactions", "documents.values")
 """The prefixes of entries that count each other. Those of one database are all kept, or all written again."""
 PROGRESS = "progress"
@@ -66,7 +66,7 @@ async def note_start(store: ConsensusStore, revision: int) -> None:
         revision: its last revision before the start.
     """
     entry = await store.get(STARTS)
-    starts = [*_starts(entry), (secrets.token_hex(8), revision)][-STARTS_KEPT:]
+    starts = [*_starts(entry), (secrets.token_hex(8), revision)][-STARTS_RETAINED:]
     value = json.dumps(starts).encode()
     await write_record(store, STARTS, value, entry.revision if entry else 0)
 

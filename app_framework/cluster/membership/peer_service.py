@@ -28,7 +28,7 @@ class PeerService:
         self._agent = agent
         self._secret = secret
 
-    async def answer(self, operation: str, body: Mapping[str, Any]) -> Mapping[str, Any]:
+    async def handle(self, operation: str, body: Mapping[str, Any]) -> Mapping[str, Any]:
         """Answer one call.
 
         Raises:
@@ -36,14 +36,14 @@ class PeerService:
         """
         match operation:
             case "join":
-                return await self._answer_join(body)
+                return await self._handle_join(body)
             case "invite":
-                return await self._answer_invitation(body)
+                return await self._handle_invitation(body)
             case "hello":
-                return self._answer_greeting(body)
+                return self._handle_greeting(body)
         raise UnknownOperationError(operation)
 
-    async def _answer_join(self, body: Mapping[str, Any]) -> Mapping[str, Any]:
+    async def _handle_join(self, body: Mapping[str, Any]) -> Mapping[str, Any]:
         """Answer a node that requests to become a member. The leader admits it."""
         node = _text(body, "node")
         nonce = _text(body, "nonce")
@@ -60,7 +60,7 @@ class PeerService:
         admission = await session.calls.ask_leader("join", args)
         return signed({**admission, "version": own_version()}, self._secret, f"join/{nonce}")
 
-    def _answer_greeting(self, body: Mapping[str, Any]) -> Mapping[str, Any]:
+    def _handle_greeting(self, body: Mapping[str, Any]) -> Mapping[str, Any]:
         """Answer a greeting with the identity of this node, its cluster, and the known URL of the caller."""
         node = _text(body, "node")
         nonce = _text(body, "nonce")
@@ -81,7 +81,7 @@ class PeerService:
         }
         return signed(greeting, self._secret, f"hello/{nonce}")
 
-    async def _answer_invitation(self, body: Mapping[str, Any]) -> Mapping[str, Any]:
+    async def _handle_invitation(self, body: Mapping[str, Any]) -> Mapping[str, Any]:
         """Answer the invitation of a cluster, and join it."""
         leader = _text(body, "leader")
         nonce = _text(body, "nonce")

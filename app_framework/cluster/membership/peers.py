@@ -31,7 +31,7 @@ from app_framework.security.tls import TlsFiles
 
 Body = Mapping[str, Any]
 
-ANSWER_BYTES_MAX = 4 * 1024 * 1024
+RESPONSE_BYTES_MAX = 4 * 1024 * 1024
 VIEW_TIMEOUT_S = 2.0
 
 _NODE_HOST = "localhost"
@@ -126,7 +126,7 @@ class HttpPeers:
         ):
             async for part in answer.aiter_bytes():
                 received += part
-                if len(received) > ANSWER_BYTES_MAX:
+                if len(received) > RESPONSE_BYTES_MAX:
                     raise UnreachableNodeError(url, "its answer is too large", _CORRECT)
         try:
             content = json.loads(received)

@@ -24,7 +24,7 @@ from app_framework.cluster.membership.store_repair import find_damage
 from app_framework.cluster.state.registry import KEY, LeaderLease, Member, Registry
 from app_framework.cluster.store.interface import RECOVERED, Entry
 from app_framework.cluster.store.snapshot import (
-    NO_DECISIONS,
+    EMPTY_SNAPSHOT,
     PASSING,
     VOTER_STARTS,
     Snapshot,
@@ -76,12 +76,12 @@ def replace_store(data_dir: Path, binary: Path | None = None) -> Path:
             action = "If its decisions are damaged, run 'af cluster recover'"
             raise ClusterDataError(str(folder.path), "its cluster has no voting servers", action)
         if not folder.diverged_path.exists():
-            return _set_aside(folder, _list_stores(folder, identity))
-        known, _ = _read_decisions(folder, identity, binary)
+            return _quarantine(folder, _list_stores(folder, identity))
+        known, _ = _read_metadata(folder, identity, binary)
         _keep_for_people(folder, EARLIER_DISKS, known.entries)
         known.save(folder.replaced_path)
         copies = folder.path.glob(f"{folder.snapshot_path.name}*")
-        return _set_aside(folder, [*_list_stores(folder, identity), *copies, folder.diverged_path])
+        return _quarantine(folder, [*_list_stores(folder, identity), *copies, folder.diverged_path])
 
 
 def _open_folder(data_dir: Path) -> NodeFolder:
@@ -96,7 +96,7 @@ def _recover(folder: NodeFolder, identity: NodeIdentity, cluster_id: str, binary
         raise ClusterDataError(
             str(folder.path), f"it holds cluster {identity.cluster_id!r}, not {cluster_id!r}", "Give that cluster's id"
         )
-    known, source = _read_decisions(folder, identity, binary)
+    known, source = _read_metadata(folder, identity, binary)
     if (document := known.entry(KEY)) is None:
         raise ClusterDataError(str(folder.path), "its copy holds no registry", "Recover on another member")
     before = Registry.from_bytes(document.value)
@@ -109,7 +109,7 @@ def _recover(folder: NodeFolder, identity: NodeIdentity, cluster_id: str, binary
     known.save(folder.snapshot_path)  # an interrupted recovery is repeated from there
     draft = _write_draft(folder, known, after)
     former = sorted(folder.path.glob(f"{folder.store_path.name}*"))
-    _set_aside(folder, [*_list_stores(folder, identity), *former, folder.diverged_path, folder.replaced_path])
+    _quarantine(folder, [*_list_stores(folder, identity), *former, folder.diverged_path, folder.replaced_path])
     draft.replace(folder.store_path)
     folder.remember(
         replace(
@@ -125,9 +125,9 @@ def _recover(folder: NodeFolder, identity: NodeIdentity, cluster_id: str, binary
     return Recovery(identity.name, cluster_id, before.term, len(known.entries), known.revision, struck, source)
 
 
-def _read_decisions(folder: NodeFolder, identity: NodeIdentity, binary: Path | None) -> tuple[Snapshot, str]:
+def _read_metadata(folder: NodeFolder, identity: NodeIdentity, binary: Path | None) -> tuple[Snapshot, str]:
     """Return the newest decisions of a node, and their source. Its copy may lag, and its store may have gaps."""
-    if identity.has_decisions and not find_damage(folder.store_path, has_decisions=True):
+    if identity.has_metadata and not find_damage(folder.store_path, has_metadata=True):
         store = LocalConsensusStore(folder.store_path)
         try:
             return Snapshot(tuple(store.known()), store.last_revision), str(folder.store_path)
@@ -140,7 +140,7 @@ def _read_decisions(folder: NodeFolder, identity: NodeIdentity, binary: Path | N
     from app_framework.messaging.server_binary import find_binary
 
     copy = find_snapshot(path, identity.cluster_uid)
-    known = copy or NO_DECISIONS
+    known = copy or EMPTY_SNAPSHOT
     for each in stores:
         try:
             known = known.after(asyncio.run(read_voter_files(each.resolve(), find_binary(binary))).changes.values())
@@ -163,7 +163,7 @@ def _keep_for_people(folder: NodeFolder, name: str, entries: Iterable[Entry]) ->
         keep_entries(conflicts_folder(folder.path.parent), name, kept)
 
 
-def _set_aside(folder: NodeFolder, paths: Iterable[Path]) -> Path:
+def _quarantine(folder: NodeFolder, paths: Iterable[Path]) -> Path:
     """Move files into a new folder, and return it."""
     target = next(path for number in itertools.count(1) if not (path := folder.path / f"set-aside-{number}").exists())
     target.mkdir()

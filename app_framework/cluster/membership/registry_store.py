@@ -21,7 +21,7 @@ from app_framework.cluster.store.follower import StoreFollower
 from app_framework.cluster.store.interface import Change, ConsensusStore
 from app_framework.errors import FrameworkError
 
-ATTEMPT_PAUSE_S = 0.1
+RETRY_DELAY_S = 0.1
 READ_S = 2.0
 """The longest time of one attempt to read the registry."""
 
@@ -136,13 +136,13 @@ class RegistryStore:
         try:
             new = await update(KEY, changed.as_bytes(), revision)
         except (StoreMovedError, UnknownOutcomeError):
-            await asyncio.sleep(ATTEMPT_PAUSE_S)
+            await asyncio.sleep(RETRY_DELAY_S)
             await self.read()
             return False
         except ConflictError:
             await self.read()
             if self.revision == revision:  # the store is behind this node, as after old snapshots: do not spin
-                await asyncio.sleep(ATTEMPT_PAUSE_S)
+                await asyncio.sleep(RETRY_DELAY_S)
             return False
         self.learn(changed, new)
         return True

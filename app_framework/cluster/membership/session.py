@@ -33,7 +33,7 @@ from app_framework.cluster.membership.older_nodes import OlderNodeWatch
 from app_framework.cluster.membership.registry_store import RegistryStore
 from app_framework.cluster.membership.releases import MemberReleases, is_too_old, read_version
 from app_framework.cluster.membership.status import ClusterStatus
-from app_framework.cluster.membership.voter_comparison import record_start, repeat, wait_for_fork
+from app_framework.cluster.membership.voter_comparison import record_start, retry, wait_for_fork
 from app_framework.cluster.state.election_state import LeaderReported, NodeStopped, RegistryRead, Tick
 from app_framework.cluster.state.registry import Registry, eligible
 from app_framework.cluster.state.timings import ClusterRules
@@ -47,14 +47,14 @@ from app_framework.messaging.errors import MessengerError
 
 _logger = logging.getLogger("app_framework.cluster.session")
 
-SNAPSHOT_PAUSE_S = 1.0
+SNAPSHOT_INTERVAL_S = 1.0
 COPY_POLL_S = 0.05
 CATCH_UP_S = 1.0
 COMPARISON_S = 2.0
 """The time that a start waits for the comparison with the founder's store."""
-RESTART_PAUSE_S = 1.0
+RESTART_DELAY_S = 1.0
 MEND_EVERY_S = 2.0
-TROUBLE_CHARS_MAX = 1_500
+ERROR_CHARS_MAX = 1_500
 
 
 class ClusterSession:
@@ -120,10 +120,10 @@ class ClusterSession:
         self._writing_snapshot = asyncio.Lock()
         self._snapshot_failed = False
         self._caught_up_s = 0.0
-        self._logged_troubles: dict[str, str] = {}
+        self._logged_errors: dict[str, str] = {}
         self._stopping = False
         self._comparison = StoreComparison(
-            me.identity.name, me.identity.founder, self._founders_store, self.known_decisions, self._keep_conflicts
+            me.identity.name, me.identity.founder, self._founders_store, self.known_metadata, self._keep_conflicts
         )
         self._voters_agree: asyncio.Event | None = None
 
@@ -136,7 +136,7 @@ class ClusterSession:
             diverged: the decisions of this node, if the majority is known to have another history.
         """
         messenger = self.backend.messenger
-        if self.me.identity.has_decisions:
+        if self.me.identity.has_metadata:
             self.run(self._note_start(self.me.local.last_revision), "start")  # done before others reach the store
         self._subscriptions.append(await messenger.subscribe(f"{self.me.identity.subject}.pulse", self._receive))
         self._subscriptions += await self.calls.serve()
@@ -188,7 +188,7 @@ class ClusterSession:
 
     def _keep_running(self, work: Callable[[], Coroutine[Any, Any, None]], name: str) -> None:
         """Run work in the background. A node that reports a fault repeatedly is better than one without heartbeats."""
-        self.run(begin_again(work, f"the cluster's {name}", RESTART_PAUSE_S), name)
+        self.run(begin_again(work, f"the cluster's {name}", RESTART_DELAY_S), name)
 
     # -- state ---------------------------------------------------------------------------------------------------------
 
@@ -289,7 +289,7 @@ class ClusterSession:
                     self.run(self._follow_after_comparison(store, agreed), "follow")
                     return
                 agreed.set()  # the decisions have just moved there
-        elif identity.has_decisions:
+        elif identity.has_metadata:
             self.registry_store.store = self.me.local
         else:
             self.registry_store.store = self._founders_store(self._comparison.check)
@@ -301,11 +301,11 @@ class ClusterSession:
         identity = self.me.identity
         store = self.backend.quorum_store(self.me.identity)
         if not agreed.is_set():
-            await repeat(partial(record_start, store, secrets.token_hex(8)))
+            await retry(partial(record_start, store, secrets.token_hex(8)))
         if replaced := find_snapshot(self.me.folder.replaced_path, identity.cluster_uid):
-            await repeat(partial(mark_folders_ahead, store, replaced, identity.name))
+            await retry(partial(mark_folders_ahead, store, replaced, identity.name))
             self.me.folder.replaced_path.unlink()
-        await self._stop_deciding(await wait_for_fork(store, self.known_decisions, agreed))
+        await self._stop_deciding(await wait_for_fork(store, self.known_metadata, agreed))
 
     async def _stop_deciding(self, known: Snapshot) -> None:
         """Leave the choice between two histories to an operator. The other nodes treat this one as stopped."""
@@ -343,7 +343,7 @@ class ClusterSession:
                 _logger.debug("the start is recorded later: %s", error)
                 await asyncio.sleep(MEND_EVERY_S)
 
-    def known_decisions(self) -> Snapshot | None:
+    def known_metadata(self) -> Snapshot | None:
         """Return the decisions that this node knows: those of its disk until it has received all."""
         if self.registry_store.is_copied:
             copy = self.registry_store.follower
@@ -354,7 +354,7 @@ class ClusterSession:
         return keep_entries(conflicts_folder(self.me.folder.path.parent), DECISIONS, lost)
 
     def _moved(self) -> None:
-        if self.me.identity.place == "sqlite" and not self.me.identity.has_decisions:
+        if self.me.identity.place == "sqlite" and not self.me.identity.has_metadata:
             self.use_place(self.backend.quorum_place)
 
     # -- heartbeats ----------------------------------------------------------------------------------------------------
@@ -379,7 +379,7 @@ class ClusterSession:
             founder_uid=identity.founder_uid,
             tolerates=self.election.tolerates if self.leads else 0,
             stopping=self._stopping,
-            trouble=self.status.storage_trouble[:TROUBLE_CHARS_MAX],
+            trouble=self.status.storage_error[:ERROR_CHARS_MAX],
             hears=self.heartbeats.heard(),
         )
         headers = heartbeat.headers() | self.releases.headers() | self.heartbeats.clock_headers()
@@ -415,8 +415,8 @@ class ClusterSession:
             self.run(self.older_nodes.refuse(self, heartbeat, version), "refusal")
             return
         is_new = heartbeat.id not in self.heartbeats.last or heartbeat.stopping
-        if member is not None and (trouble := heartbeat.trouble) != self._logged_troubles.get(member.id, ""):
-            self._logged_troubles[member.id] = trouble
+        if member is not None and (trouble := heartbeat.trouble) != self._logged_errors.get(member.id, ""):
+            self._logged_errors[member.id] = trouble
             if trouble.startswith(STOPPED_VOTER):
                 _logger.warning("%s cannot store decisions, because %s", member.id, _with_line_breaks(trouble))
         self.heartbeats.record_clock(heartbeat.id, message.headers)
@@ -434,7 +434,7 @@ class ClusterSession:
             if (
                 heartbeat.place != identity.place
                 and heartbeat.term >= self.election.state.term
-                and not identity.has_decisions
+                and not identity.has_metadata
             ):
                 self.use_place(heartbeat.place, heartbeat.founder, heartbeat.founder_uid)
         if is_new and self.leads:
@@ -447,13 +447,13 @@ class ClusterSession:
             servers = self.status.registry.servers if self.status.registry else ()
             names = [each.name for each in servers if each.node == self.me.identity.name]
             trouble = await self.backend.mend_servers(names)
-            if trouble.startswith(STOPPED_VOTER) and trouble != self.status.disk_trouble:
+            if trouble.startswith(STOPPED_VOTER) and trouble != self.status.disk_error:
                 _logger.warning("this node cannot store decisions, because %s", _with_line_breaks(trouble))
-            elif trouble and not self.status.disk_trouble:
+            elif trouble and not self.status.disk_error:
                 _logger.error(
                     "this node cannot store decisions: %s. Free up disk space; it recovers automatically", trouble
                 )
-            self.status.disk_trouble = trouble
+            self.status.disk_error = trouble
             self._prune_routes()
             await asyncio.sleep(MEND_EVERY_S)
 
@@ -482,7 +482,7 @@ class ClusterSession:
             began_s = self.clock.monotonic_s()
             async with self._writing_snapshot:
                 await self._write_snapshot()
-            await asyncio.sleep(max(SNAPSHOT_PAUSE_S, 10 * (self.clock.monotonic_s() - began_s)))
+            await asyncio.sleep(max(SNAPSHOT_INTERVAL_S, 10 * (self.clock.monotonic_s() - began_s)))
 
     async def _write_snapshot(self) -> None:
         """Write the snapshot in a thread, so that heartbeats do not wait for the disk."""

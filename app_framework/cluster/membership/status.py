@@ -46,7 +46,7 @@ class ClusterStatus:
     Attributes:
         emptied: the silent nodes that run with a new data folder.
         running: the silent nodes that run all the same.
-        disk_trouble: the reason why the voting servers of this node cannot store decisions; empty if they can.
+        disk_error: the reason why the voting servers of this node cannot store decisions; empty if they can.
         divergence: the advice for a node that has stopped because of its history; empty for any other.
         links: the faults of the network. Any thread may read them.
     """
@@ -64,7 +64,7 @@ class ClusterStatus:
         self._releases = releases
         self._changed = changed
         self.emptied = self.running = frozenset[str]()
-        self.disk_trouble = self.divergence = ""
+        self.disk_error = self.divergence = ""
         self.links = NO_FAULTS
         self._link_watch = LinkWatch()
         self._had_leader = False
@@ -87,9 +87,9 @@ class ClusterStatus:
             self._remembered = Registry.from_bytes(entry.value) if entry is not None else None
 
     @property
-    def storage_trouble(self) -> str:
+    def storage_error(self) -> str:
         """The reason why this node cannot store decisions, with its disk; empty if none is known."""
-        return self.divergence or self.election.trouble or self.disk_trouble
+        return self.divergence or self.election.error or self.disk_error
 
     @property
     def state(self) -> NodeState:
@@ -159,7 +159,7 @@ class ClusterStatus:
         if leader_id is None and registry is not None and member is not None and member.uid == identity.uid:
             state = "CANDIDATE" if member in eligible(registry.members) else "FOLLOWER"
         tolerates = self.election.tolerates if election.leads else heartbeat.tolerates if heartbeat else 0
-        troubles = self.troubles()
+        troubles = self.list_storage_errors()
         revision = self._store.follower.revision
         if quorum.votes:
             working = replace(quorum, silent=quorum.silent | troubles.keys())
@@ -184,7 +184,7 @@ class ClusterStatus:
             revision=revision,
             leader_revision=revision if election.leads else heartbeat.revision if heartbeat else 0,
             elections=election.leaders_seen,
-            reason=self.divergence or self.election.trouble,
+            reason=self.divergence or self.election.error,
             quorum=quorum,
             is_electing=leader_id is None and self.is_electing(quorum),
             troubles=troubles,
@@ -217,14 +217,14 @@ class ClusterStatus:
         )
         return NoQuorumError(outlook=outlook)
 
-    def troubles(self) -> Mapping[str, str]:
+    def list_storage_errors(self) -> Mapping[str, str]:
         """Return why members cannot store decisions, as they last reported it, by node."""
         found = {}
         if self.registry:
             for member in self.registry.members:
                 heartbeat = self._heartbeats.last.get(member.id)
                 is_here = member.id == self._store.me.identity.name
-                if trouble := self.storage_trouble if is_here else heartbeat.trouble if heartbeat else "":
+                if trouble := self.storage_error if is_here else heartbeat.trouble if heartbeat else "":
                     found[member.id] = trouble
         return found
 

@@ -25,7 +25,7 @@ _logger = logging.getLogger("app_framework.cluster.store_migration")
 
 COPIES_IN_FLIGHT = 32
 FORM_TIMEOUT_S = 30.0
-FORM_PAUSE_S = 0.05
+FORM_POLL_S = 0.05
 MIDCOPY = "midcopy"
 
 
@@ -110,7 +110,7 @@ class StoreMigration:
             except (NoQuorumError, UnstableError):
                 if self._clock.monotonic_s() > deadline_s:
                     raise
-                await asyncio.sleep(FORM_PAUSE_S)
+                await asyncio.sleep(FORM_POLL_S)
             else:
                 return
 

@@ -30,11 +30,11 @@ def open_store(folder: NodeFolder, identity: NodeIdentity) -> LocalConsensusStor
         ClusterDataError: it cannot be opened, or it is damaged and no other node can confirm a rebuilt one.
     """
     path = folder.store_path
-    known = find_snapshot(folder.snapshot_path, identity.cluster_uid) if identity.has_decisions else None
-    damage = find_damage(path, has_decisions=identity.has_decisions)
+    known = find_snapshot(folder.snapshot_path, identity.cluster_uid) if identity.has_metadata else None
+    damage = find_damage(path, has_metadata=identity.has_metadata)
     if not damage and known is not None and _last_revision(path) < known.revision:
         damage = "it lacks the newest decisions"
-    elif damage and identity.has_decisions and (known is None or len(identity.peers) < 2):
+    elif damage and identity.has_metadata and (known is None or len(identity.peers) < 2):
         copy = f"This node has a copy of the decisions (--data-dir {folder.path.parent})"
         if known is None:
             copy = "This node has no copy of the decisions, but the other nodes of its cluster have one"
@@ -44,17 +44,17 @@ def open_store(folder: NodeFolder, identity: NodeIdentity) -> LocalConsensusStor
     return LocalConsensusStore(path)
 
 
-def find_damage(path: Path, *, has_decisions: bool) -> str:
+def find_damage(path: Path, *, has_metadata: bool) -> str:
     """Return what is wrong with the file of a store; empty if nothing is, or if the disk is the cause."""
     if not path.exists():
-        return "it is missing" if has_decisions else ""
+        return "it is missing" if has_metadata else ""
     try:
         with closing(sqlite3.connect(path)) as db:
             (result,) = db.execute("PRAGMA integrity_check(1)").fetchone()
             if result != "ok":
                 return f"SQLite says: {' '.join(result.split())}"
             is_store = db.execute("SELECT 1 FROM sqlite_master WHERE name = 'entry'").fetchone()
-            if has_decisions and not (is_store and db.execute("SELECT 1 FROM entry WHERE key = ?", (KEY,)).fetchone()):
+            if has_metadata and not (is_store and db.execute("SELECT 1 FROM entry WHERE key = ?", (KEY,)).fetchone()):
                 return "it has no decisions"
     except sqlite3.Error as error:
         return f"SQLite says: {error}" if error.sqlite_errorname.startswith(_DAMAGES) else ""

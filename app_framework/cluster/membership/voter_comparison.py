@@ -18,7 +18,7 @@ from functools import partial
 from typing import TypeVar
 
 from app_framework.cluster.errors import ConflictError
-from app_framework.cluster.membership.lost_decisions import STARTS_KEPT
+from app_framework.cluster.membership.lost_decisions import STARTS_RETAINED
 from app_framework.cluster.state.registry import KEY
 from app_framework.cluster.store.interface import ConsensusStore, Entry
 from app_framework.cluster.store.records import change_record
@@ -49,7 +49,7 @@ async def wait_for_fork(store: ConsensusStore, known: Callable[[], Snapshot | No
             is_forked = await has_forked(store, copy := known())
         except UNREACHABLE:
             # Once the store answers again, the copy follows it, and another history would replace the own one.
-            is_forked = await repeat(partial(has_forked, store, copy := known()))
+            is_forked = await retry(partial(has_forked, store, copy := known()))
         if is_forked and copy is not None:
             return copy
         agreed.set()
@@ -66,8 +66,8 @@ async def record_start(store: ConsensusStore, start: str) -> None:
 
     def add(entry: Entry | None) -> bytes:
         starts = [*(_starts(entry) | ({start: written.revision} if written else {})).items()]
-        dropped[:] = [id_ for id_, _ in starts[:-STARTS_KEPT]]
-        return json.dumps(dict(starts[-STARTS_KEPT:])).encode()
+        dropped[:] = [id_ for id_, _ in starts[:-STARTS_RETAINED]]
+        return json.dumps(dict(starts[-STARTS_RETAINED:])).encode()
 
     await change_record(store, VOTER_STARTS, add)
     for id_ in dropped:
@@ -85,7 +85,7 @@ async def has_forked(store: ConsensusStore, known: Snapshot | None) -> bool:
 
     def differs(found: Sequence[Entry | None]) -> bool:
         starts = _starts(found[0])
-        oldest = max([*starts.values()][: STARTS_KEPT // 2]) if len(starts) >= STARTS_KEPT else 0
+        oldest = max([*starts.values()][: STARTS_RETAINED // 2]) if len(starts) >= STARTS_RETAINED else 0
         return (
             any(revision <= known.followed and f"{VOTER_STARTS}.{id_}" not in seen for id_, revision in starts.items())
             or any(id_ not in starts and revision > oldest for id_, revision in own_starts.items())
@@ -101,7 +101,7 @@ def _starts(entry: Entry | None) -> dict[str, int]:
     return json.loads(entry.value) if entry is not None else {}
 
 
-async def repeat(work: Callable[[], Awaitable[T]]) -> T:
+async def retry(work: Callable[[], Awaitable[T]]) -> T:
     """Call a function until the store answers."""
     while True:
         try:

@@ -13,7 +13,7 @@ from app_framework.cluster.store.interface import ConsensusStore, Entry
 from app_framework.cluster.store.records import change_record, write_record
 
 PREFIX = "deletions"
-DELETIONS_KEPT = 1_000
+DELETIONS_RETAINED = 1_000
 """The number of remembered deletions. A node that has missed more keeps the files of the earlier ones."""
 DELETED = b"deleted"
 REVOKED = b"revoked"
@@ -30,7 +30,7 @@ async def record_deletion(store: ConsensusStore, id_: str) -> None:
     """Record a deletion, unless it is recorded or revoked already, and forget the oldest ones."""
     with suppress(ConflictError):  # another node does the same
         await write_record(store, deletion_key(id_), DELETED)
-        for entry in sorted(await store.entries(PREFIX), key=lambda each: each.revision)[:-DELETIONS_KEPT]:
+        for entry in sorted(await store.entries(PREFIX), key=lambda each: each.revision)[:-DELETIONS_RETAINED]:
             await write_record(store, entry.key, None, entry.revision)
 
 

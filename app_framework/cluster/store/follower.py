@@ -19,7 +19,7 @@ from app_framework.errors import FrameworkError, UserError
 _logger = logging.getLogger("app_framework.cluster.store_follower")
 
 RETRY_S = 0.2
-DELETIONS_KEPT = 10_000
+DELETIONS_RETAINED = 10_000
 """The number of deletions that a node remembers."""
 
 
@@ -108,7 +108,7 @@ class StoreFollower:
             self.deleted.pop(change.key, None)
             if change.value is None:
                 self.deleted[change.key] = change.revision
-                if len(self.deleted) > DELETIONS_KEPT:
+                if len(self.deleted) > DELETIONS_RETAINED:
                     del self.deleted[next(iter(self.deleted))]
                 if known is not None:
                     del self._entries[change.key], self._keys[bisect_left(self._keys, change.key)]

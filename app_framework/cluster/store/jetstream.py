@@ -59,7 +59,7 @@ PREFIX = "af.consensus"
 TIMEOUT_S = 5.0
 """The time after which a call gives up."""
 DUPLICATE_WINDOW_S = 120
-DELETIONS_KEPT_S = 24 * 3600
+DELETIONS_RETAINED_S = 24 * 3600
 """Time for which deletions are kept. A watcher that was away for longer finds them by its next listing."""
 RELIST_S = 300.0
 CONFIRMED_S = 0.02
@@ -94,7 +94,7 @@ class JetStreamConsensusStore(ConsensusStore):
         stream: the name of the stream.
         prefix: the first tokens of its subjects.
         timeout_s: the time after which a call gives up.
-        deletions_kept_s: how long the stream keeps the mark of a deleted entry.
+        deletions_retained_s: how long the stream keeps the mark of a deleted entry.
         relist_s: how often a watch compares its reported changes with a full listing.
     """
 
@@ -105,17 +105,17 @@ class JetStreamConsensusStore(ConsensusStore):
         stream: str = STREAM,
         prefix: str = PREFIX,
         timeout_s: float = TIMEOUT_S,
-        deletions_kept_s: int = DELETIONS_KEPT_S,
+        deletions_retained_s: int = DELETIONS_RETAINED_S,
         relist_s: float = RELIST_S,
     ) -> None:
         self.stream = stream
         self.prefix = prefix
         self.timeout_s = timeout_s
-        self.deletions_kept_s = deletions_kept_s
+        self.deletions_retained_s = deletions_retained_s
         self.relist_s = relist_s
         self._api = JetStreamApi(messenger, stream)
         self._entries = f"{prefix}.entry."
-        self._marks = f"{prefix}.mark"
+        self._sentinel_subject = f"{prefix}.mark"
         self._followers: set[StreamFollower] = set()
         self._replica_check = ReplicaCheck(self._subject(VOTER_STARTS), self._read_from_leader)
         self._known: dict[str, _Known] = {}
@@ -165,7 +165,7 @@ class JetStreamConsensusStore(ConsensusStore):
 
     @override
     async def barrier(self) -> int:
-        return await self._mark(self._backoff())
+        return await self._write_sentinel(self._backoff())
 
     @override
     async def read(self, keys: Sequence[str]) -> tuple[Entry | None, ...]:
@@ -181,9 +181,9 @@ class JetStreamConsensusStore(ConsensusStore):
             )
             marks = await _gathered([self._confirm(subjects[key], found[key], backoff) for key in subjects])
             newest = max((each.revision for each in found.values() if each), default=0)
-            if all(mark > newest for mark in marks):
+            if all(sentinel > newest for sentinel in marks):
                 return tuple(self._entry(key, found[key]) for key in keys)
-            await backoff.pause(NoQuorumError("the entries change faster than they can be read"))
+            await backoff.wait(NoQuorumError("the entries change faster than they can be read"))
 
     async def close(self) -> None:
         """End all watches; further calls raise."""
@@ -294,7 +294,7 @@ class JetStreamConsensusStore(ConsensusStore):
         backoff = self._backoff()
         if action != "create" and expected < 1:
             raise ConflictError(key, expected)
-        headers = {} if value is not None else {DELETION: "1", TTL: f"{self.deletions_kept_s}s"}
+        headers = {} if value is not None else {DELETION: "1", TTL: f"{self.deletions_retained_s}s"}
         before = await self._before(subject, expected, backoff)
         if expected and before.is_deletion:
             raise ConflictError(key, expected)  # the stream would accept it, but the entry is gone
@@ -303,7 +303,7 @@ class JetStreamConsensusStore(ConsensusStore):
             is_confirmed = asyncio.get_running_loop().time() <= self._confirmed_s + CONFIRMED_S
             if not (is_confirmed or call.is_doubtful or action == "renew"):
                 # A leader that has just lost its followers would keep the write, and make it when they are back.
-                await self._mark(backoff)
+                await self._write_sentinel(backoff)
             try:
                 ack = await self._publish(subject, value or b"", {**headers, EXPECTED: str(call.last)}, backoff)
                 if not ack.duplicate:
@@ -313,9 +313,9 @@ class JetStreamConsensusStore(ConsensusStore):
                 raise ValueTooLargeError(key, len(value or b""), min(error.limit_bytes, VALUE_BYTES_MAX)) from error
             except NoAnswerError:
                 call.is_doubtful = True
-                await backoff.pause(UnknownOutcomeError(key))
+                await backoff.wait(UnknownOutcomeError(key))
             except NotSentError as error:
-                await backoff.pause(call.failure(error), None if call.is_doubtful else NOT_SENT_WAIT_S)
+                await backoff.wait(call.failure(error), None if call.is_doubtful else NOT_SENT_WAIT_S)
             except RefusedError as error:
                 if error.number in _WRONG:
                     written = await self._resolve(call, subject, backoff)
@@ -323,13 +323,13 @@ class JetStreamConsensusStore(ConsensusStore):
                         return written
                     headers[HISTORY] = (await self._before(subject, call.last, backoff)).history
                 elif error.number == DUPLICATE_IN_PROCESS:
-                    await backoff.pause(UnknownOutcomeError(key))
+                    await backoff.wait(UnknownOutcomeError(key))
                 else:
                     raise call.failure(NoQuorumError(error.reason)) from error
 
-    async def _mark(self, backoff: RetryBackoff) -> int:
+    async def _write_sentinel(self, backoff: RetryBackoff) -> int:
         """Write a mark through the majority, and return its revision."""
-        return (await backoff.repeated(lambda: self._publish(self._marks, b"", {}, backoff))).revision
+        return (await backoff.retry(lambda: self._publish(self._sentinel_subject, b"", {}, backoff))).revision
 
     async def _resolve(self, call: WriteCall, subject: str, backoff: RetryBackoff) -> int | None:
         """Find out why the subject has another revision than the call expected.
@@ -350,7 +350,7 @@ class JetStreamConsensusStore(ConsensusStore):
             raise call.failure(call.conflict(found))
         now = found.revision if found else 0
         if now == call.last:  # an earlier write of the entry is still being removed
-            await backoff.pause(call.failure(NoQuorumError(f"the last write of {call.key!r} is still under way")))
+            await backoff.wait(call.failure(NoQuorumError(f"the last write of {call.key!r} is still under way")))
         call.last = now
         return None
 
@@ -391,7 +391,7 @@ class JetStreamConsensusStore(ConsensusStore):
             return self._api.last(subject, timeout_s=backoff.attempt_s)
 
         try:
-            found = await backoff.repeated(attempt)
+            found = await backoff.retry(attempt)
         except RefusedError as error:
             raise NoQuorumError(error.reason) from error
         self._learn(found)
@@ -409,21 +409,23 @@ class JetStreamConsensusStore(ConsensusStore):
         headers = {EXPECTED: str(found.revision if found else 0), EXPECTED_SUBJECT: subject}
         while True:
             try:
-                return (await backoff.repeated(lambda: self._publish(self._marks, b"", headers, backoff))).revision
+                return (
+                    await backoff.retry(lambda: self._publish(self._sentinel_subject, b"", headers, backoff))
+                ).revision
             except RefusedError as error:
                 if error.number == WRONG_LAST_SEQUENCE:
                     return 0
                 # Another mark for the same entry is being written. Without a majority that does not end.
-                await backoff.pause(NoQuorumError("the voting servers do not confirm what was read"))
+                await backoff.wait(NoQuorumError("the voting servers do not confirm what was read"))
 
-    async def _listing(self, prefix: str, mark: int) -> tuple[dict[str, Stored], int]:
+    async def _listing(self, prefix: str, sentinel: int) -> tuple[dict[str, Stored], int]:
         """Return the newest message of every key at one moment not before a mark, and the position of that moment.
 
         Any replica with the history of the leader may answer. The listing is complete when no message is pending, and
         new enough when it contains the mark.
         """
         found: dict[str, Stored] = {}
-        follower = self._follower((*self._subjects(prefix), self._marks))
+        follower = self._follower((*self._subjects(prefix), self._sentinel_subject))
         try:
             async with asyncio.timeout(self.timeout_s), aclosing(follower.messages()) as messages:
                 async for delivered in messages:
@@ -431,7 +433,7 @@ class JetStreamConsensusStore(ConsensusStore):
                         continue
                     if self._is_below(prefix, delivered.stored.subject):
                         found[self._key(delivered.stored.subject)] = delivered.stored
-                    if delivered.pending == 0 and follower.last >= mark:
+                    if delivered.pending == 0 and follower.last >= sentinel:
                         break
         except TimeoutError:
             raise NoQuorumError(f"the entries could not be listed within {self.timeout_s:g} s") from None

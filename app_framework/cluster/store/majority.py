@@ -7,14 +7,14 @@ import asyncio
 from app_framework.cluster.errors import NoQuorumError
 from app_framework.cluster.store.interface import ConsensusStore
 
-DECISIONS_S = 5.0
+STORE_TIMEOUT_S = 5.0
 """The time in which the consensus store has to answer."""
 
 
 async def check_majority(store: ConsensusStore) -> None:
     """Raise `NoQuorumError` unless a majority of the voters answers in time."""
     try:
-        async with asyncio.timeout(DECISIONS_S):
+        async with asyncio.timeout(STORE_TIMEOUT_S):
             await store.barrier()
     except TimeoutError:
-        raise NoQuorumError(f"the voting nodes did not answer within {DECISIONS_S:g} s") from None
+        raise NoQuorumError(f"the voting nodes did not answer within {STORE_TIMEOUT_S:g} s") from None

@@ -55,7 +55,7 @@ WATCH_S = 3600.0
 WATCHES_MAX = 256
 CALLS_MAX = 64
 """The number of calls that the holder answers at once. Further calls wait."""
-PAUSE_S = (0.05, 1.0)
+BACKOFF_S = (0.05, 1.0)
 """The first and the longest pause between two attempts to watch. Each pause is twice the one before."""
 
 
@@ -88,7 +88,7 @@ async def serve_store(store: LocalConsensusStore, messenger: Messenger, node_id:
         node_id: the id under which other nodes find it, without dots.
     """
     endpoints = _StoreEndpoints(store)
-    calls = await messenger.serve(_subject(node_id, "call"), endpoints.answer, concurrency_max=CALLS_MAX)
+    calls = await messenger.serve(_subject(node_id, "call"), endpoints.handle, concurrency_max=CALLS_MAX)
     watches = await messenger.serve(
         _subject(node_id, "watch"), endpoints.watch, concurrency_max=WATCHES_MAX, waiting_max=0
     )
@@ -187,33 +187,33 @@ class RemoteConsensusStore(ConsensusStore):
         if asyncio.get_running_loop().time() > self._heard_s + HEARD_S:
             # A holder that stands still would find the write later, and make it although the caller has given up.
             question = Record({"do": "get", "key": key}).encoded()
-            await backoff.repeated(lambda: self._ask(question, backoff))
+            await backoff.retry(lambda: self._ask(question, backoff))
         while True:
             try:
                 return int((await self._ask(request, backoff)).head["revision"])
             except NoAnswerError:
                 doubtful = True
-                await backoff.pause(UnknownOutcomeError(key))
+                await backoff.wait(UnknownOutcomeError(key))
             except (NotSentError, ConflictError, NoQuorumError, StoreMovedError, StoreWriteError) as error:
                 # An earlier attempt without an answer may still be executed, so the result is unknown.
                 failure = UnknownOutcomeError(key) if doubtful else error
                 if not isinstance(error, NotSentError):
                     raise failure from error
-                await backoff.pause(failure, None if doubtful else NOT_SENT_WAIT_S)
+                await backoff.wait(failure, None if doubtful else NOT_SENT_WAIT_S)
 
     async def _request(self, head: Mapping[str, object]) -> Record:
         request, backoff = Record(head).encoded(), self._backoff()
-        return await backoff.repeated(lambda: self._ask(request, backoff))
+        return await backoff.retry(lambda: self._ask(request, backoff))
 
     async def _list_records(self, head: Mapping[str, object]) -> list[Record]:
         request = Record(head).encoded()
-        return await self._backoff().repeated(lambda: self._collect(request))
+        return await self._backoff().retry(lambda: self._collect(request))
 
-    async def _ask(self, question: bytes, backoff: RetryBackoff) -> Record:
+    async def _ask(self, request: bytes, backoff: RetryBackoff) -> Record:
         self._check_open()
         sent_s = asyncio.get_running_loop().time()
         with reaching(self._messenger, self._name):
-            reply = await self._messenger.request(_subject(self.node_id, "call"), question, timeout_s=backoff.attempt_s)
+            reply = await self._messenger.request(_subject(self.node_id, "call"), request, timeout_s=backoff.attempt_s)
         self._heard_s = sent_s
         return checked(next(records(bytearray(reply.data))))
 
@@ -237,7 +237,7 @@ class RemoteConsensusStore(ConsensusStore):
                 return watch.close(error)
             except (NotSentError, NoAnswerError, NoQuorumError) as error:
                 logger.debug("resubscribing to the store of node %s: %s", self.node_id, error)
-            await asyncio.sleep(backoff_delay(*PAUSE_S, retries=retries))
+            await asyncio.sleep(backoff_delay(*BACKOFF_S, retries=retries))
             retries += 1
 
     async def _stream(self, endpoint: str, request: bytes, timeout_s: float) -> AsyncGenerator[Record, None]:
@@ -266,7 +266,7 @@ class _StoreEndpoints:
     def __init__(self, store: LocalConsensusStore) -> None:
         self._store = store
 
-    def answer(self, call: Call) -> Awaitable[bytes] | AsyncIterator[bytes]:
+    def handle(self, call: Call) -> Awaitable[bytes] | AsyncIterator[bytes]:
         """Answer a request: a listing as a stream, anything else in one message."""
         request = next(records(bytearray(call.data)))
         return self._list(request.head) if request.head["do"] in ("entries", "read") else self._do(request)

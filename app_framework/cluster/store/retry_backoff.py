@@ -15,8 +15,8 @@ T = TypeVar("T")
 ATTEMPT_S = 1.0
 NOT_SENT_WAIT_S = 0.5
 """Time for which a call waits for a receiver. A leader that stops hands over in 40 ms, an election takes seconds."""
-FIRST_PAUSE_S = 0.002
-LONGEST_PAUSE_S = 0.2
+FIRST_BACKOFF_S = 0.002
+LONGEST_BACKOFF_S = 0.2
 
 
 class RetryBackoff:
@@ -24,32 +24,32 @@ class RetryBackoff:
 
     Args:
         timeout_s: the time for all attempts together.
-        unanswered: the reason for a refusal if no answer came. The last failure is added to it.
+        timeout_reason: the reason for a refusal if no answer came. The last failure is added to it.
     """
 
-    def __init__(self, timeout_s: float, unanswered: str) -> None:
+    def __init__(self, timeout_s: float, timeout_reason: str) -> None:
         self._loop = asyncio.get_running_loop()
         self._timeout_s = timeout_s
-        self._unanswered = unanswered
+        self._timeout_reason = timeout_reason
         self._began_s = self._loop.time()
-        self._delays = backoff(FIRST_PAUSE_S, LONGEST_PAUSE_S)
+        self._delays = backoff(FIRST_BACKOFF_S, LONGEST_BACKOFF_S)
 
     @property
     def attempt_s(self) -> float:
         """The time limit of the next attempt."""
         return min(ATTEMPT_S, max(0.001, self._began_s + self._timeout_s - self._loop.time()))
 
-    async def repeated(self, call: Callable[[], Awaitable[T]]) -> T:
+    async def retry(self, call: Callable[[], Awaitable[T]]) -> T:
         """Repeat a call that may be done twice until it succeeds, is refused, or the time is over."""
         while True:
             try:
                 return await call()
             except NoAnswerError as error:
-                await self.pause(NoQuorumError(f"{self._unanswered}: {error}"))
+                await self.wait(NoQuorumError(f"{self._timeout_reason}: {error}"))
             except NotSentError as error:
-                await self.pause(error, NOT_SENT_WAIT_S)
+                await self.wait(error, NOT_SENT_WAIT_S)
 
-    async def pause(self, failure: Exception, limit_s: float | None = None) -> None:
+    async def wait(self, failure: Exception, limit_s: float | None = None) -> None:
         """Wait before the next attempt, longer each time.
 
         Args:

@@ -75,7 +75,7 @@ class Snapshot:
         write_snapshot(path, self.entries, self.revision, self.deleted, self.followed)
 
 
-NO_DECISIONS = Snapshot((), 0)
+EMPTY_SNAPSHOT = Snapshot((), 0)
 
 
 def write_snapshot(

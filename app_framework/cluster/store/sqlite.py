@@ -38,9 +38,9 @@ from app_framework.cluster.errors import (
 from app_framework.cluster.store.interface import Change, Entry, FollowedStore, check_key, check_value
 from app_framework.cluster.store.watch import StoreWatch
 
-DELETIONS_KEPT = 10_000
+DELETIONS_RETAINED = 10_000
 """The number of deletions that are kept. Watchers that resume from an earlier revision miss older ones."""
-OPERATIONS_KEPT = 10_000
+OPERATIONS_RETAINED = 10_000
 """The number of last writes that can be repeated safely."""
 SWEEP_EVERY = 1_000
 BUSY_TIMEOUT_S = 5.0
@@ -221,7 +221,7 @@ class LocalConsensusStore(FollowedStore):
 
     @override
     async def _write(self, action: str, key: str, value: bytes | None, expected: int, op_id: str) -> int:
-        # Watchers receive the last `DELETIONS_KEPT` deletions.
+        # Watchers receive the last `DELETIONS_RETAINED` deletions.
         check_key(key)
         # With the same op_id, another action, key or revision is still another call.
         operation = f"{action} {key} {expected} {op_id}" if op_id else ""
@@ -351,11 +351,11 @@ def _put(db: sqlite3.Connection, key: str, value: bytes | None) -> int:
 
 
 def _sweep(db: sqlite3.Connection, revision: int) -> None:
-    db.execute("DELETE FROM operation WHERE revision <= ?", (revision - OPERATIONS_KEPT,))
+    db.execute("DELETE FROM operation WHERE revision <= ?", (revision - OPERATIONS_RETAINED,))
     db.execute(
         "DELETE FROM entry WHERE value IS NULL AND revision <= "
         "(SELECT revision FROM entry WHERE value IS NULL ORDER BY revision DESC LIMIT 1 OFFSET ?)",
-        (DELETIONS_KEPT,),
+        (DELETIONS_RETAINED,),
     )
 
 

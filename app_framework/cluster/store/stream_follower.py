@@ -37,9 +37,9 @@ SILENCE_S = 2.0
 CREATE_TIMEOUT_S = 2.0
 FILTERED_MAX = 200
 """The number of waiting messages up to which a server may filter by several subjects. That takes it up to 1 ms each."""
-KEPT_S = 30.0
+IDLE_TIMEOUT_S = 30.0
 """Time for which a server keeps a consumer without requests."""
-PAUSE_S = (0.02, 2.0)
+BACKOFF_S = (0.02, 2.0)
 """The first and the longest pause between two consumers. Each pause is twice the one before."""
 
 _NANOSECONDS = 1_000_000_000
@@ -122,7 +122,7 @@ class StreamFollower:
                 logger.debug("resubscribing to stream %s: %s", self._api.stream, error)
             finally:
                 await self._forget(name, subscription)
-            delay_s = backoff_delay(*PAUSE_S, retries=retries)
+            delay_s = backoff_delay(*BACKOFF_S, retries=retries)
             await wait_briefly(self._closed, delay_s * (0.75 + secrets.randbelow(500) / 1000))
             retries += 1
 
@@ -163,7 +163,7 @@ class StreamFollower:
                     "filter_subjects": subjects,
                     "mem_storage": True,
                     "num_replicas": 1,
-                    "inactive_threshold": int(KEPT_S * _NANOSECONDS),
+                    "inactive_threshold": int(IDLE_TIMEOUT_S * _NANOSECONDS),
                 },
             },
         )
@@ -185,7 +185,7 @@ class StreamFollower:
         await self._api.messenger.bus.publish(subject, json.dumps(request).encode(), reply=inbox)
 
     async def _forget(self, name: str, subscription: Subscription | None) -> None:
-        """Delete the consumer. If the request is lost, the server deletes it after `KEPT_S`."""
+        """Delete the consumer. If the request is lost, the server deletes it after `IDLE_TIMEOUT_S`."""
         with suppress(MessengerError):
             if subscription is not None:
                 await subscription.unsubscribe()

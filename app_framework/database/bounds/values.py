@@ -138,7 +138,7 @@ class _Estimate:
         self.checks: list[RunTimeCheck] = []
         self._allowance = allowance
         self._root = root
-        self._answer = {id(item) for item in root.get("select_list", ())}
+        self._result_items = {id(item) for item in root.get("select_list", ())}
         self._bytes = 0
         self._parts = 0  # the nodes so far, with macros and names written out
         self._nodes = 0
@@ -351,7 +351,7 @@ class _Estimate:
 
     def _aggregate(self, node: Node, name: str, given: Sequence[ValueSize], scope: _Scope) -> ValueSize:
         """Return the size of an aggregate that collects values. DuckDB counts them while it collects them."""
-        if id(node) in self._answer and node["class"] == "FUNCTION":
+        if id(node) in self._result_items and node["class"] == "FUNCTION":
             return ValueSize(varies=True)  # no expression can multiply it
         self.checks.append(RunTimeCheck("bytes", node, self._allowance, name))
         element = largest(given[:1]).bytes if name == "array_agg" else None

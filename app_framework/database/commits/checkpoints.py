@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from contextlib import closing
 from typing import TYPE_CHECKING
 
-from app_framework.database.commits.compression import PAUSE_S, Compression
+from app_framework.database.commits.compression import QUIET_S, Compression
 from app_framework.database.engine.memory_guard import MemoryGuard
 from app_framework.database.versions.history import HIDDEN_ROW_BYTES, Effect, rewrite_rows
 
@@ -80,7 +80,7 @@ class Checkpoints:
     def find_delay_s(self) -> float | None:
         """Return the time after which a checkpoint may be due without a further commit; None if none will be."""
         if self._compression.is_wanted and not self._prevented:
-            return PAUSE_S
+            return QUIET_S
         return IDLE_S if self._is_needed(is_idle=True) else None
 
     def make(self) -> None:

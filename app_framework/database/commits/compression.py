@@ -21,11 +21,11 @@ MEMORY_BYTES_MIN = 128_000_000
 """A lower memory limit is filled faster than `MemoryGuard` can react."""
 FIRST_QUERY_S = 1.0
 """The time after the start that is left to the first query."""
-PAUSE_S = 0.25
+QUIET_S = 0.25
 """The time without queries and commits that counts as a pause."""
 BRIEF_ROWS_MAX = 250_000
 """A checkpoint of at most so many rows is too short for a commit to wait noticeably."""
-LONG_PAUSE_S = 12.0
+LONG_QUIET_S = 12.0
 """A longer one waits until commits have stopped for this time, which exceeds the gaps of most feeds."""
 SHORT_WAIT_S = 5.0
 """The longest wait for a pause of queries, which only share the processors with a checkpoint. A brief checkpoint waits
@@ -91,16 +91,16 @@ class Compression:
         if not self.is_wanted or (now_s := time.monotonic()) < self._begins_s:
             return False
         self._wanted_s = min(self._wanted_s, now_s)
-        is_calm = self._queries.idle_s >= PAUSE_S and writer_idle_s >= PAUSE_S
+        is_calm = self._queries.idle_s >= QUIET_S and writer_idle_s >= QUIET_S
         return (is_calm or now_s - self._wanted_s >= SHORT_WAIT_S) and not self.is_postponed(writer_idle_s)
 
     def is_postponed(self, writer_idle_s: float) -> bool:
         """Return whether any checkpoint would now take long, and a commit would probably have to wait for it."""
         now_s = time.monotonic()
-        if not self.is_wanted or self._count_rows() <= BRIEF_ROWS_MAX or now_s - self._committed_s >= LONG_PAUSE_S:
+        if not self.is_wanted or self._count_rows() <= BRIEF_ROWS_MAX or now_s - self._committed_s >= LONG_QUIET_S:
             return False
         is_overdue = now_s - self._wanted_s >= COMMITS_WAIT_S
-        return not (is_overdue and writer_idle_s < PAUSE_S)  # just after a commit, the next one is furthest away
+        return not (is_overdue and writer_idle_s < QUIET_S)  # just after a commit, the next one is furthest away
 
     def _count_rows(self) -> int:
         return self._rows.copy().total()

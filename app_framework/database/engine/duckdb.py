@@ -329,16 +329,16 @@ class _ParsedStatements:
     """The syntax trees of queries that were run repeatedly. Parsing takes a quarter of the time of a small query."""
 
     def __init__(self) -> None:
-        self._kept = RecentValues[str, str | duckdb.Statement](PARSED_MAX)
+        self._cache = RecentValues[str, str | duckdb.Statement](PARSED_MAX)
 
     def get(self, connection: duckdb.DuckDBPyConnection, sql: str) -> str | duckdb.Statement:
         """Return a query in the form in which the engine runs it fastest. It is parsed when it is run again."""
         if len(sql) > PARSED_CHARS_MAX:
             return sql
-        statement = self._kept.get(sql)
+        statement = self._cache.get(sql)
         if isinstance(statement, str) and len(parsed := connection.extract_statements(sql)) == 1:
-            return self._kept.keep(sql, parsed[0])
-        return self._kept.keep(sql, sql) if statement is None else statement
+            return self._cache.keep(sql, parsed[0])
+        return self._cache.keep(sql, sql) if statement is None else statement
 
 
 class Cursor:

@@ -31,7 +31,7 @@ class QueryPool:
         threads: the number of jobs that run at once. All share DuckDB's own threads, so more jobs are not faster.
         queue_size: the number of waiting jobs above which more are refused.
         overloaded: the error with which they are refused.
-        repeating: whether a job runs again if the engine had to be opened again in the meantime.
+        retries_jobs: whether a job runs again if the engine had to be opened again in the meantime.
     """
 
     def __init__(
@@ -42,11 +42,11 @@ class QueryPool:
         queue_size: int,
         name: str = "query",
         overloaded: type[OverloadedError] = OverloadedError,
-        repeating: bool = False,
+        retries_jobs: bool = False,
     ) -> None:
         self.capacity = threads + queue_size
         self._overloaded = overloaded
-        self._repeating = repeating
+        self._retries_jobs = retries_jobs
         self._engine = engine
         self._executor = ThreadPoolExecutor(threads, thread_name_prefix=name)
         self._local = threading.local()
@@ -117,14 +117,14 @@ class QueryPool:
         self._pending.discard(pending)
 
     def _work(self, pending: PendingResult[T], job: Callable[[Cursor], T], own_cursor: bool) -> T:
-        may_repeat = self._repeating
+        may_retry = self._retries_jobs
         while True:
             try:
                 return self._work_once(pending, job, own_cursor)
             except EngineLostError:
-                if not may_repeat:
+                if not may_retry:
                     raise
-                may_repeat = False
+                may_retry = False
             except Exception:
                 if not pending.await_resumption():
                     raise

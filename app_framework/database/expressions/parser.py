@@ -109,7 +109,7 @@ class ExpressionParser:
     def __init__(self, parse: Callable[[str], Node], render: Callable[[Node], str]) -> None:
         self._parse = parse
         self._render = render
-        self._trees = RecentValues[str, tuple[Node, int]](CACHED_CHARS_MAX, weigh=lambda kept: kept[1])
+        self._trees = RecentValues[str, tuple[Node, int]](CACHED_CHARS_MAX, weigh=lambda cached: cached[1])
         self._texts = RecentValues[bytes, str](10 * CACHED_CHARS_MAX, weigh=len)
 
     def read(self, text: str, resolve: Resolve) -> Expression:
@@ -230,8 +230,8 @@ class ExpressionParser:
     def _syntax(self, text: str) -> Node:
         if not text.strip():
             raise ExpressionError(text, "the expression is empty", 0)
-        if (kept := self._trees.get(text)) is not None:
-            return kept[0]
+        if (cached := self._trees.get(text)) is not None:
+            return cached[0]
         if len(text) > TEXT_MAX:
             raise ExpressionError(text[:60] + "…", f"an expression has at most {TEXT_MAX:,} characters")
         tree = self._parse(f"{_HEAD}{text}\n)")

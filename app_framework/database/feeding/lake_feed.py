@@ -58,7 +58,7 @@ class LakeFeed(TableFeed):
 
     def report(self) -> dict[str, object]:
         """Return the snapshot that the table has, and the reason why it has no newer one."""
-        trouble = {"trouble": self.state.trouble} if self.state.trouble else {}
+        trouble = {"trouble": self.state.error} if self.state.error else {}
         return {**self.source_name, "snapshot": next(iter(self._position), None), **trouble}
 
     def _continue(self, position: Any) -> bool:

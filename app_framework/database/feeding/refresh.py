@@ -18,8 +18,8 @@ from app_framework.database.errors import StaleTableError
 if TYPE_CHECKING:
     from app_framework.database.database import Database
 
-PAUSE_S = 0.1
-FAILURE_PAUSE_S = 1.0
+MIN_INTERVAL_S = 0.1
+FAILURE_BACKOFF_S = 1.0
 # The error itself may quote rows that the user must not read.
 _UNREADABLE = "its source cannot be read completely now. The health of the cluster has the cause"
 
@@ -52,7 +52,7 @@ class RefreshQueue:
         self.loop = asyncio.get_running_loop()
         self._waiting: set[asyncio.Future[bool]] = set()
         self._requested = asyncio.Event()
-        self._pause_s = PAUSE_S
+        self._min_interval_s = MIN_INTERVAL_S
         self._last_duration_s = 0.0
 
     def request(self) -> asyncio.Future[bool]:
@@ -76,15 +76,17 @@ class RefreshQueue:
         finally:
             # One long refresh, such as the first copy, says nothing about the next one.
             duration_s = loop_time_s() - began_s
-            self._pause_s = max(min(duration_s, self._last_duration_s), PAUSE_S) if has_succeeded else FAILURE_PAUSE_S
+            self._min_interval_s = (
+                max(min(duration_s, self._last_duration_s), MIN_INTERVAL_S) if has_succeeded else FAILURE_BACKOFF_S
+            )
             self._last_duration_s = duration_s
-            _answer(served, has_succeeded=has_succeeded)
+            _resolve(served, has_succeeded=has_succeeded)
 
     async def pause(self, seconds: float) -> None:
         """Wait until the next refresh of a source that is polled. A request shortens the time."""
-        await asyncio.sleep(min(seconds, self._pause_s))
-        if seconds > self._pause_s:
-            await wait_briefly(self._requested, seconds - self._pause_s)
+        await asyncio.sleep(min(seconds, self._min_interval_s))
+        if seconds > self._min_interval_s:
+            await wait_briefly(self._requested, seconds - self._min_interval_s)
 
     async def serve(self, catch_up: Callable[[], Awaitable[None]], expected: tuple[type[Exception], ...]) -> None:
         """Answer the requests for a source that sends its changes, until cancelled.
@@ -105,14 +107,14 @@ class RefreshQueue:
                 finally:
                     work.cancel()
                     await asyncio.gather(work, return_exceptions=True)
-            await asyncio.sleep(PAUSE_S)
+            await asyncio.sleep(MIN_INTERVAL_S)
 
     def close(self) -> None:
         """Refuse those who wait."""
-        _answer(self._waiting, has_succeeded=False)
+        _resolve(self._waiting, has_succeeded=False)
 
 
-def _answer(results: Iterable[asyncio.Future[bool]], *, has_succeeded: bool) -> None:
+def _resolve(results: Iterable[asyncio.Future[bool]], *, has_succeeded: bool) -> None:
     for result in results:
         if not result.done():
             result.set_result(has_succeeded)

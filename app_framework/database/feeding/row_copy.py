@@ -79,17 +79,19 @@ class RowCopy:
             f" buffer_size = {2 * VALUE_CHARS_MAX}"  # otherwise, two buffers would be larger than the memory
         )
         rows = f"read_csv({literal_path(path)}, {options})"
-        kept = {name: self._table.columns[name].type for name in types}
-        changed = {name: kind for name, kind in types.items() if kind is None or kind.sql != kept[name].sql}
+        stored = {name: self._table.columns[name].type for name in types}
+        changed = {name: kind for name, kind in types.items() if kind is None or kind.sql != stored[name].sql}
         if parts := self._table.parts:
-            values = {n: write_conversion(quote(n), kind or VARCHAR, kept[n], "TRY_CAST") for n, kind in types.items()}
+            values = {
+                n: write_conversion(quote(n), kind or VARCHAR, stored[n], "TRY_CAST") for n, kind in types.items()
+            }
             rows = f"(FROM {rows} WHERE {parts.write_condition(self._table.columns, values)})"
         try:
             if changed:
                 self._cursor.execute(f"CREATE OR REPLACE TABLE {quote(_HELD)} AS FROM {rows}")
                 rows = quote(_HELD)
                 self._refuse_misfits(rows, changed)
-            casts = ", ".join(write_conversion(quote(n), kind or VARCHAR, kept[n]) for n, kind in types.items())
+            casts = ", ".join(write_conversion(quote(n), kind or VARCHAR, stored[n]) for n, kind in types.items())
             self._cursor.execute(f"INSERT INTO {_READ} ({names(types)}) SELECT {casts} FROM {rows}")
         except EngineError as error:
             if error.kind == "interrupted":
@@ -180,11 +182,11 @@ class RowCopy:
 
     def _refuse_misfits(self, rows: str, types: Mapping[str, DataType | None]) -> None:
         for name, sent in types.items():
-            kept = self._table.columns[name].type
-            condition = _loses_digits(quote(name), kept) if sent is None else misfit(quote(name), sent, kept)
+            stored = self._table.columns[name].type
+            condition = _loses_digits(quote(name), stored) if sent is None else misfit(quote(name), sent, stored)
             found = self._cursor.rows(f"SELECT CAST({quote(name)} AS VARCHAR) FROM {rows} WHERE {condition} LIMIT 1")
             if found:
-                raise self._refused(name, f"{found[0][0]} cannot be stored as {kept.name}")
+                raise self._refused(name, f"{found[0][0]} cannot be stored as {stored.name}")
 
     def _refuse_keys(self) -> None:
         key = names(self._table.key)
@@ -200,16 +202,16 @@ class RowCopy:
         return InvalidRowsError(self._table.name, [RowProblem(0, column, reason)])
 
 
-def can_keep(kept: DataType, sent: DataType | None) -> bool:
+def can_keep(stored: DataType, sent: DataType | None) -> bool:
     """Return whether a column can have values of another type; None is for numbers with any number of digits."""
-    return kept.numeric or kept.family == "text" if sent is None else fits(sent, kept)
+    return stored.numeric or stored.family == "text" if sent is None else fits(sent, stored)
 
 
-def _loses_digits(name: str, kept: DataType) -> str:
+def _loses_digits(name: str, stored: DataType) -> str:
     """Return the SQL condition that a number, written with all its digits, would change."""
-    if kept.family == "text":
+    if stored.family == "text":
         return "false"
-    cast = f"TRY_CAST({name} AS {kept.sql})"
-    if kept.family == "float":
+    cast = f"TRY_CAST({name} AS {stored.sql})"
+    if stored.family == "float":
         return f"{name} IS NOT NULL AND {cast} IS NULL"
-    return f"{name} IS NOT NULL AND ({cast} IS NULL OR length(rtrim(split_part({name}, '.', 2), '0')) > {kept.scale})"
+    return f"{name} IS NOT NULL AND ({cast} IS NULL OR length(rtrim(split_part({name}, '.', 2), '0')) > {stored.scale})"

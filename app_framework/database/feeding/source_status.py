@@ -29,8 +29,8 @@ class SourceStatus:
     is_caught_up: bool = False  # whether the table has had all rows of its source since the start
     current_s: float | None = None  # the monotonic time at which it was last known to be current; None without a feed
     is_quiet: bool = False  # whether a source that sends its changes has sent none since then
-    trouble: str = ""  # why the table is behind; empty if it is current
-    behind_since: str = ""  # with `trouble`, `current_s` in ISO 8601
+    error: str = ""  # why the table is behind; empty if it is current
+    behind_since: str = ""  # with `error`, `current_s` in ISO 8601
     left_out: Sequence[tuple[int, LeftOut]] = ()  # the documents that it lacks from each version on, oldest first
     taken: int = 0  # the number of documents, entries or rows that were taken over since the start
     commits: int = 0  # the number of versions that the feed has made
@@ -64,19 +64,19 @@ class SourceStatuses:
     Args:
         snapshots: the versions and branches of the database.
         clock: the time of the database.
-        tell: sends news to the listeners of commits.
+        notify: sends news to the listeners of commits.
 
     Attributes:
         by_table: the statuses. The mapping is replaced and never changed.
         copies: adds its marks in an application with placement; None in others.
     """
 
-    def __init__(self, snapshots: Snapshots, clock: Clock, tell: Callable[[list[CommitNews]], None]) -> None:
+    def __init__(self, snapshots: Snapshots, clock: Clock, notify: Callable[[list[CommitNews]], None]) -> None:
         self.by_table: Mapping[str, SourceStatus] = {}
         self.copies: CopyMarks | None = None
         self._snapshots = snapshots
         self._clock = clock
-        self._tell = tell
+        self._notify = notify
 
     def compare_copies(self, copies: CopyMarks) -> None:
         """Let a comparison with the tables of other nodes add its warnings to those of the sources."""
@@ -95,13 +95,13 @@ class SourceStatuses:
         self.by_table = {name: each for name, each in self.by_table.items() if name != table}
         self.announce()
 
-    def set_trouble(self, status: SourceStatus, trouble: str) -> None:
+    def set_error(self, status: SourceStatus, error: str) -> None:
         """Record why a table is behind, or with an empty text that it is not."""
-        was_behind = bool(status.trouble)
-        status.trouble = trouble
-        if was_behind != bool(trouble):
+        was_behind = bool(status.error)
+        status.error = error
+        if was_behind != bool(error):
             since = datetime.fromtimestamp(self._clock.now().timestamp() - (self.read_age_s(status) or 0.0), UTC)
-            status.behind_since = f"{since:%Y-%m-%dT%H:%M:%SZ}" if trouble else ""
+            status.behind_since = f"{since:%Y-%m-%dT%H:%M:%SZ}" if error else ""
             self.announce()
 
     def announce(self, *, is_for_all: bool = False) -> None:
@@ -109,7 +109,7 @@ class SourceStatuses:
         newest = self._snapshots.newest
         branches = self._snapshots.branches.values()
         told = {each.name: newest if each.follows else each.version for each in branches if each.follows or is_for_all}
-        self._tell([CommitNews(name, version, None) for name, version in {MASTER: newest, **told}.items()])
+        self._notify([CommitNews(name, version, None) for name, version in {MASTER: newest, **told}.items()])
 
     def read_age_s(self, status: SourceStatus) -> float | None:
         """Return the time since a table was last known to be current; None if it has no feed."""
@@ -140,7 +140,7 @@ class SourceStatuses:
     @property
     def has_gaps(self) -> bool:
         """Whether any answer can have a mark."""
-        return bool(self._differences) or any(each.trouble or each.left_out for each in self.by_table.values())
+        return bool(self._differences) or any(each.error or each.left_out for each in self.by_table.values())
 
     @property
     def condition(self) -> str:

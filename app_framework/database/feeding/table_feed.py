@@ -30,7 +30,7 @@ POSITION = "position"
 RETRY_S = 1.0
 GRACE_S = 10.0
 """The time by which a reading may be late before the table is behind, so that a busy machine causes no marks."""
-READINGS_KEPT = 5
+READINGS_RETAINED = 5
 """The number of readings of each kind whose median is the usual time. One that has waited for a lock does not count."""
 FIRST_COPY_S = 5.0
 """The time that a start waits for the first copy of what tables follow. Queries answer 503 until it is complete."""
@@ -79,7 +79,7 @@ class TableFeed(ABC):
         self._failures = 0
         self._deadline: asyncio.TimerHandle | None = None
         # A reading that finds changes, or reads all rows, may take far longer than the many that find nothing.
-        self._durations_s = defaultdict[tuple[bool, bool], deque[float]](lambda: deque(maxlen=READINGS_KEPT))
+        self._durations_s = defaultdict[tuple[bool, bool], deque[float]](lambda: deque(maxlen=READINGS_RETAINED))
         self._reads_all = False  # whether this reading takes all rows of a source that usually gives only its changes
         self._began_s = 0.0
         self._is_stopping = False
@@ -140,7 +140,7 @@ class TableFeed(ABC):
         self.state.current_s = clock.monotonic_s() - age_s
         if self._is_polled and age_s > self._every_s:
             self._ready.clear()  # the start waits, so that the first answer is current or marked
-        self._set_deadline(max(self._patience_s - age_s, FIRST_COPY_S if self._is_polled else GRACE_S))
+        self._set_deadline(max(self._stall_timeout_s - age_s, FIRST_COPY_S if self._is_polled else GRACE_S))
 
     async def stop(self) -> None:
         """Stop after the current commit."""
@@ -150,7 +150,7 @@ class TableFeed(ABC):
         if self.state.refreshes:
             self.state.refreshes.close()
         self.state.refreshes = self.state.current_s = None
-        self._core.sources.set_trouble(self.state, "")
+        self._core.sources.set_error(self.state, "")
 
     async def wait(self, timeout_s: float) -> None:
         """Wait until the table can be read and has its status, or until the time is over."""
@@ -160,7 +160,7 @@ class TableFeed(ABC):
         """Follow the source until the feed stops."""
         while True:
             try:
-                with self._refreshes.refreshing(lambda: bool(self.state.trouble)) if self._is_polled else nullcontext():
+                with self._refreshes.refreshing(lambda: bool(self.state.error)) if self._is_polled else nullcontext():
                     await self._read_source()
             except Exception as error:
                 if self._is_stopping:
@@ -180,7 +180,7 @@ class TableFeed(ABC):
         """Measure a block that takes over changes."""
         if self.state.is_quiet:
             self._end_quiet()
-            self._set_deadline(self._patience_s)
+            self._set_deadline(self._stall_timeout_s)
         clock = self._core.clock
         self._began_s, commits, self._reads_all = clock.monotonic_s(), self.state.commits, False
         yield
@@ -192,26 +192,26 @@ class TableFeed(ABC):
         return usual or [(True, self._reads_all, self._core.clock.monotonic_s() - self._began_s)]
 
     @property
-    def _patience_s(self) -> float:
+    def _stall_timeout_s(self) -> float:
         return self._every_s + 2 * max(map(median_low, self._durations_s.values()), default=0.0) + GRACE_S
 
-    def _report(self, trouble: str) -> None:
+    def _report(self, error: str) -> None:
         """Record that the source has answered, and why the table may lack changes anyway; empty if it is current."""
         self._failures = 0
-        if not trouble:
+        if not error:
             self.state.current_s = self._core.clock.monotonic_s()
             self.state.is_quiet = self.state.is_complete and (self._is_pushed or not self._is_following)
-            self._set_deadline(None if self.state.is_quiet else self._patience_s)
-        self._set_trouble(trouble)
+            self._set_deadline(None if self.state.is_quiet else self._stall_timeout_s)
+        self._set_error(error)
 
     def _handle(self, error: Exception) -> None:
         """Record a failure."""
         if not isinstance(error, self.expected):
-            self._set_trouble(type(error).__name__)
+            self._set_error(type(error).__name__)
             _logger.error("table %r does not follow %s", self.table, self.followed, exc_info=error)
         elif self._failures > self._failures_tolerated:
-            if str(error) != self.state.trouble:
-                self._set_trouble(str(error))
+            if str(error) != self.state.error:
+                self._set_error(str(error))
             if not self._is_logged and self._core.clock.monotonic_s() >= self._quiet_until_s:
                 self._is_logged = True
                 _logger.warning("table %r does not get changes of %s now: %s", self.table, self.followed, error)
@@ -223,14 +223,14 @@ class TableFeed(ABC):
 
     def _report_late(self) -> None:
         """Record that the source has neither answered nor failed in time."""
-        if self.state.refusal is None and not self.state.trouble:
-            self._set_trouble(f"reading {self.followed} takes longer than usual. The source may be locked or busy")
+        if self.state.refusal is None and not self.state.error:
+            self._set_error(f"reading {self.followed} takes longer than usual. The source may be locked or busy")
 
-    def _set_trouble(self, trouble: str) -> None:
-        if trouble and self.state.is_quiet:
+    def _set_error(self, error: str) -> None:
+        if error and self.state.is_quiet:
             self._end_quiet()
         self._is_logged = False
-        self._core.sources.set_trouble(self.state, trouble)
+        self._core.sources.set_error(self.state, error)
 
     def _end_quiet(self) -> None:
         self.state.current_s, self.state.is_quiet = self._core.clock.monotonic_s(), False
@@ -275,7 +275,7 @@ class TableFeed(ABC):
             "lag": self.lag,
             "taken": self.state.taken,
             "rejected": self.state.rejected,
-            "trouble": self.state.trouble or None,
+            "trouble": self.state.error or None,
         }
 
     def __repr__(self) -> str:

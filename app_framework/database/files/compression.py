@@ -18,7 +18,7 @@ PIECE_BYTES = 1 << 20
 DISK_SHARE = 2
 """An unpacked file may use the free disk space divided by this number."""
 
-_MARKS: dict[bytes, Compression] = {b"\x1f\x8b": "gzip", b"\x28\xb5\x2f\xfd": "zstd"}
+_MAGIC_BYTES: dict[bytes, Compression] = {b"\x1f\x8b": "gzip", b"\x28\xb5\x2f\xfd": "zstd"}
 
 
 class UnpackedTooLargeError(FileRefusedError):
@@ -32,7 +32,7 @@ def compression_of(path: Path) -> Compression | None:
     """Return the compression of a file, or None."""
     with path.open("rb") as file:
         start = file.read(4)
-    return next((name for mark, name in _MARKS.items() if start.startswith(mark)), None)
+    return next((name for mark, name in _MAGIC_BYTES.items() if start.startswith(mark)), None)
 
 
 def unpacked(path: Path, folder: Path, *, file: str = "", bytes_max: int | None = None) -> Path:

@@ -15,7 +15,7 @@ START_BYTES = 1 << 12
 UTF_8 = "utf-8"
 NOT_OF_FILES = ("idna", "punycode", "unicode_escape", "raw_unicode_escape", "undefined", "utf-7")
 LineEnd = Literal["\n", "\r\n", ""]
-_MARKS = (
+_BYTE_ORDER_MARKS = (
     (codecs.BOM_UTF8, "utf-8-sig"),
     (codecs.BOM_UTF32_LE, "utf-32"),  # before UTF-16, whose mark it begins with
     (codecs.BOM_UTF32_BE, "utf-32"),
@@ -45,7 +45,7 @@ def text_form(path: Path, encoding: str = "", *, file: str = "") -> TextForm:
     """
     with path.open("rb") as opened:
         start = opened.read(START_BYTES)
-    marked = next((name for mark, name in _MARKS if start.startswith(mark)), "")
+    marked = next((name for mark, name in _BYTE_ORDER_MARKS if start.startswith(mark)), "")
     chosen = marked or (_known(encoding) if encoding else _unmarked(start))
     if chosen in ("utf-16", "utf-32") and not marked:  # Python refuses them without a mark
         chosen = found if (found := _unmarked(start)).startswith(chosen) else f"{chosen}-le"

@@ -44,7 +44,7 @@ class FormatTraits:
     # `module:function` that returns the unpacked size of a file, given its path and the limit of bodies. It may stop
     # above the limit, must not keep the content in memory, and leaves it to the reader to refuse damaged files.
     unpacked_size: str = ""
-    marks: tuple[bytes, ...] = ()  # the first bytes of files, if they always have the same
+    magic_bytes: tuple[bytes, ...] = ()  # the first bytes of files, if they always have the same
 
 
 _JSON = FormatTraits(
@@ -87,20 +87,20 @@ FORMATS: Mapping[FileFormat, FormatTraits] = MappingProxyType(
             source_files="Spreadsheets, also of OpenDocument",
             settings=_OF_TEXTS | _OF_ROWS | {"sheet"},
             unpacked_size="app_framework.database.parsing.workbook_archive:unpacked_size",
-            marks=(b"PK\x03\x04", b"\xd0\xcf\x11\xe0"),
+            magic_bytes=(b"PK\x03\x04", b"\xd0\xcf\x11\xe0"),
         ),
         "arrow": FormatTraits(
             title="Arrow",
             suffixes=(".arrow", ".arrows"),
             media_types=("application/vnd.apache.arrow.stream",),
-            marks=(b"ARROW1",),
+            magic_bytes=(b"ARROW1",),
             is_columnar=True,
         ),
         "parquet": FormatTraits(
             title="Parquet",
             suffixes=(".parquet",),
             media_types=("application/vnd.apache.parquet", "application/x-parquet"),
-            marks=(b"PAR1",),
+            magic_bytes=(b"PAR1",),
             source="parquet",
             source_files="Parquet files",
             is_columnar=True,
@@ -127,8 +127,8 @@ def check_format(path: Path, written: FileFormat, file: str) -> None:
     """
     with path.open("rb") as opened:
         start = opened.read(8)
-    found = next((traits for traits in FORMATS.values() if start.startswith(traits.marks)), None)
-    if found is FORMATS[written] or (found is None and not FORMATS[written].marks):
+    found = next((traits for traits in FORMATS.values() if start.startswith(traits.magic_bytes)), None)
+    if found is FORMATS[written] or (found is None and not FORMATS[written].magic_bytes):
         return
     if not start:
         raise FileRefusedError("the file is empty", file=file)

@@ -248,8 +248,8 @@ def _has_small_body(request: Request) -> bool:
     return is_plain and length.isdecimal() and int(length) <= SMALL_BYTES
 
 
-def _json(answer: object) -> Response:
-    return Response(dumps(answer), media_type="application/json")
+def _json(result: object) -> Response:
+    return Response(dumps(result), media_type="application/json")
 
 
 def _described(branch: Branch) -> dict[str, object]:

@@ -87,8 +87,8 @@ class ColumnMigration:
         self._check_undeclared()
         if source is None or (source.reload == "never" and self._has_commits):
             return []
-        cure = f"To keep the rows and add an empty column, remove `source` and declare all columns.{reload}"
-        return [self._refuse(name, f"without column {name!r}. {cure}") for name in self._added]
+        hint = f"To keep the rows and add an empty column, remove `source` and declare all columns.{reload}"
+        return [self._refuse(name, f"without column {name!r}. {hint}") for name in self._added]
 
     def _check_undeclared(self) -> None:
         """Drop the columns that are given up. The others stay, unless a new one would take their place in cubes."""
@@ -103,9 +103,9 @@ class ColumnMigration:
                     f" `{name}: {_spell(self._stored.columns[name].type)}`. Cubes can read both with `coalesce`.",
                 )
 
-    def _discard(self, column: str, cause: ModelProblem, cure: str) -> None:
+    def _discard(self, column: str, cause: ModelProblem, hint: str) -> None:
         self.lossy.append(column)
-        self._values.discard(self._describe_values(column), cause, cure)
+        self._values.discard(self._describe_values(column), cause, hint)
 
     def _describe_values(self, column: str) -> dict[str, str]:
         table = self._table

@@ -94,11 +94,11 @@ class WrittenValues:
         places += [f"the branches {', '.join(branches)}"] if branches else []
         return {f"{table}.{column}": f"values of column {column!r} in {' and '.join(places)}"} if places else {}
 
-    def discard(self, values: Mapping[str, str], cause: ModelProblem, cure: str = EXPORT) -> None:
+    def discard(self, values: Mapping[str, str], cause: ModelProblem, hint: str = EXPORT) -> None:
         """Note that a change of the model discards values, which refuses the start unless they are given up."""
         self._found |= values
         if kept := [text for name, text in values.items() if not self.is_given_up(name)]:
-            text = f"{cause.message}. This start would drop {', and '.join(kept)}. {cure}"
+            text = f"{cause.message}. This start would drop {', and '.join(kept)}. {hint}"
             self._problems.append(replace(cause, message=text))
 
     def list_problems(self) -> list[ModelProblem]:

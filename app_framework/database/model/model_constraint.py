@@ -12,12 +12,12 @@ class ModelConstraint:
 
     tables: frozenset[str]  # the tables whose changes may violate it
     sql: str  # a query with one text for each violation
-    told: str  # a description of a violation, in a sentence
+    description: str  # a description of a violation, in a sentence
     dependency: FunctionalDependency | None = field(default=None, compare=False)  # the same condition, if it is one
 
     def sentence(self, breaches: list[str]) -> str:
         """Return the description with a line for each violation."""
-        return "\n".join([self.told, *(f"    {breach}" for breach in breaches)])
+        return "\n".join([self.description, *(f"    {breach}" for breach in breaches)])
 
 
 @dataclass(frozen=True, slots=True)

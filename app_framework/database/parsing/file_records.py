@@ -16,7 +16,7 @@ from app_framework.database.parsing.total_rows import CsvRecord
 
 HEAD_BYTES = 1 << 16
 TAIL_BYTES = 1 << 14
-_MARKS = {"utf-16": 2, "utf-32": 4}
+_BYTE_ORDER_MARK_SIZES = {"utf-16": 2, "utf-32": 4}
 """The length of the byte-order mark without which Python does not know the order of the bytes."""
 
 
@@ -79,7 +79,7 @@ class FileRecords:
     def _count(self, text: str) -> int:
         """Return how often a text is in the file. This is much faster than reading its rows."""
         encoding = "utf-8" if self._form.encoding == "utf-8-sig" else self._form.encoding
-        wanted = text.encode(encoding, "replace")[_MARKS.get(encoding, 0) :]
+        wanted = text.encode(encoding, "replace")[_BYTE_ORDER_MARK_SIZES.get(encoding, 0) :]
         rest = b""
         count = 0
         with self._path.open("rb") as opened:
@@ -94,7 +94,7 @@ class FileRecords:
 
     def _last_records(self, after: int) -> list[CsvRecord]:
         with self._path.open("rb") as opened:
-            mark = opened.read(_MARKS.get(self._form.encoding, 0))
+            mark = opened.read(_BYTE_ORDER_MARK_SIZES.get(self._form.encoding, 0))
             opened.seek((self.size - TAIL_BYTES) // 4 * 4)
             text = (mark + opened.read()).decode(self._form.encoding, "replace")
         return [*_records(StringIO(text, newline=""), self._layout, after + 1)][1:]

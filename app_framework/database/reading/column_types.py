@@ -492,9 +492,9 @@ class _Column:
         # `CASE` instead of `FILTER`, whose memory grows with the square of the number of columns.
         return {key: f"any_value(CASE WHEN {condition} THEN {text} END)" for key, condition in conditions.items()}
 
-    def learn(self, answers: Mapping[str, object]) -> None:
+    def learn(self, results: Mapping[str, object]) -> None:
         """Use the texts that `checks` has found."""
-        found = {key: str(text) for key, text in answers.items() if text is not None}
+        found = {key: str(text) for key, text in results.items() if text is not None}
         before = self.possible
         known = (self.has_spaces, self.nulls)
         refuted = [each for place, each in enumerate(self._deciding()) if str(place) in found]
@@ -504,7 +504,7 @@ class _Column:
             return  # the next check removes the spaces and leaves out the missing values
         if not self.seen:
             self.possible = []
-        elif "misfit" in answers:
+        elif "misfit" in results:
             self._settled = before[0] in self.possible
             self.possible = before if self._settled else self.possible
             self.is_checked = not found
@@ -513,11 +513,11 @@ class _Column:
                 self.nulls = self._possible_nulls
         elif self.type is None:
             self.possible = [each for each in self.possible if each not in refuted]
-            self._settled = not refuted and "any" not in answers
+            self._settled = not refuted and "any" not in results
         elif len(refuted) == len(before) or not (refuted or self.has(".") or self.has(",") or not self.is_number):
             # Values in several notations, or whole numbers, which are the same in each.
             self.possible = before[:1]
-        elif "any" not in answers:
+        elif "any" not in results:
             self._notations = [each for each in self._notations if each not in refuted]
             self.possible = [each for each in before if each not in refuted]
             self._settled = not refuted

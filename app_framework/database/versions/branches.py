@@ -143,7 +143,7 @@ class Overlay:
         """Return the rows of a table with a history, as SQL."""
         if table.name not in self._written:
             return rows_at(table, self.branch.base)
-        return self._add_own_rows(table, self._kept(table))
+        return self._add_own_rows(table, self._select_remaining_rows(table))
 
     def has_own_rows(self, table: TableSchema) -> bool:
         """Return whether the branch has added rows to a table."""
@@ -185,7 +185,7 @@ class Overlay:
         number_rows(self._cursor, table, present_rows(table), sought)
         lost = Condition(f"{quote(TO)} > {base} AND ({condition.sql})", condition.parameters)
         number_rows(self._cursor, table, removed_rows(table), lost)
-        kept = self._kept(table, present)
+        kept = self._select_remaining_rows(table, present)
         bound = tuple(condition.parameters)
         where = f"AS {quote(table.name)} WHERE {condition.sql}"
         hide = f"INSERT INTO {self._left_out(table)} BY NAME"
@@ -234,13 +234,13 @@ class Overlay:
                 self._cursor.execute(f"DROP TABLE {META}.{quote(f'{sign}{self._label}{sign}{name}')}")
         self._written = set()
 
-    def _kept(self, table: TableSchema, present: str = "") -> str:
+    def _select_remaining_rows(self, table: TableSchema, present: str = "") -> str:
         """Return the rows of the base version that the branch has not removed, with their ids, as SQL."""
         return self._describe_own_rows(table).subtract(rows_at(table, self.branch.base, ID, present=present))
 
-    def _add_own_rows(self, table: TableSchema, kept: str) -> str:
+    def _add_own_rows(self, table: TableSchema, remaining: str) -> str:
         columns = names(table.columns)
-        return f"(SELECT {columns} FROM {kept} AS kept UNION ALL SELECT {columns} FROM {self._added(table)})"
+        return f"(SELECT {columns} FROM {remaining} AS kept UNION ALL SELECT {columns} FROM {self._added(table)})"
 
     def _describe_own_rows(self, table: TableSchema) -> OwnRows:
         added = self._added(table)

@@ -17,7 +17,7 @@ from typing import Any
 
 from app_framework.backup.source import BackupContent
 from app_framework.cluster.store.interface import ConsensusStore, Entry
-from app_framework.cluster.store.majority import DECISIONS_S
+from app_framework.cluster.store.majority import STORE_TIMEOUT_S
 from app_framework.cluster.store.records import change_record
 from app_framework.distribution.discovery.required_data_cubes import CubeRecord
 from app_framework.distribution.protocol.subjects import ROOT, token
@@ -35,7 +35,7 @@ class CubeRegistry:
     async def is_empty(self) -> bool:
         """Return whether there is nothing to back up. Without an answer of the store, this node decides."""
         try:
-            async with asyncio.timeout(DECISIONS_S):
+            async with asyncio.timeout(STORE_TIMEOUT_S):
                 return not await self.read()
         except (ServiceUnavailableError, TimeoutError):
             return not self.has_cubes

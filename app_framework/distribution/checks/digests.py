@@ -60,7 +60,7 @@ KEYS = "keys"
 LOOKED_UP = "#"
 """The beginning of the path of a table that lookups read, before its name."""
 SAMPLE_ROWS = 10_000
-KEPT_BYTES = 16 << 20
+CACHED_BYTES = 16 << 20
 ENTRY_BYTES = 2_000
 """A generous size of an entry of a cache without its rows."""
 _CORRECTED_FACTS = """
@@ -118,8 +118,8 @@ class NodeDigests:
         self._rows_max = rows_max
         self._tables: dict[str, _ComparedTable] = {}
         self._joined: JoinedChanges | None = None
-        self._facts = RecentValues[bytes, tuple[int, Table]](KEPT_BYTES, lambda kept: weigh(kept[1]))
-        self._used = RecentValues[PartialCuboid, tuple[int, Table]](KEPT_BYTES, lambda kept: weigh(kept[1]))
+        self._facts = RecentValues[bytes, tuple[int, Table]](CACHED_BYTES, lambda cached: weigh(cached[1]))
+        self._used = RecentValues[PartialCuboid, tuple[int, Table]](CACHED_BYTES, lambda cached: weigh(cached[1]))
         if model:
             for path, readers in _list_readers(model).items():
                 join = self._cube.joins.joins[path]
@@ -234,9 +234,9 @@ class NodeDigests:
 
         # Requests may list many members, which the cache should not keep alive.
         key = blake2b(repr(query.cuboids[0]).encode(), digest_size=16).digest()
-        kept = self._facts.get(key) if query.branch == MASTER else None
+        cached = self._facts.get(key) if query.branch == MASTER else None
         found = self._database.read(
-            cursor, lambda view: correct(view, *kept) if kept else read_all(view), query.version, query.branch
+            cursor, lambda view: correct(view, *cached) if cached else read_all(view), query.version, query.branch
         )
         if query.branch == MASTER:
             self._facts.keep(key, found)
@@ -323,9 +323,9 @@ class NodeDigests:
             with cursor.registered("##known", known):
                 return view.version, cursor.arrow(both, parameters, query.rows_max)
 
-        kept = self._used.get(query.cuboids[0]) if query.branch == MASTER else None
+        cached = self._used.get(query.cuboids[0]) if query.branch == MASTER else None
         found = database.read(
-            cursor, lambda view: read_new(view, *kept) if kept else read_all(view), query.version, query.branch
+            cursor, lambda view: read_new(view, *cached) if cached else read_all(view), query.version, query.branch
         )
         # Changes from before the start are not known, so such a version cannot be corrected.
         if query.branch == MASTER and core_of(database).snapshots.holds.has_rows(tree.base.name, found[0]):

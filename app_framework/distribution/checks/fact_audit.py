@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from app_framework.distribution.discovery.registry_reader import RegistryReader
     from app_framework.distribution.discovery.write_record import MissedWrites
 
-PAUSE_FACTOR = 10
+INTERVAL_FACTOR = 10
 """The pause before a routine check, as a multiple of the time that the last one took."""
 
 
@@ -41,8 +41,8 @@ class _Schedule:
     def running(self) -> asyncio.Task[Exception | None] | None:
         return self.task if self.task and not self.task.done() else None
 
-    def pause(self, began_s: float) -> None:
-        self.due_s = loop_time_s() + PAUSE_FACTOR * (loop_time_s() - began_s)
+    def postpone(self, began_s: float) -> None:
+        self.due_s = loop_time_s() + INTERVAL_FACTOR * (loop_time_s() - began_s)
 
 
 @dataclass(eq=False, repr=False)
@@ -117,7 +117,7 @@ class FactAudit:
         except (UserError, FrameworkError) as error:
             return error
         finally:
-            self._replicas.pause(began_s)
+            self._replicas.postpone(began_s)
         return None
 
     def _list_missed(self) -> Mapping[str, MissedWrites]:
@@ -149,7 +149,7 @@ class FactAudit:
                             await self.writes.clear_missed(cube.id, missed[id_])
             self._missed.checked = state
         if self._list_missed().keys() & missed.keys():
-            self._missed.pause(began_s)
+            self._missed.postpone(began_s)
         else:
             self._missed.checked = None
         return None

@@ -71,7 +71,7 @@ class UncountedRows:
         table = self.view.table(cube.application, self.reader.branch)
         for level in (each for each in table.levels if each.name in cube.masks):
             masked = table.list_held(str(cube.id), level.name) & cube.masks[level.name]
-            heirs = [(each, masked & table.list_answered(str(each.id), level.name)) for each in application.cubes]
+            heirs = [(each, masked & table.list_served_members(str(each.id), level.name)) for each in application.cubes]
             moved = frozenset[object]().union(*(members for _, members in heirs))
             if members := (await self._sort_members(cube, level, moved, heirs, filters))[0]:
                 lacking[level.label] = members

@@ -49,7 +49,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 SERVICE = "copies"
 ENDPOINT = "read"
-COMMITS_PAUSE_S = 0.05
+COMMITS_INTERVAL_S = 0.05
 """The shortest time between two announcements of commits."""
 _PASSING = ("OVERLOADED", "SERVICE_UNAVAILABLE", "UNAVAILABLE", "NO_QUORUM", "UNSTABLE")
 """The codes of errors that another copy may not have."""
@@ -127,7 +127,7 @@ class ClusterCopies:
     async def _announce_commits(self, listener: CommitListener) -> None:
         while await listener.wait():
             await self._announce()
-            await asyncio.sleep(COMMITS_PAUSE_S)
+            await asyncio.sleep(COMMITS_INTERVAL_S)
 
     async def _announce(self) -> None:
         self._note(status := self.read_status())
@@ -157,12 +157,12 @@ class ClusterCopies:
             self._remove(status.node)
         elif known is None or known.number < status.number:
             self.statuses = {**self.statuses, status.node: status}
-            self._tell_listeners()
+            self._notify_listeners()
         return known is None
 
     def _remove(self, node: str) -> None:
         self.statuses = {name: each for name, each in self.statuses.items() if name != node}
-        self._tell_listeners()
+        self._notify_listeners()
 
     def _abandon(self, node: str) -> None:
         """Stop waiting for a node, so that its running requests go to another one."""
@@ -174,9 +174,9 @@ class ClusterCopies:
         """Tell a listener when another node answers for a cube, and when that node commits."""
         self._listeners = {**self._listeners, cube: WeakSet([*self._listeners.get(cube, ()), listener])}
 
-    def _tell_listeners(self) -> None:
+    def _notify_listeners(self) -> None:
         for name, copies in self.cubes.items():
-            status = None if (is_here := copies.answers_here()) else copies.find_answering()
+            status = None if (is_here := copies.answers_here()) else copies.find_serving_node()
             state, versions = ((status.node, status.cubes[name]), status.versions) if status else (is_here, {})
             (old_state, old), self._reported[name] = self._reported.get(name, (None, {})), (state, versions)
             branches = sorted({MASTER, *self.database.branches, *old, *versions})
@@ -216,7 +216,7 @@ class ClusterCopies:
                     break
                 if error.code == "TOO_LARGE":
                     raise PartTooLargeError(None, node, message=error.detail) from error
-                is_last_busy = error.code == "OVERLOADED" and not copies.find_answering(read, failed)
+                is_last_busy = error.code == "OVERLOADED" and not copies.find_serving_node(read, failed)
                 if is_last_busy or error.code not in _PASSING:
                     raise ForwardedError(error.code, node, error.detail) from error
             except (MessengerError, DataCubeFailedError) as error:

@@ -124,7 +124,7 @@ class CubeCopies:
 
     def has_current_peer(self, read: Read | None) -> bool:
         """Return whether another node can answer a request from a current copy."""
-        best = self.find_answering(read, {self.node})
+        best = self.find_serving_node(read, {self.node})
         if best is None or best.cubes[self.name].state != "current":
             return False
         return read is None or read.branch in best.versions or read.branch not in self.database.branches
@@ -146,9 +146,9 @@ class CubeCopies:
         for name in self._tables:
             if name in followed:
                 status = core_of(self.database).sources.get(name)
-                if status.refusal is not None or not (status.is_caught_up or (status.trouble and status.is_complete)):
+                if status.refusal is not None or not (status.is_caught_up or (status.error and status.is_complete)):
                     return "loading"
-                if status.trouble and state != "old":
+                if status.error and state != "old":
                     state = "behind" if status.is_caught_up else "old"
         return state
 
@@ -168,18 +168,18 @@ class CubeCopies:
         if read:
             for versions in (read.version, read.min_version):
                 if versions and isinstance(versions, Mapping):
-                    has_copy = {*self.nodes, *(node for node, each in statuses.items() if self._can_answer(each))}
+                    has_copy = {*self.nodes, *(node for node, each in statuses.items() if self._can_serve(each))}
                     if named := sorted(has_copy.intersection(versions)):
                         return named
         return (*self.nodes, *statuses)  # a new node answers before all others list it
 
-    def find_answering(self, read: Read | None = None, failed: Collection[str] = ()) -> NodeStatus | None:
+    def find_serving_node(self, read: Read | None = None, failed: Collection[str] = ()) -> NodeStatus | None:
         """Return the node for a forwarded request. It stays the same while it is healthy, so totals do not flicker."""
         allowed = self.list_allowed(read)
         able = [
             each
             for node, each in self.cluster.statuses.items()
-            if node in allowed and node not in failed and self._can_answer(each)
+            if node in allowed and node not in failed and self._can_serve(each)
         ]
         best = min(able, key=self._rank, default=None)
         if best is not None and not failed and not (read and (read.version or read.min_version)):
@@ -187,19 +187,19 @@ class CubeCopies:
         return best
 
     def choose(self, read: Read | None, failed: Mapping[str, str] | None = None) -> NodeStatus:
-        """Return the node like `find_answering`, without those that have failed for some reasons.
+        """Return the node like `find_serving_node`, without those that have failed for some reasons.
 
         Raises:
             NoCopyError: there is none.
         """
-        if best := self.find_answering(read, failed or ()):
+        if best := self.find_serving_node(read, failed or ()):
             return best
         faults = self.find_faults()
         allowed = self.list_allowed(read)
         reasons = {node: faults.get(node, OTHER_RULES) for node in self.nodes if node in allowed}
         raise NoCopyError(self.name, {**reasons, **(failed or {})}, is_pinned=len(reasons) < len(self.nodes))
 
-    def _can_answer(self, status: NodeStatus) -> bool:
+    def _can_serve(self, status: NodeStatus) -> bool:
         cube = status.cubes.get(self.name)
         return cube is not None and cube.state in STATES and self.fits(cube.model, cube.rules)
 

@@ -113,11 +113,11 @@ class RemoteCube:
 
     @property
     def _condition(self) -> str:
-        status = self.copies.find_answering()
+        status = self.copies.find_serving_node()
         return f"{status.node} {status.cubes[self.copies.name]}" if status else "unavailable"
 
     def _list_branches(self) -> Collection[str]:
-        status = self.copies.find_answering()
+        status = self.copies.find_serving_node()
         return status.versions.keys() - {MASTER} if status else ()
 
     def _run_from_thread(self, work: Coroutine[Any, Any, T]) -> T:

@@ -91,8 +91,8 @@ CHECKS_PER_SUSPECT_TIME = 4
 """The number of checks for silent data cubes within `suspect_s`."""
 
 SILENT = "it sends no heartbeat"
-DIGEST_BYTES_KEPT = 128 << 20
-COMPARISONS_KEPT = 1_000
+DIGEST_BYTES_CACHED = 128 << 20
+COMPARISONS_CACHED = 1_000
 
 MakeModel = Callable[[Topology], "FederatedModel"]
 
@@ -141,8 +141,8 @@ class DataCubeRegistry:
         self.announced: dict[str, Announcement] = {}
         self.beacon = Beacon[str](context.messenger, context.limits.heartbeat_s, context.limits.suspect_s)
         self.feed = CommitFeed()
-        self.digests: RecentValues[object, Table] = RecentValues(DIGEST_BYTES_KEPT, weigh)
-        self.contradictions: RecentValues[object, Contradiction] = RecentValues(COMPARISONS_KEPT)
+        self.digests: RecentValues[object, Table] = RecentValues(DIGEST_BYTES_CACHED, weigh)
+        self.contradictions: RecentValues[object, Contradiction] = RecentValues(COMPARISONS_CACHED)
         self.changed_s = -math.inf
         self._unfetched: set[str] = set()
         self.required_before: frozenset[str] = frozenset()

@@ -32,7 +32,7 @@ SAVE_EVERY_S = 5.0
 """The time between two decisions on how far a data cube has been written."""
 SAVE_S = 1.0
 """The time for which a write or a stop waits for the consensus store."""
-STARTS_KEPT = 8
+STARTS_RETAINED = 8
 
 
 @dataclass(slots=True)
@@ -72,7 +72,7 @@ class WriteTracker:
         known = cube.announced.get(stored.start)
         if known is None or known.written < stored.written:
             before = cube.record
-            cube.announced = dict(sorted({**cube.announced, stored.start: stored}.items())[-STARTS_KEPT:])
+            cube.announced = dict(sorted({**cube.announced, stored.start: stored}.items())[-STARTS_RETAINED:])
             if cube.record.lost != before.lost:
                 if not before.lost:
                     text = (

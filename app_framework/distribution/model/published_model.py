@@ -44,7 +44,7 @@ class PublishedOrder:
     def __str__(self) -> str:
         way = ", descending" if self.descending else ""
         if self.key:
-            return f"by {self.text} ({_answered(self.key)}){way}"
+            return f"by {self.text} ({_name_result_type(self.key)}){way}"
         if self.listed:
             return f"as listed: {json.dumps(list(self.listed), ensure_ascii=False)}"
         return f"natural{way}"
@@ -66,7 +66,7 @@ class PublishedLevel:
 
     def __str__(self) -> str:
         order = "" if self.order == PublishedOrder() else f" ordered {self.order}"
-        return f"{self.name}: {_answered(self.type)}{order}"
+        return f"{self.name}: {_name_result_type(self.type)}{order}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -166,8 +166,8 @@ class PublishedMeasure:
     @property
     def typed(self) -> str:
         """The definition with its types."""
-        over = f" over {', '.join(map(_answered, self.types))}" if self.types else ""
-        return f"{self}{over}, giving {_answered(self.result)}"
+        over = f" over {', '.join(map(_name_result_type, self.types))}" if self.types else ""
+        return f"{self}{over}, giving {_name_result_type(self.result)}"
 
 
 @dataclass(frozen=True)
@@ -315,7 +315,7 @@ class PublishedModel:
         return f"<PublishedModel {len(self.hierarchies)} hierarchies, {len(self.measures)} measures>"
 
 
-def _answered(kind: str) -> str:
+def _name_result_type(kind: str) -> str:
     """Return the name of a type in answers."""
     return DataType.parse(kind).name
 

@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from app_framework.olap.model.definition import MeasureDefinition
     from app_framework.olap.query import CubeQuery
 
-KEPT_BYTES = 256 << 20
+CACHED_BYTES = 256 << 20
 
 
 class OwnNode:
@@ -59,7 +59,7 @@ class OwnNode:
         self.copies: CopyMarks | None = None  # set if other nodes have copies of the tables of the query cube
         self._rows_max = limits.rows_max
         self._digests = NodeDigests(database, None, limits.compared_rows_max)
-        self._copies = RecentValues[object, Table](KEPT_BYTES, weigh)
+        self._copies = RecentValues[object, Table](CACHED_BYTES, weigh)
 
     @asynccontextmanager
     async def serve_lookups(

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 from app_framework.database.errors import QueryTimeoutError
 from app_framework.distribution.protocol.query_spans import query_span
 from app_framework.distribution.querying.scatter_gather import RoutedQuery, all_of, group_shares
-from app_framework.distribution.querying.view_choice import REPEATABLE
+from app_framework.distribution.querying.view_choice import RETRYABLE
 from app_framework.errors import FrameworkError, UserError
 
 if TYPE_CHECKING:
@@ -41,11 +41,11 @@ class QueryBatch:
 
     async def query(self, query: CubeQuery) -> CellSet:
         """Answer one of the queries."""
-        return (await self._answer(query)).cells
+        return (await self._run_query(query)).cells
 
     async def explain(self, query: CubeQuery) -> dict[str, object]:
         """Return how one of the queries is answered."""
-        return (await self._answer(query)).explain()
+        return (await self._run_query(query)).explain()
 
     async def aclose(self) -> None:
         """Stop the shared requests, and release the view."""
@@ -54,7 +54,7 @@ class QueryBatch:
                 self._task.cancel()
                 await asyncio.gather(self._task, return_exceptions=True)
 
-    async def _answer(self, query: CubeQuery) -> MergedAnswer:
+    async def _run_query(self, query: CubeQuery) -> MergedAnswer:
         started = time.perf_counter()
         with query_span(self._runner.registry.context.name, "query"), self._runner.hiding():
             self._task = self._task or asyncio.create_task(self._share())
@@ -65,7 +65,7 @@ class QueryBatch:
                 timeout_s = self._queries[id(query)].timeout_s
                 deadline_s = asyncio.get_running_loop().time() + timeout_s
                 try:
-                    with suppress(*REPEATABLE):
+                    with suppress(*RETRYABLE):
                         return await self._runner.finish(*routed, deadline_s, started)
                 except QueryTimeoutError as error:
                     raise QueryTimeoutError(timeout_s) from error
@@ -80,7 +80,7 @@ class QueryBatch:
             if isinstance(query, BaseException):
                 self._errors[key] = query
                 continue
-            with suppress(UserError, FrameworkError, *REPEATABLE):
+            with suppress(UserError, FrameworkError, *RETRYABLE):
                 self._routed[key] = view, await runner.route(view, query, deadline_s), query
             await asyncio.sleep(0)  # serve other requests between two queries
         groups: dict[tuple[str, object], list[tuple[RoutedQuery, PartialQuery]]] = {}
@@ -96,7 +96,7 @@ class QueryBatch:
     ) -> None:
         """Send several requests as one, and give each query its part of the answer."""
         together = replace(requests[0][1], cuboids=tuple(one for _, each in requests for one in each.cuboids))
-        with suppress(UserError, FrameworkError, *REPEATABLE):
+        with suppress(UserError, FrameworkError, *RETRYABLE):
             answer = await self._runner.registry.client.query(view.published[id_].contribution, together, deadline_s)
             own = slice(0)
             for routed, request in requests:

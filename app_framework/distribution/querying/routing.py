@@ -157,8 +157,8 @@ class RoutingTable:
         holders = dict(self.holders)
         decided: Members = frozenset()
         for group in groups:
-            claimed = frozenset[object]().union(*(_answered(holders[id_], level) for id_ in group))
-            claimed = claimed.union(*(_answered(now.holders[id_], level) - decided for id_ in group))
+            claimed = frozenset[object]().union(*(_list_served_members(holders[id_], level) for id_ in group))
+            claimed = claimed.union(*(_list_served_members(now.holders[id_], level) - decided for id_ in group))
             decided |= claimed
             for id_ in holders.keys() - group:
                 holders[id_] = replace(holders[id_], masked={level: claimed.union(holders[id_].masked.get(level, ()))})
@@ -183,15 +183,15 @@ class RoutingTable:
         """Return the members of which a data cube has rows, including the masked ones."""
         return (self.holders[id_].members or {}).get(level, frozenset())
 
-    def list_answered(self, id_: str, level: str) -> Members:
+    def list_served_members(self, id_: str, level: str) -> Members:
         """Return the members for which a data cube answers."""
-        return _answered(self.holders[id_], level)
+        return _list_served_members(self.holders[id_], level)
 
     def owns_all(self, where: Sequence[NamedFilter], without: str) -> bool:
         """Return whether conditions list members of a distributing level for which other data cubes answer."""
         others = [holder for holder in self.holders.values() if holder.id != without]
         return any(
-            not frozenset(test.members).difference(*(_answered(each, level.name) for each in others))
+            not frozenset(test.members).difference(*(_list_served_members(each, level.name) for each in others))
             for level in self.levels
             for test in _filters(level, where)
             if isinstance(test, In | _Paths)
@@ -204,7 +204,7 @@ class RoutingTable:
             for level in self.levels:
                 first: dict[object, Holder] = {}
                 for holder in self.holders.values():
-                    for member in _answered(holder, level.name):
+                    for member in _list_served_members(holder, level.name):
                         if first.setdefault(member, holder) is not holder:
                             return level, member, (first[member], holder)
         return None
@@ -213,8 +213,10 @@ class RoutingTable:
         """Return a masked member for which a data cube answers now, and none in this table; None if there is none."""
         for level, holder in product(self.levels, self.holders.values()):
             hidden = holder.masked.get(level.name, frozenset()) & (holder.members or {}).get(level.name, frozenset())
-            for member in hidden.difference(*(_answered(each, level.name) for each in self.holders.values())):
-                if any(member in _answered(each, level.name) for each in now.holders.values()):
+            for member in hidden.difference(
+                *(_list_served_members(each, level.name) for each in self.holders.values())
+            ):
+                if any(member in _list_served_members(each, level.name) for each in now.holders.values()):
                     return level, member, holder
         return None
 
@@ -242,7 +244,9 @@ class RoutingTable:
         found = {}
         for level in self.levels:
             masked = [holder.masked.get(level.name, frozenset()) for holder in self.holders.values()]
-            answered = (_answered(holder, level.name) for holder in self.holders.values()) if any(masked) else ()
+            answered = (
+                (_list_served_members(holder, level.name) for holder in self.holders.values()) if any(masked) else ()
+            )
             found[level.name] = frozenset[object]().union(*masked).difference(*answered)
         return found
 
@@ -333,7 +337,7 @@ def _known(holder: Holder) -> Mapping[str, Members]:
     return holder.members
 
 
-def _answered(holder: Holder, level: str) -> Members:
+def _list_served_members(holder: Holder, level: str) -> Members:
     """Return the members of a level for which a data cube answers."""
     held = (holder.members or {}).get(level, frozenset())
     masked = holder.masked.get(level)
@@ -344,7 +348,7 @@ def _shares(level: str, holders: Iterable[Holder]) -> dict[tuple[str, ...], Memb
     """Return the members grouped by the data cubes that hold them. There are few groups, even with many members."""
     by_member: dict[object, tuple[str, ...]] = {}
     for holder in holders:
-        for member in _answered(holder, level):
+        for member in _list_served_members(holder, level):
             by_member[member] = (*by_member.get(member, ()), holder.id)
     shares: dict[tuple[str, ...], set[object]] = {}
     for member, ids in by_member.items():
@@ -390,11 +394,11 @@ def _filters(level: DistributingLevel, where: Sequence[NamedFilter]) -> list[_Te
 
 def _passing(members: Members, tests: Sequence[_Test]) -> Members:
     for test in tests:
-        members = _kept(members, test)
+        members = _filter_members(members, test)
     return members
 
 
-def _kept(members: Members, test: _Test) -> Members:
+def _filter_members(members: Members, test: _Test) -> Members:
     if isinstance(test, In | _Paths):
         return members.intersection(test.members)
     if isinstance(test, NotIn):

@@ -324,10 +324,10 @@ class _Gathering:
     def _send(self, plan: ApplicationPlan, shares: Sequence[Share]) -> None:
         """Send one partial query to each data cube, with all of its cuboids."""
         for id_, own in group_shares(shares).items():
-            task = asyncio.get_running_loop().create_task(self._answer(id_, own), name=f"query to '{id_}'")
+            task = asyncio.get_running_loop().create_task(self._query_data_cube(id_, own), name=f"query to '{id_}'")
             self._running[task] = (plan, id_, own)
 
-    async def _answer(self, id_: str, shares: Sequence[Share]) -> PartialAnswer:
+    async def _query_data_cube(self, id_: str, shares: Sequence[Share]) -> PartialAnswer:
         if id_ in self.received:
             return self.received.pop(id_)
         request = self.gatherer.write_request(self.view, id_, shares, self.query)

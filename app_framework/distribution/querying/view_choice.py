@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from app_framework.olap.query import CubeQuery
 
 T = TypeVar("T")
-REPEATABLE = (VersionMovedError, UnevenVersionsError, TablesDifferError, DataCubeFailedError)
+RETRYABLE = (VersionMovedError, UnevenVersionsError, TablesDifferError, DataCubeFailedError)
 """The errors that a newer view may not have."""
 
 
@@ -74,7 +74,7 @@ class ViewChoice:
             with self.registry.reading() as view:
                 try:
                     return await work(view, deadline_s)
-                except REPEATABLE as error:
+                except RETRYABLE as error:
                     failed = error
                 except QueryTimeoutError as error:
                     raise QueryTimeoutError(query.timeout_s) from error

@@ -137,11 +137,11 @@ class DataCubeService:
 
     async def _partial(self, call: Call) -> bytes:
         with answer_span(self._id, "query", call.headers.get(TRACEPARENT)) as span:
-            answer = await self._answer_query(call)
+            answer = await self._handle_query(call)
             span.note(answer_attributes(answer))
             return await ANSWERS.pack(self._messenger, answer.chunks())
 
-    async def _answer_query(self, call: Call) -> PartialAnswer:
+    async def _handle_query(self, call: Call) -> PartialAnswer:
         from app_framework.olap.partial import PartialQuery
 
         self._check(call)

@@ -85,7 +85,7 @@ class SharedTables:
         branches = BranchService(own.database, messenger, self._guard)
         own.open(subjects)
         self._running.push_async_callback(own.close)
-        for endpoint, answer in ((WRITE, tables.answer), (BRANCH, branches.answer), (_COMPARE, self._answer)):
+        for endpoint, answer in ((WRITE, tables.answer), (BRANCH, branches.answer), (_COMPARE, self._handle_step)):
             service = await messenger.serve(subjects.of_data(own.node, _NAME, endpoint), answer)
             self._running.push_async_callback(service.unsubscribe)
         context = QueryCubeContext(_NAME, own.node, subjects, messenger, own.store, own.limits, AGGREGATIONS)
@@ -157,7 +157,7 @@ class SharedTables:
         finally:
             await watching.stop()
 
-    async def _answer(self, call: Call) -> bytes:
+    async def _handle_step(self, call: Call) -> bytes:
         step, reply = read_json(_Step, call.data, "a step of a comparison"), self._incarnation
         if step.method == "hold":
             self.comparison.hold(step.branch, step.change)

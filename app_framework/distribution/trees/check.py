@@ -21,15 +21,15 @@ if TYPE_CHECKING:
     from app_framework.olap.planner.plan import QueryPlan
     from app_framework.olap.query import CubeQuery
 
-SHAPES_KEPT = 256
+SHAPES_CACHED = 256
 
 
 class TreeCheck:
     """Checks the trees of one query cube. It keeps their shapes, which are sent again only when they change."""
 
     def __init__(self) -> None:
-        self._shapes = RecentValues[object, tuple[int, TreeShape]](SHAPES_KEPT)
-        self._equal = RecentValues[tuple[TreeShape, ...], bool](SHAPES_KEPT // 16)
+        self._shapes = RecentValues[object, tuple[int, TreeShape]](SHAPES_CACHED)
+        self._equal = RecentValues[tuple[TreeShape, ...], bool](SHAPES_CACHED // 16)
 
     async def resolve(
         self,

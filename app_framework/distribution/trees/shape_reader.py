@@ -24,17 +24,17 @@ LONG_NODES = 5_000
 
 
 class TreeReader:
-    """Reads trees for one query. `kept` has the last shape of each tree, with the version in which it was seen."""
+    """Reads trees for one query. `cache` has the last shape of each tree, with the version in which it was seen."""
 
     def __init__(
         self,
-        kept: RecentValues[object, tuple[int, TreeShape]],
+        cache: RecentValues[object, tuple[int, TreeShape]],
         registry: DataCubeRegistry,
         view: View,
         query: CubeQuery,
         until_s: float,
     ) -> None:
-        self._kept = kept
+        self._cache = cache
         self._client = registry.client
         self._view = view
         self._query = query
@@ -61,15 +61,15 @@ class TreeReader:
         contribution = self._view.published[id_].contribution
         (branch, version) = self._find_state(id_)
         key = id_, contribution.incarnation, tree, branch
-        known = self._kept.get(key)
+        known = self._cache.get(key)
         if known is not None and known[0] == version:
             return known[1]
         (table,) = (await self._ask(id_, request_shape(tree, known[0] if known and branch == MASTER else None))).tables
         if known is not None and UNCHANGED in table.column_names:
-            return self._kept.keep(key, (version, known[1]))[1]
+            return self._cache.keep(key, (version, known[1]))[1]
         kind = DataType.parse(contribution.outline.hierarchy[tree].levels[0].type)
         shape = await run_aside(lambda: TreeShape.read(table, kind), if_long=table.num_rows > LONG_NODES)
-        return self._kept.keep(key, (version, shape))[1]
+        return self._cache.keep(key, (version, shape))[1]
 
     async def _ask(self, id_: str, cuboid: PartialCuboid) -> PartialAnswer:
         query = PartialQuery((cuboid,), *self._find_state(id_))

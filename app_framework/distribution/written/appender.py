@@ -113,7 +113,7 @@ class Appender:
             while True:
                 self._arrived.clear()
                 while group := self._take_group():
-                    await self._answer(group)
+                    await self._append_and_resolve(group)
                 await self._arrived.wait()
         finally:
             _fail([*group, *self._waiting], ServiceUnavailableError("it is stopping"))
@@ -142,7 +142,7 @@ class Appender:
                 can_share = can_share and request.checked is not None
         return [*group.values()]
 
-    async def _answer(self, group: Sequence[_Request]) -> None:
+    async def _append_and_resolve(self, group: Sequence[_Request]) -> None:
         try:
             outcomes = await self._append_once(group)
             if not (versions := await self._update_copies()):
@@ -150,7 +150,7 @@ class Appender:
         except Exception as error:
             if len(group) > 1 and isinstance(error, InvalidRowsError | WriteRefusedError):
                 for request in group:  # each gets its own outcome
-                    await self._answer([request])
+                    await self._append_and_resolve([request])
             else:
                 _fail(group, error)
             return

@@ -83,7 +83,7 @@ class ClusterLogs:
         for follower in self._followers.values():
             await follower.start()
             running.push_async_callback(follower.stop)
-        for endpoint, answer in ((APPEND, self._answer_append), (CATCH_UP, self._answer_catch_up)):
+        for endpoint, answer in ((APPEND, self._handle_append), (CATCH_UP, self._handle_catch_up)):
             subject = subjects.of_data(self._node, SERVICE, endpoint)
             service = await messenger.serve(subject, answer, concurrency_max=WAITING_MAX)
             running.push_async_callback(service.unsubscribe)
@@ -130,7 +130,7 @@ class ClusterLogs:
             if complete < wanted
         }
 
-    async def _answer_append(self, call: Call) -> bytes:
+    async def _handle_append(self, call: Call) -> bytes:
         write = await receive_write(call, self._messenger, self._guard, self._limits)
         return await ANSWERS.pack(self._messenger, write_message(await self._append(write)))
 
@@ -147,7 +147,7 @@ class ClusterLogs:
             raise WriteRefusedError(f"The body {error.reason}.") from error
         return WriteReply(appended.rows, versions=appended.versions)
 
-    async def _answer_catch_up(self, call: Call) -> bytes:
+    async def _handle_catch_up(self, call: Call) -> bytes:
         follower = self._followers.get(table := call.data.decode())
         if follower is None or table not in self._appenders or not follower.is_near_head:
             raise ServiceUnavailableError(f"it has no current copy of table {table!r}")
@@ -159,7 +159,7 @@ class ClusterLogs:
             if is_elsewhere(follower.stored.schema):
                 state = "unlisted"
             elif follower.state.is_caught_up:
-                state = "behind" if follower.state.trouble else "current"
+                state = "behind" if follower.state.error else "current"
             else:
                 state = "loading"
             position = follower.stored.position

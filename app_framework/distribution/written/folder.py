@@ -13,8 +13,8 @@ if TYPE_CHECKING:
 
 _logger = logging.getLogger(__name__)
 
-FOLD_ENTRIES = 500
-FOLD_BYTES = 8 << 20
+COMPACT_ENTRIES = 500
+COMPACT_BYTES = 8 << 20
 """The size by which the entries may outweigh the base."""
 RETRY_S = 10.0
 
@@ -41,7 +41,7 @@ class LogFolder:
             await self._due.wait()
             self._due.clear()
             try:
-                await self._fold()
+                await self._compact()
             except self._follower.expected as error:
                 _logger.warning("the log of table %r is folded later: %s", self._stored.name, error)
                 await asyncio.sleep(RETRY_S)
@@ -55,7 +55,7 @@ class LogFolder:
             text = "the log of table %r keeps growing, because no node has all its columns. Declare these again: %s"
             _logger.warning(text, self._stored.name, lacking)
 
-    async def _fold(self) -> None:
+    async def _compact(self) -> None:
         began, _ = await self._log.read_head()
         if began is None or not _is_long(began) or self._list_lacking(began):
             return
@@ -86,4 +86,6 @@ class LogFolder:
 
 
 def _is_long(head: Head, times: int = 1) -> bool:
-    return head.number - head.base.number >= times * FOLD_ENTRIES or head.size > times * (head.base.size + FOLD_BYTES)
+    return head.number - head.base.number >= times * COMPACT_ENTRIES or head.size > times * (
+        head.base.size + COMPACT_BYTES
+    )

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 PIECE_BYTES = 512 << 10
 INLINE_BYTES = 16 << 10
-REQUESTS_KEPT_S = 300
+REQUESTS_RETAINED_S = 300
 _HEAD = "head"
 _KEYS_AT_ONCE = 64
 _REMOVED_MAX = 100_000
@@ -83,7 +83,12 @@ class RowLog:
     ) -> Head | None:
         """Record the outcomes of requests, with an entry unless they change nothing. Return the new head, or None."""
         operations: list[dict[str, Any]] = [
-            {"do": "insert", "key": _name_request(id_), "value": [each.digest, each.rows], "expiresIn": REQUESTS_KEPT_S}
+            {
+                "do": "insert",
+                "key": _name_request(id_),
+                "value": [each.digest, each.rows],
+                "expiresIn": REQUESTS_RETAINED_S,
+            }
             for id_, each in outcomes.items()
         ]
         new = head

@@ -24,7 +24,7 @@ from app_framework.olap.errors import QueryError
 if TYPE_CHECKING:
     from app_framework.distribution.written.peers import Peers
 
-PATIENCE_S = 15.0
+OUTCOME_TIMEOUT_S = 15.0
 """The time after which a write without an outcome is given up."""
 ATTEMPT_S = 8.0
 """The time after which it is sent to the next node, although the first one is alive."""
@@ -53,7 +53,7 @@ class WriteSender:
         sender = write.caller and write.caller.name, write.request_id or uuid4().hex  # each user has keys of their own
         write = replace(write, request_id=sha256(repr(sender).encode()).hexdigest()[:32])
         extra_s = len(write.body) / BYTES_PER_S
-        end_s = loop_time_s() + PATIENCE_S + extra_s
+        end_s = loop_time_s() + OUTCOME_TIMEOUT_S + extra_s
         failure: ServiceUnavailableError = WriteUnavailableError(first_listed, "no node with the table answers")
         while True:
             for node in self._list_appending(write.table):

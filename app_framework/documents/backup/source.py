@@ -13,7 +13,7 @@ from typing_extensions import override
 
 from app_framework._internal.files.disk import measure_with_logs
 from app_framework.backup.source import BackupContent, BackupSource
-from app_framework.cluster.store.majority import DECISIONS_S, check_majority
+from app_framework.cluster.store.majority import STORE_TIMEOUT_S, check_majority
 from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.documents.backup.content import add_entries, check_documents, read_documents, write_documents
 from app_framework.documents.databases import DocumentDatabases
@@ -45,7 +45,7 @@ class DocumentBackups(BackupSource):
         await database.confirm_with_others()
         content = await asyncio.to_thread(write_documents, database.file, record.id, position, path)
         try:
-            async with asyncio.timeout(DECISIONS_S):
+            async with asyncio.timeout(STORE_TIMEOUT_S):
                 entries = await self._databases.entries(name)
         except (ServiceUnavailableError, TimeoutError) as error:
             entries = await self._databases.entries(name, is_stale=True)

@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import aclosing, suppress
 from pathlib import Path
 
-from app_framework._internal.files.damage import check_pages, find_damage, set_aside
+from app_framework._internal.files.damage import check_pages, find_damage, quarantine
 from app_framework._internal.files.data_files import Evidence, delete_data
 from app_framework.documents.errors import DatabaseUnavailableError, LostDatabaseError
 from app_framework.documents.placement.record import DatabaseRecord, DatabaseReplica
@@ -107,7 +107,7 @@ class ReplicaFiles:
 
     async def keep_damaged(self, path: Path) -> None:
         """Set a closed file aside, and delete its mark and its indexes."""
-        kept = await asyncio.to_thread(set_aside, path, self._folder)
+        kept = await asyncio.to_thread(quarantine, path, self._folder)
         await asyncio.to_thread(delete_replica, path, Evidence("copied", path.stem))
         self._damage.pop(path, None)
         _logger.warning("the damaged file %s is kept as %s", path.name, kept)

@@ -270,7 +270,7 @@ class TableTasks(TaskSource):
     def _as_task(self, followed: FollowedTable) -> OngoingTask:
         state = followed.feed.state
         lag = followed.feed.lag
-        reason = state.trouble
+        reason = state.error
         if not reason and state.rejected:
             rows = "1 row" if state.rejected == 1 else f"{state.rejected:,} rows"
             reason = f"{rows} did not fit the columns since the start; see {state.rejects}"
@@ -278,7 +278,7 @@ class TableTasks(TaskSource):
         return OngoingTask(
             followed.name,
             "etl",
-            "waiting" if state.trouble else "running" if is_working else "idle",
+            "waiting" if state.error else "running" if is_working else "idle",
             reason=reason,
             node=self._databases.node,
             pinned_node=self._databases.node,

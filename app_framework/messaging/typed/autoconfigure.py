@@ -34,7 +34,7 @@ from app_framework.messaging.typed.declarations import (
     Delivery,
     ListenerError,
     MessageMark,
-    describe_mistake,
+    describe_declaration_error,
     read_declarations,
 )
 from app_framework.messaging.typed.message_type import DECLARED_SUBJECTS
@@ -121,22 +121,22 @@ def _check(environment: Environment, definitions: Definitions) -> list[Declarati
     declarations = read_declarations(definitions.values(), cure)
     problems = []
 
-    def refuse(key: str, mistake: str, action: str, near: tuple[str, ...] = ()) -> None:
-        problems.append(ConfigProblem("bad-value", f"{key} {mistake}", environment.origin(key), near, action, key=key))
+    def refuse(key: str, message: str, action: str, near: tuple[str, ...] = ()) -> None:
+        problems.append(ConfigProblem("bad-value", f"{key} {message}", environment.origin(key), near, action, key=key))
 
     if properties.forward and cure:
         refuse("messaging.forward", "needs SQLite or PostgreSQL, where events wait for their receivers", f"{cure}.")
     for subject in sorted({each for listed in properties.forward.values() for each in listed} - DECLARED_SUBJECTS):
         action = "Write the subject as in @message, and let the application import that class."
-        mistake = f"names {subject!r}, which is not the subject of a message class"
-        refuse("messaging.forward", mistake, action, near_matches(subject, DECLARED_SUBJECTS))
+        message = f"names {subject!r}, which is not the subject of a message class"
+        refuse("messaging.forward", message, action, near_matches(subject, DECLARED_SUBJECTS))
     names = {each.options.durable for each in declarations if each.options.durable}
     if deliver is not None and cure:
         refuse("messaging.durable.deliver", "needs SQLite or PostgreSQL, where events wait", f"{cure}.")
     for name in sorted(set(deliver or ()) - names):
-        mistake = f"names {name!r}, which is not a durable listener of this process"
+        message = f"names {name!r}, which is not a durable listener of this process"
         action = 'Write the name as in @on_message(durable="NAME"), and activate its component.'
-        refuse("messaging.durable.deliver", mistake, action, near_matches(name, names))
+        refuse("messaging.durable.deliver", message, action, near_matches(name, names))
     has_workers = not cure and (deliver is not None or not properties.forward)  # they may share these settings
     if properties.streams and not (names or has_workers):
         refuse("messaging.streams", "is only read for durable listeners", 'Add one: @on_message(durable="NAME").')
@@ -156,9 +156,9 @@ def _refuse_hidden_listeners(context: ApplicationContext) -> None:
         cls = type(context.store.get(name))
         if cls not in declared and name not in context.overridden:
             known = dict(marked_attributes(context.definitions[name].provided_class, MessageMark))
-            mistake = f"is hidden by the return type of the bean {name!r}"
+            message = f"is hidden by the return type of the bean {name!r}"
             cure = f"Declare it as `-> {cls.__name__}`"
             hidden = (method for method, _ in marked_attributes(cls, MessageMark) if method not in known)
-            problems += [describe_mistake(cls, method, mistake, cure) for method in hidden]
+            problems += [describe_declaration_error(cls, method, message, cure) for method in hidden]
     if problems:
         raise ListenerError(problems)

@@ -123,7 +123,7 @@ class Declaration:
     method: str
     options: MessageMark
     kind: MessageType
-    answer: JsonCodec | None  # None unless it is a request handler
+    response_codec: JsonCodec | None  # None unless it is a request handler
 
     @property
     def name(self) -> str:
@@ -138,19 +138,19 @@ class ListenerError(FrameworkError):
     problems: list[tuple[str, str]]  # each mistake with its file and line, and its cure
 
     def __str__(self) -> str:
-        return "\n".join(f"{mistake} {cure}" for mistake, cure in self.problems)
+        return "\n".join(f"{mistake} {hint}" for mistake, hint in self.problems)
 
 
-class _MistakeError(Exception):
+class _DeclarationError(Exception):
     """Raised with the mistake of one method, and its cure."""
 
 
-def read_declarations(definitions: Iterable[Definition], database_cure: str = "") -> list[Declaration]:
+def read_declarations(definitions: Iterable[Definition], database_hint: str = "") -> list[Declaration]:
     """Return the marked methods of all components.
 
     Args:
         definitions: the components.
-        database_cure: the way to get a database for durable listeners; empty if there is one.
+        database_hint: the way to get a database for durable listeners; empty if there is one.
 
     Raises:
         ListenerError: with all mistakes.
@@ -160,14 +160,14 @@ def read_declarations(definitions: Iterable[Definition], database_cure: str = ""
     for component in definitions:
         for method, options in marked_attributes(component.provided_class, MessageMark):
             try:
-                _check_options(options, database_cure)
+                _check_options(options, database_hint)
                 _check_job_options(options)
                 for each in _read_method(component, method, options):
                     _refuse_rivals(each, found)
                     _refuse_contradictions(each, found)
                     found.append(each)
-            except _MistakeError as error:
-                problems.append(describe_mistake(component.provided_class, method, *error.args))
+            except _DeclarationError as error:
+                problems.append(describe_declaration_error(component.provided_class, method, *error.args))
     if problems:
         raise ListenerError(problems)
     return found
@@ -185,71 +185,73 @@ def read_switched_off(context: ConditionContext, *, by_profile: bool = False) ->
     return found
 
 
-def describe_mistake(cls: type, method: str, mistake: str, cure: str) -> tuple[str, str]:
+def describe_declaration_error(cls: type, method: str, message: str, hint: str) -> tuple[str, str]:
     """Return an entry of `ListenerError.problems`."""
-    return f"{locate(getattr(cls, method))}: {cls.__name__}.{method} {mistake}.", f"{cure}."
+    return f"{locate(getattr(cls, method))}: {cls.__name__}.{method} {message}.", f"{hint}."
 
 
-def _check_options(options: MessageMark, database_cure: str) -> None:
+def _check_options(options: MessageMark, database_hint: str) -> None:
     if options.durable is None:
         if (options.attempts, options.backoff_s) != (ATTEMPTS, BACKOFF_S):
-            raise _MistakeError("has `attempts` or `backoff`, but only durable listeners retry", 'Add durable="NAME"')
+            raise _DeclarationError(
+                "has `attempts` or `backoff`, but only durable listeners retry", 'Add durable="NAME"'
+            )
     elif not isinstance(options.durable, str) or not _NAME.fullmatch(options.durable):
-        cure = "Write a name such as durable=\"invoices\": a letter, then up to 99 letters, digits, '.', '_' or '-'"
-        raise _MistakeError(f"has durable={options.durable!r}", cure)
+        hint = "Write a name such as durable=\"invoices\": a letter, then up to 99 letters, digits, '.', '_' or '-'"
+        raise _DeclarationError(f"has durable={options.durable!r}", hint)
     elif options.every_node:
-        raise _MistakeError("is durable, so only one node handles each event", "Remove `every_node` or `durable`")
+        raise _DeclarationError("is durable, so only one node handles each event", "Remove `every_node` or `durable`")
     elif not isinstance(options.attempts, int) or options.attempts < 1:
-        raise _MistakeError(f"has attempts={options.attempts!r}", "Write a whole number of 1 or more")
+        raise _DeclarationError(f"has attempts={options.attempts!r}", "Write a whole number of 1 or more")
     elif not isinstance(options.backoff_s, int | float) or not 0 <= options.backoff_s < math.inf:
-        raise _MistakeError(f"has backoff={options.backoff_s!r}", "Write a number of seconds, 0 or more")
-    elif database_cure:
-        raise _MistakeError("is durable, which needs SQLite or PostgreSQL", database_cure)
+        raise _DeclarationError(f"has backoff={options.backoff_s!r}", "Write a number of seconds, 0 or more")
+    elif database_hint:
+        raise _DeclarationError("is durable, which needs SQLite or PostgreSQL", database_hint)
 
 
 def _check_job_options(options: MessageMark) -> None:
     former, timeout_s, count = options.formerly, options.timeout_s, options.concurrency
     for name, value in (("formerly", former), ("timeout", timeout_s), ("concurrency", count)):
         if value is not None and options.durable is None:
-            raise _MistakeError(f"has `{name}`, which is for durable listeners", 'Add durable="NAME"')
+            raise _DeclarationError(f"has `{name}`, which is for durable listeners", 'Add durable="NAME"')
     if former is not None and not (isinstance(former, str) and _NAME.fullmatch(former) and former != options.durable):
-        raise _MistakeError(f"has formerly={former!r}", "Write the `durable` name that it had before")
+        raise _DeclarationError(f"has formerly={former!r}", "Write the `durable` name that it had before")
     if timeout_s is not None and not (type(timeout_s) in (int, float) and 0 < timeout_s <= TIMEOUT_S_MAX):
-        raise _MistakeError(f"has timeout={timeout_s!r}", "Write a number of seconds above 0, up to seven days")
+        raise _DeclarationError(f"has timeout={timeout_s!r}", "Write a number of seconds above 0, up to seven days")
     if count is not None and not (type(count) is int and 1 <= count <= CONCURRENCY_MAX):
-        raise _MistakeError(f"has concurrency={count!r}", f"Write a whole number from 1 to {CONCURRENCY_MAX:,}")
+        raise _DeclarationError(f"has concurrency={count!r}", f"Write a whole number from 1 to {CONCURRENCY_MAX:,}")
 
 
 def _read_method(component: Definition, name: str, options: MessageMark) -> list[Declaration]:
     cls = component.provided_class
     method = getattr(cls, name)
     if inspect.isgeneratorfunction(method) or inspect.isasyncgenfunction(method):
-        raise _MistakeError("is a generator", "Return one answer, or stream it with `Messenger.serve`")
+        raise _DeclarationError("is a generator", "Return one answer, or stream it with `Messenger.serve`")
     first = [each.name for each in method_parameters(cls, name)[:1] if each.kind is not each.KEYWORD_ONLY]
     try:
         hints = dict(read_hints(method, [*first, "return"], cls))
     except UnresolvableHintError as error:
         mistake = f"has a type hint that cannot be resolved at run time: {error.reason}"
-        raise _MistakeError(mistake, "Import the class outside of `if TYPE_CHECKING:`") from None
+        raise _DeclarationError(mistake, "Import the class outside of `if TYPE_CHECKING:`") from None
     returned = hints.pop("return", None)
     members = [unwrap(each)[0] for hint in hints.values() for each in alternatives(unwrap(hint)[0])]
     kinds = [kind for each in members if (kind := find_message_type(each))]
     if not kinds or len(kinds) < len(members):
-        cure = 'Give that parameter the type of a pydantic model or dataclass with @message("its.subject")'
-        raise _MistakeError("does not take a message as its first parameter", cure)
+        hint = 'Give that parameter the type of a pydantic model or dataclass with @message("its.subject")'
+        raise _DeclarationError("does not take a message as its first parameter", hint)
     answer = None if returned in (None, NoneType) else JsonCodec(returned)
     if answer and (options.durable or options.every_node):
         option = "durable" if options.durable else "every_node"
-        raise _MistakeError(f"answers requests, so it cannot have `{option}`", "Remove the option, or return None")
+        raise _DeclarationError(f"answers requests, so it cannot have `{option}`", "Remove the option, or return None")
     required = method_requirements(component, cls, name, options)
     if not options.durable and any(Delivery in each.parameter.types for each in required):
-        raise _MistakeError("takes a Delivery, which only durable listeners have", 'Add durable="NAME"')
+        raise _DeclarationError("takes a Delivery, which only durable listeners have", 'Add durable="NAME"')
     for codec in filter(None, (*kinds, answer)):
         try:
             codec.adapter.rebuild()
         except (PydanticUserError, NameError) as error:
             mistake = f"uses a type that has no JSON form: {str(error).splitlines()[0].partition('. ')[0]}"
-            raise _MistakeError(mistake, "Use types that pydantic can validate") from None
+            raise _DeclarationError(mistake, "Use types that pydantic can validate") from None
     return [Declaration(component, name, options, kind, answer) for kind in kinds]
 
 
@@ -257,12 +259,12 @@ def _refuse_rivals(new: Declaration, earlier: list[Declaration]) -> None:
     subject = new.kind.subject
     for other in (each for each in earlier if each.kind.subject == subject):
         if other.name == new.name:
-            raise _MistakeError(f"takes two classes with the subject {subject!r}", "Give each its own subject")
-        if new.answer and other.answer:
-            raise _MistakeError(f"answers {subject!r}, and so does {other.name}", "Remove one of them")
+            raise _DeclarationError(f"takes two classes with the subject {subject!r}", "Give each its own subject")
+        if new.response_codec and other.response_codec:
+            raise _DeclarationError(f"answers {subject!r}, and so does {other.name}", "Remove one of them")
         if new.options.durable and new.options.durable == other.options.durable:
             mistake = f"has durable={new.options.durable!r} for {subject!r}, and so has {other.name}"
-            raise _MistakeError(mistake, "Give each its own name")
+            raise _DeclarationError(mistake, "Give each its own name")
 
 
 def _refuse_contradictions(new: Declaration, earlier: list[Declaration]) -> None:
@@ -273,7 +275,7 @@ def _refuse_contradictions(new: Declaration, earlier: list[Declaration]) -> None
             for option in ("formerly", "concurrency"):
                 if len({getattr(ours, option), getattr(theirs, option)} - {None}) > 1:
                     mistake = f"shares durable={ours.durable!r} with {other.name}, but has a different `{option}`"
-                    raise _MistakeError(mistake, "Give both the same value")
+                    raise _DeclarationError(mistake, "Give both the same value")
         elif shared := ({ours.durable, ours.formerly} & {theirs.durable, theirs.formerly}) - {None}:
             mistake = f"would take the events of {shared.pop()!r}, and so would {other.name}"
-            raise _MistakeError(mistake, "Remove `formerly`, or one of the listeners")
+            raise _DeclarationError(mistake, "Remove `formerly`, or one of the listeners")

@@ -52,7 +52,7 @@ class Listener:
         self.name = declaration.name
         self.kind = declaration.kind
         self.options = declaration.options
-        self.answer = declaration.answer
+        self.response_codec = declaration.response_codec
         component = declaration.component
         self._method = declaration.method
         cls = component.provided_class
@@ -113,8 +113,10 @@ class Listeners(Lifecycle):
         messenger = self._messenger
         for each in bind_listeners(self._declarations, self._context):
             subject = each.kind.subject
-            if each.answer:  # one group for all applications, because a request has one answer
-                self._subscriptions.append(await messenger.serve(subject, partial(self._answer, each), queue=subject))
+            if each.response_codec:  # one group for all applications, because a request has one answer
+                self._subscriptions.append(
+                    await messenger.serve(subject, partial(self._call_listener, each), queue=subject)
+                )
             else:
                 queue = "" if each.options.every_node else quote(f"{self._context.application_name}.{each.name}")
                 self._subscriptions.append(await messenger.subscribe(subject, partial(self._hear, each), queue=queue))
@@ -142,7 +144,7 @@ class Listeners(Lifecycle):
         if next(self._heard) % TURN_MESSAGES == 0:
             await asyncio.sleep(0)
         try:
-            await _run_isolated(self._answer(listener, arrived))
+            await _run_isolated(self._call_listener(listener, arrived))
         except Exception as error:
             for observe in self.observers:
                 observe(error)
@@ -153,13 +155,13 @@ class Listeners(Lifecycle):
                 report_error(error)
                 _logger.exception("%s failed. It is not durable, so it does not get the message again", listener.name)
 
-    async def _answer(self, listener: Listener, arrived: Message | Call) -> bytes:
+    async def _call_listener(self, listener: Listener, arrived: Message | Call) -> bytes:
         with listener.begin_span(arrived.headers), acting_as(NoUser.APPLICATION):
             message = listener.kind.decode(arrived.data)
             async with self._context.unit() as scope:
                 result = await contain_exit(listener.call(message, scope))
-                if listener.answer is not None:
-                    check_size(answer := listener.answer.encode(result), self._messenger)  # before the commit
+                if listener.response_codec is not None:
+                    check_size(answer := listener.response_codec.encode(result), self._messenger)  # before the commit
                     return answer
         if result is not None:
             _logger.warning("the result of %s is ignored. To answer requests, give it a return type", listener.name)

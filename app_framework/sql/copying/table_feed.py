@@ -104,7 +104,7 @@ class SqlTableFeed(TableFeed):
     async def _read_source(self) -> None:
         with self._reading():
             trouble = await in_thread(self._take_from_valid_snapshot, copy_context(), self._name)
-        if trouble and trouble != self.state.trouble:
+        if trouble and trouble != self.state.error:
             _logger.warning("table %r may lack changes: %s", self.table, trouble)
         self._report(trouble)
         self._refreshes.obstacle, self.state.is_caught_up = "", True

@@ -31,7 +31,9 @@ class StreamLimits:
     """The limits of each connection."""
 
     message_bytes_max: int = defaults.MESSAGE_BYTES_MAX  # the largest message of a client
-    patience_s: float = defaults.PATIENCE_S  # the time in which a client must receive something of what was sent
+    send_timeout_s: float = (
+        defaults.SEND_TIMEOUT_S
+    )  # the time in which a client must receive something of what was sent
 
 
 class ClientStream:
@@ -124,7 +126,7 @@ class ClientStream:
         for begin in range(0, len(data), WRITE_BYTES):
             self._writer.write(data[begin : begin + WRITE_BYTES])
             try:
-                async with asyncio.timeout(self._limits.patience_s):
+                async with asyncio.timeout(self._limits.send_timeout_s):
                     await self._writer.drain()
             except TimeoutError:
                 self.abort()

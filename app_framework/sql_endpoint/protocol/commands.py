@@ -24,7 +24,7 @@ from app_framework.sql_endpoint.errors import (
 from app_framework.sql_endpoint.protocol.copy_format import CopyFormat
 from app_framework.sql_endpoint.protocol.parameters import parameter_value
 from app_framework.sql_endpoint.protocol.rows import TEXT_FORMAT
-from app_framework.sql_endpoint.protocol.session import CommandAnswer, ParsedCommand, Portal, SqlSession
+from app_framework.sql_endpoint.protocol.session import CommandResult, ParsedCommand, Portal, SqlSession
 from app_framework.sql_endpoint.protocol.session_commands import SESSION_COMMANDS, incomplete
 from app_framework.sql_endpoint.statement import CheckedStatement
 from app_framework.sql_endpoint.syntax.script import SqlText, SqlToken, statements
@@ -81,7 +81,7 @@ async def _query(session: SqlSession, text: SqlText | None, parameters: Sequence
     statement = await _statement(session, text, parameters)
     columns = statement.columns
 
-    async def run(arguments: Sequence[object]) -> CommandAnswer:
+    async def run(arguments: Sequence[object]) -> CommandResult:
         # Since it was prepared, cubes and settings may have changed. The reader knows it if nothing has.
         present = await _statement(session, text, parameters)
         if present.columns != columns:
@@ -90,7 +90,7 @@ async def _query(session: SqlSession, text: SqlText | None, parameters: Sequence
         if present.missing:
             session.warnings.append(describe_marks(present.missing))
         session.warnings.extend(present.notices)
-        return CommandAnswer("SELECT", rows)
+        return CommandResult("SELECT", rows)
 
     return ParsedCommand(run, columns, _oids(statement, parameters))
 
@@ -143,9 +143,9 @@ async def _explain(session: SqlSession, text: SqlText, parameters: Sequence[int]
         first += 1
     statement = await _statement(session, text.part(first), parameters)
 
-    async def run(arguments: Sequence[object]) -> CommandAnswer:
+    async def run(arguments: Sequence[object]) -> CommandResult:
         present = await _statement(session, text.part(first), parameters)
-        return CommandAnswer("EXPLAIN", pa.table({"QUERY PLAN": (await present.explain(arguments)).splitlines()}))
+        return CommandResult("EXPLAIN", pa.table({"QUERY PLAN": (await present.explain(arguments)).splitlines()}))
 
     return ParsedCommand(run, pa.schema({"QUERY PLAN": pa.string()}), _oids(statement, parameters))
 
@@ -162,7 +162,7 @@ async def _copy(session: SqlSession, text: SqlText, parameters: Sequence[int]) -
     form = CopyFormat.of(_copy_options(text.tokens[end + 2 :]))
     command = await _query(session, text.part(2, end - 1) if is_query else _table_query(text, end), parameters)
 
-    async def run(arguments: Sequence[object]) -> CommandAnswer:
+    async def run(arguments: Sequence[object]) -> CommandResult:
         return replace(await command.run(arguments), tag="COPY")
 
     return replace(command, run=run, copy=form)
@@ -220,9 +220,9 @@ async def _prepare(session: SqlSession, text: SqlText, _parameters: Sequence[int
     name = text.tokens[1].name
     command = await _query(session, text.part(first + 1), await _types(session, text.tokens[3 : first - 1]))
 
-    async def run(_: Sequence[object]) -> CommandAnswer:
+    async def run(_: Sequence[object]) -> CommandResult:
         session.add_statement(name, command)
-        return CommandAnswer("PREPARE")
+        return CommandResult("PREPARE")
 
     return ParsedCommand(run)
 
@@ -271,14 +271,14 @@ async def _declare(session: SqlSession, text: SqlText, parameters: Sequence[int]
         raise SqlError("Cursors have no format.", UNSUPPORTED, "Ask for binary values when you read the rows.")
     is_held = options[-2:] == ("WITH", "HOLD")
 
-    async def run(arguments: Sequence[object]) -> CommandAnswer:
+    async def run(arguments: Sequence[object]) -> CommandResult:
         if session.transaction is None and not is_held:
             hint = "Send BEGIN first, or declare it WITH HOLD."
             raise SqlError("A cursor needs a transaction.", NO_TRANSACTION, hint)
         portal = Portal(query, arguments, [TEXT_FORMAT] * len(query.columns or ()), is_held=is_held)
         await session.run(portal, can_go_back="NO" not in options)
         session.add_portal(name, portal)
-        return CommandAnswer("DECLARE CURSOR")
+        return CommandResult("DECLARE CURSOR")
 
     return ParsedCommand(run, parameters=query.parameters)
 

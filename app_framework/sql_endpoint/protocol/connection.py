@@ -28,13 +28,13 @@ from app_framework.sql_endpoint.limits.statements import SHORT_CHARS, TOKEN_BYTE
 from app_framework.sql_endpoint.protocol import messages
 from app_framework.sql_endpoint.protocol.client_stream import ClientStream, StreamLimits
 from app_framework.sql_endpoint.protocol.commands import read_command
-from app_framework.sql_endpoint.protocol.cursors import AnswerMemory
+from app_framework.sql_endpoint.protocol.cursors import ResultMemory
 from app_framework.sql_endpoint.protocol.failures import error_fields, sql_error_of
 from app_framework.sql_endpoint.protocol.messages import MessageReader
 from app_framework.sql_endpoint.protocol.parameters import parameter_value
 from app_framework.sql_endpoint.protocol.password_exchange import PasswordExchange
 from app_framework.sql_endpoint.protocol.rows import TEXT_FORMAT, row_messages
-from app_framework.sql_endpoint.protocol.session import CommandAnswer, ParsedCommand, Portal, SessionLimits, SqlSession
+from app_framework.sql_endpoint.protocol.session import CommandResult, ParsedCommand, Portal, SessionLimits, SqlSession
 from app_framework.sql_endpoint.protocol.session_commands import SESSION_COMMANDS
 from app_framework.sql_endpoint.protocol.startup import CancelRequest, Startup, read_startup
 from app_framework.sql_endpoint.settings import REPORTED, ConnectionSettings, name_zone
@@ -95,7 +95,7 @@ class ConnectionSetup:
     """The parts that all connections of a server share."""
 
     login: Login
-    memory: AnswerMemory
+    memory: ResultMemory
     limits: SessionLimits = field(default_factory=SessionLimits)
     stream_limits: StreamLimits = field(default_factory=StreamLimits)
     login_timeout_s: float = defaults.LOGIN_TIMEOUT_S  # the time until a user must have logged in
@@ -145,7 +145,7 @@ class SqlConnection:
         with contextlib.suppress(ConnectionError, asyncio.IncompleteReadError, ssl.SSLError):
             try:
                 if await self._log_in():
-                    await self._answer_messages()
+                    await self._handle_messages()
             except SqlError as error:
                 self._stream.send(messages.error_response(error_fields(error, "FATAL")))
                 await self._stream.flush()
@@ -219,7 +219,7 @@ class SqlConnection:
         self._stream.send(messages.AUTHENTICATION_OK, messages.backend_key(self.key.process, self.key.secret))
         return True
 
-    async def _answer_messages(self) -> None:
+    async def _handle_messages(self) -> None:
         await self._get_ready()
         while True:
             kind, body = await self._receive()
@@ -230,7 +230,7 @@ class SqlConnection:
                 self._session.close_portals()
                 await self._get_ready()
             elif not self._waits_for_sync and kind not in _COPY_FROM_CLIENT:
-                await self._answer(kind, MessageReader(body))
+                await self._handle_message(kind, MessageReader(body))
                 await self._stream.send_much(b"")  # a client may ask for descriptions without ever reading them
 
     async def _receive(self) -> tuple[bytes, bytes]:
@@ -248,7 +248,7 @@ class SqlConnection:
         self.is_idle = False
         return message
 
-    async def _answer(self, kind: bytes, message: MessageReader) -> None:
+    async def _handle_message(self, kind: bytes, message: MessageReader) -> None:
         """Answer a message, with an error if it cannot be done."""
         self._interruption = None
         try:
@@ -315,7 +315,7 @@ class SqlConnection:
             for text in texts:
                 if text.first_word in SESSION_COMMANDS:
                     check_command(text)
-        size = len(sql) + TOKEN_BYTES * (types + sum(len(text.marks) for text in texts))
+        size = len(sql) + TOKEN_BYTES * (types + sum(len(text.spans) for text in texts))
         if size <= SHORT_CHARS:  # ROLLBACK and DEALLOCATE have to work when the memory is used up
             return texts
         reservation = self._setup.memory.reserve(size)
@@ -411,7 +411,7 @@ class SqlConnection:
             await self._session.run(portal)
             if describes and portal.command.columns is not None and portal.command.copy is None:
                 self._stream.send(_description(portal.command, portal.formats))
-            end = await self._send_answer(portal, rows_max)
+            end = await self._send_result(portal, rows_max)
             outcome = "SUCCESS"
         finally:
             self._setup.record(time.perf_counter() - began_s, outcome)
@@ -420,7 +420,7 @@ class SqlConnection:
             self._stream.send(messages.notice_response(error_fields(warning, "WARNING")))
         self._stream.send(end)
 
-    async def _send_answer(self, portal: Portal, rows_max: int) -> bytes:
+    async def _send_result(self, portal: Portal, rows_max: int) -> bytes:
         """Send the next rows of a portal, and return the message for their end."""
         if portal.cursor is None:
             return messages.command_complete(portal.tag)
@@ -452,8 +452,8 @@ class SqlConnection:
             following.cancel()
 
 
-async def _nothing(_: Sequence[object]) -> CommandAnswer:
-    return CommandAnswer("")
+async def _nothing(_: Sequence[object]) -> CommandResult:
+    return CommandResult("")
 
 
 EMPTY = ParsedCommand(_nothing)

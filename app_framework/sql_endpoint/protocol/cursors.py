@@ -11,7 +11,7 @@ import pyarrow as pa
 from app_framework.sql_endpoint.errors import NO_MEMORY, WRONG_STATE, SqlError
 
 
-class AnswerCursor:
+class ResultCursor:
     """The rows of an answer, and the place up to which a client has read them.
 
     Args:
@@ -85,7 +85,7 @@ class CursorStep:
     direction: str = "FORWARD"
     count: int | None = 1  # None for `ALL`
 
-    def take(self, cursor: AnswerCursor) -> pa.Table:
+    def take(self, cursor: ResultCursor) -> pa.Table:
         """Move a cursor, and return its rows."""
         match self.direction:
             case "FIRST":
@@ -105,7 +105,7 @@ class Reservation:
     """Memory that counts as used for as long as this object exists."""
 
 
-class AnswerMemory:
+class ResultMemory:
     """The memory of all answers that clients have not read completely, and of the statements that they keep.
 
     Args:
@@ -120,7 +120,7 @@ class AnswerMemory:
         self._bytes_max = bytes_max
         self._lock = threading.RLock()  # the garbage collector releases memory in any thread, at any time
 
-    def keep(self, cursor: AnswerCursor) -> AnswerCursor:
+    def keep(self, cursor: ResultCursor) -> ResultCursor:
         """Count an answer until nobody can read it any more, and return it.
 
         Raises:

@@ -20,7 +20,7 @@ from app_framework.sql_endpoint.errors import (
 )
 from app_framework.sql_endpoint.limits.statements import SHORT_CHARS, StatementLimits
 from app_framework.sql_endpoint.protocol.copy_format import CopyFormat
-from app_framework.sql_endpoint.protocol.cursors import AnswerCursor, AnswerMemory
+from app_framework.sql_endpoint.protocol.cursors import ResultCursor, ResultMemory
 from app_framework.sql_endpoint.settings import ConnectionSettings
 from app_framework.sql_endpoint.statement import StatementReader
 from app_framework.sql_endpoint.types import oid_of
@@ -32,7 +32,7 @@ SAVEPOINTS_MAX = 1000
 
 
 @dataclass(frozen=True, slots=True)
-class CommandAnswer:
+class CommandResult:
     """The result of a command."""
 
     tag: str  # the name of the command for the client, without the number of rows
@@ -43,7 +43,7 @@ class CommandAnswer:
 class ParsedCommand:
     """A statement that was read, but did not run."""
 
-    run: Callable[[Sequence[object]], Awaitable[CommandAnswer]]  # runs it with the values of its parameters
+    run: Callable[[Sequence[object]], Awaitable[CommandResult]]  # runs it with the values of its parameters
     columns: pa.Schema | None = None  # the columns of its rows; None for a command without rows
     parameters: Sequence[int] = ()  # the types of its parameters
     copy: CopyFormat | None = None  # the format of `COPY … TO STDOUT`
@@ -58,7 +58,7 @@ class Portal:
     arguments: Sequence[object] = ()
     formats: Sequence[int] = ()  # the formats of its columns
     tag: str = ""  # that of its answer, once it has run
-    cursor: AnswerCursor | None = None  # its rows, once it has run
+    cursor: ResultCursor | None = None  # its rows, once it has run
     is_held: bool = False  # whether it outlives the transaction
     reservation: object = None  # counts the memory of its arguments
 
@@ -100,7 +100,7 @@ class SqlSession:
         self,
         reader: StatementReader,
         settings: ConnectionSettings,
-        memory: AnswerMemory,
+        memory: ResultMemory,
         limits: SessionLimits = SessionLimits(),
     ) -> None:
         self.reader = reader
@@ -131,7 +131,7 @@ class SqlSession:
         answer = await portal.command.run(portal.arguments)
         if answer.rows is not None:
             rows = _as_described(answer.rows, portal.command.columns)
-            portal.cursor = self._memory.keep(AnswerCursor(rows, can_go_back=can_go_back))
+            portal.cursor = self._memory.keep(ResultCursor(rows, can_go_back=can_go_back))
         portal.tag = answer.tag
 
     def check_transaction(self) -> None:

@@ -10,16 +10,16 @@ import pyarrow as pa
 
 from app_framework.sql_endpoint.errors import READ_ONLY, SYNTAX_ERROR, UNSUPPORTED, SqlError
 from app_framework.sql_endpoint.protocol.cursors import CursorStep
-from app_framework.sql_endpoint.protocol.session import CommandAnswer, ParsedCommand, SqlSession
+from app_framework.sql_endpoint.protocol.session import CommandResult, ParsedCommand, SqlSession
 from app_framework.sql_endpoint.syntax.script import SqlText, SqlToken
 
 
 def done(act: Callable[[], object], tag: str, *, ends_transaction: bool = False) -> ParsedCommand:
     """Return a command without rows."""
 
-    async def run(_: Sequence[object]) -> CommandAnswer:
+    async def run(_: Sequence[object]) -> CommandResult:
         act()
-        return CommandAnswer(tag)
+        return CommandResult(tag)
 
     return ParsedCommand(run, ends_transaction=ends_transaction)
 
@@ -81,8 +81,8 @@ def _ending(session: SqlSession, text: SqlText, *, commits: bool) -> ParsedComma
     if set(text.words[1:]) - {"WORK", "TRANSACTION", "AND", "NO", "CHAIN"} or text.words[-2:] == ("AND", "CHAIN"):
         raise incomplete(text)
 
-    async def run(_: Sequence[object]) -> CommandAnswer:
-        return CommandAnswer("COMMIT" if session.end(commits=commits) else "ROLLBACK")
+    async def run(_: Sequence[object]) -> CommandResult:
+        return CommandResult("COMMIT" if session.end(commits=commits) else "ROLLBACK")
 
     return ParsedCommand(run, ends_transaction=True)
 
@@ -180,8 +180,8 @@ def _all_settings(session: SqlSession) -> pa.Table:
 
 
 def _rows(read: Callable[[], pa.Table], columns: pa.Schema, tag: str) -> ParsedCommand:
-    async def run(_: Sequence[object]) -> CommandAnswer:
-        return CommandAnswer(tag, read())
+    async def run(_: Sequence[object]) -> CommandResult:
+        return CommandResult(tag, read())
 
     return ParsedCommand(run, columns)
 
@@ -238,8 +238,8 @@ def _fetch(session: SqlSession, text: SqlText) -> ParsedCommand:
     if text.first_word == "FETCH":
         return _rows(fetch, session.portal(name).command.columns, "FETCH")
 
-    async def move(_: Sequence[object]) -> CommandAnswer:
-        return CommandAnswer(f"MOVE {fetch().num_rows}")
+    async def move(_: Sequence[object]) -> CommandResult:
+        return CommandResult(f"MOVE {fetch().num_rows}")
 
     return ParsedCommand(move)
 

@@ -55,28 +55,28 @@ class SqlText:
     """The text of one statement, from its first word to its last."""
 
     text: str  # the whole text of the client, so that places in it can be named
-    marks: Sequence[tuple[int, int, bool]]  # begin and end of each token, and whether it is a string; at least one
+    spans: Sequence[tuple[int, int, bool]]  # begin and end of each token, and whether it is a string; at least one
     reservation: object = field(default=None, compare=False)  # counts its memory as long as any part of it is kept
 
     @property
     def begins(self) -> int:
         """The place of the first word in the text of the client."""
-        return self.marks[0][0]
+        return self.spans[0][0]
 
     @property
     def sql(self) -> str:
         """The statement without semicolon."""
-        return self.text[self.begins : self.marks[-1][1]].rstrip()
+        return self.text[self.begins : self.spans[-1][1]].rstrip()
 
     @property
     def first_word(self) -> str:
         """The word that tells the kind of statement."""
-        return self._token(self.marks[0]).word
+        return self._token(self.spans[0]).word
 
     @cached_property
     def tokens(self) -> tuple[SqlToken, ...]:
         """All tokens without comments."""
-        return tuple(map(self._token, self.marks))
+        return tuple(map(self._token, self.spans))
 
     @cached_property
     def words(self) -> tuple[str, ...]:
@@ -85,11 +85,11 @@ class SqlText:
 
     def part(self, first: int, last: int | None = None) -> SqlText | None:
         """Return the tokens from one to before another one as a statement, None if there are none."""
-        marks = self.marks[first:last]
-        return replace(self, marks=marks) if marks else None
+        spans = self.spans[first:last]
+        return replace(self, spans=spans) if spans else None
 
-    def _token(self, mark: tuple[int, int, bool]) -> SqlToken:
-        begin, end, is_string = mark
+    def _token(self, span: tuple[int, int, bool]) -> SqlToken:
+        begin, end, is_string = span
         return SqlToken(self.text[begin:end].rstrip(), begin, is_string)
 
 
@@ -104,16 +104,16 @@ def count_tokens(text: str) -> int:
 def statements(text: str) -> list[SqlText]:
     """Return the statements of a text. Semicolons in texts, names and comments separate nothing."""
     found: list[SqlText] = []
-    marks: list[tuple[int, int, bool]] = []
+    spans: list[tuple[int, int, bool]] = []
     tokens = duckdb.tokenize(_WIDE.sub("x", text))  # DuckDB counts bytes, so each character has to be one
     for (begin, kind), (end, _) in pairwise([*tokens, (len(text), None)]):
         if kind == duckdb.token_type.comment:
             continue
         if text[begin] != ";" or kind != duckdb.token_type.operator:
-            marks.append((begin, end, kind == duckdb.token_type.string_const))
-        elif marks:
-            found.append(SqlText(text, marks))
-            marks = []
-    if marks:
-        found.append(SqlText(text, marks))
+            spans.append((begin, end, kind == duckdb.token_type.string_const))
+        elif spans:
+            found.append(SqlText(text, spans))
+            spans = []
+    if spans:
+        found.append(SqlText(text, spans))
     return found

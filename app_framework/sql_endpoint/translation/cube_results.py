@@ -40,7 +40,7 @@ from app_framework.sql_endpoint.settings import name_zone
 from app_framework.sql_endpoint.syntax.syntax_tree import Node, all_of, column, limited_nesting
 from app_framework.sql_endpoint.translation.constants import Constants, select_of
 from app_framework.sql_endpoint.translation.cube_names import CubeNames
-from app_framework.sql_endpoint.translation.cube_question import ROW_COUNT, CubeQuestion
+from app_framework.sql_endpoint.translation.cube_query_builder import ROW_COUNT, CubeQueryBuilder
 from app_framework.sql_endpoint.translation.cube_reads import GROUPING_SET, CubeRead, FirstRows, LevelRead
 from app_framework.sql_endpoint.translation.filters import parts_of
 from app_framework.sql_endpoint.translation.level_aggregates import ARGUMENT, ROWS, write_aggregates
@@ -242,40 +242,40 @@ class CubeResults:
     async def _groups(self, read: CubeRead) -> pa.Table:
         """Return the measures of each group."""
 
-        def write() -> tuple[CubeQuestion, list[str]]:
-            question = self._question(read, read.conditions)
-            return question, question.measures_of(read) or [question.defined(ROW_COUNT)]
+        def write() -> tuple[CubeQueryBuilder, list[str]]:
+            builder = self._begin_query(read, read.conditions)
+            return builder, builder.measures_of(read) or [builder.defined(ROW_COUNT)]
 
-        question, measures = await self.in_thread(write)
+        builder, measures = await self.in_thread(write)
         columns = [*read.groups, *(each.column for each in read.measures)] or [ROWS]
-        return await self._answer(question, measures, columns, read.first)
+        return await self._run_query(builder, measures, columns, read.first)
 
     async def _members(self, read: CubeRead, level: LevelRead) -> pa.Table:
         """Return the members of an aggregated level in each group, with the number of their rows."""
 
-        def write() -> tuple[CubeQuestion, str]:
-            question = self._question(read, (*read.conditions, *parts_of(level.where)))
-            return question, question.level(level.argument)
+        def write() -> tuple[CubeQueryBuilder, str]:
+            builder = self._begin_query(read, (*read.conditions, *parts_of(level.where)))
+            return builder, builder.level(level.argument)
 
-        (question, own), columns = await self.in_thread(write), [*read.groups]
-        same = columns[question.levels.index(own)] if own in question.levels else ""
+        (builder, own), columns = await self.in_thread(write), [*read.groups]
+        same = columns[builder.levels.index(own)] if own in builder.levels else ""
         if not same:
-            question.levels.append(own)
+            builder.levels.append(own)
             columns.append(ARGUMENT)
-        table = await self._answer(question, [level.weight or question.defined(ROW_COUNT)], [*columns, ROWS])
+        table = await self._run_query(builder, [level.weight or builder.defined(ROW_COUNT)], [*columns, ROWS])
         return table.add_column(len(columns), ARGUMENT, table.column(same)) if same else table
 
-    async def _answer(
-        self, question: CubeQuestion, measures: Sequence[str], columns: Sequence[str], first: FirstRows | None = None
+    async def _run_query(
+        self, builder: CubeQueryBuilder, measures: Sequence[str], columns: Sequence[str], first: FirstRows | None = None
     ) -> pa.Table:
-        order, places = question.order(measures, columns, first) if first is not None else ([], [])
-        limit = None if first is None or not question.levels else first.count
-        levels = list(dict.fromkeys(question.levels))  # different expressions can be the same after folding
+        order, places = builder.order(measures, columns, first) if first is not None else ([], [])
+        limit = None if first is None or not builder.levels else first.count
+        levels = list(dict.fromkeys(builder.levels))  # different expressions can be the same after folding
         query = CubeQuery(
-            measures=list(dict.fromkeys([*measures, *places])), levels=levels, where=question.where,
-            define=question.define, limit=limit, order=order, time_zone=self._choose_zone(question),
+            measures=list(dict.fromkeys([*measures, *places])), levels=levels, where=builder.where,
+            define=builder.define, limit=limit, order=order, time_zone=self._choose_zone(builder),
         )  # fmt: skip
-        name = question.cube.table.name
+        name = builder.cube.table.name
         audited = self._access.check_query(name, query)
         model = read_state(self._manager.cube(name))
         try:
@@ -286,27 +286,27 @@ class CubeResults:
         table = to_table(cells)
         audited.note(table.num_rows)
         self.asked.append(ExecutedQuery(name, query, model, dict(cells.versions), table.num_rows))
-        found = [*map(levels.index, question.levels), *(table.column_names.index(measure) for measure in measures)]
+        found = [*map(levels.index, builder.levels), *(table.column_names.index(measure) for measure in measures)]
         return pa.table([table.column(place) for place in found[: len(columns)]], names=list(columns))
 
-    def _choose_zone(self, question: CubeQuestion) -> str | None:
+    def _choose_zone(self, builder: CubeQueryBuilder) -> str | None:
         """Return the zone of the connection, which decides in SQL; None if the cube has the same."""
-        return None if self._zone == question.cube.time_zone else self._zone
+        return None if self._zone == builder.cube.time_zone else self._zone
 
     async def _rows(self, read: CubeRead) -> pa.Table:
         """Return rows of the cube. Of its measures, only sums and counts have values."""
         cube = read.cube
-        question = await self.in_thread(lambda: self._question(read, read.conditions, defines=False))
-        needed = {name for each in question.left for name in _columns_of(each)}
+        builder = await self.in_thread(lambda: self._begin_query(read, read.conditions, defines=False))
+        needed = {name for each in builder.left for name in _columns_of(each)}
         levels = [name for name in dict.fromkeys([*read.columns, *sorted(needed)]) if name in cube.levels]
         levels = levels or [next(iter(cube.levels))]
         shared = [name for name in read.columns if cube.kinds.get(name) in SHARED_KINDS]
         del shared[max(0, COLUMNS_MAX - len(levels)) :]
         while True:
             drillthrough = Drillthrough(
-                columns=[*(cube.levels[name] for name in levels), *map(name_share, shared)], where=question.where,
-                limit=None if question.left or not read.first else read.first.count,
-                time_zone=self._choose_zone(question),
+                columns=[*(cube.levels[name] for name in levels), *map(name_share, shared)], where=builder.where,
+                limit=None if builder.left or not read.first else read.first.count,
+                time_zone=self._choose_zone(builder),
             )  # fmt: skip
             audited = self._access.check_drillthrough(cube.table.name, drillthrough)
             try:
@@ -331,7 +331,7 @@ class CubeResults:
             name: pa.nulls(found.num_rows, schema.field(name).type) for name in read.columns if name not in columns
         }
         table = pa.table(columns)
-        return await self.in_thread(lambda: self._passing(table, question.left)) if question.left else table
+        return await self.in_thread(lambda: self._passing(table, builder.left)) if builder.left else table
 
     def _accept_marks(self, missing: Sequence[Mark]) -> None:
         """Keep the marks of an answer. Tools hide warnings, so serious ones need the client's consent."""
@@ -348,11 +348,11 @@ class CubeResults:
         tree["statements"][0]["node"]["where_clause"] = all_of(conditions)
         return self.constants.table(tree)
 
-    def _question(self, read: CubeRead, conditions: Sequence[Node], *, defines: bool = True) -> CubeQuestion:
-        question = CubeQuestion(read.cube, self.constants, self._cursor.connection, self._zone, defines)
-        question.filter(conditions)
-        question.levels = [question.level(each) for each in read.groups.values()]
-        return question
+    def _begin_query(self, read: CubeRead, conditions: Sequence[Node], *, defines: bool = True) -> CubeQueryBuilder:
+        builder = CubeQueryBuilder(read.cube, self.constants, self._cursor.connection, self._zone, defines)
+        builder.filter(conditions)
+        builder.levels = [builder.level(each) for each in read.groups.values()]
+        return builder
 
     def _combined(self, read: CubeRead, main: pa.Table, parts: Sequence[pa.Table]) -> pa.Table:
         """Return the groups with their measures and the aggregates of levels."""

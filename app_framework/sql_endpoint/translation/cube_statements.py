@@ -35,10 +35,10 @@ from app_framework.web.access import AccessCheck
 STATEMENTS_MAX = 100
 """The most statements that a connection keeps. Tools repeat theirs, and reading one takes as long as a small query."""
 
-KEPT_CHARS_MAX = 2 * LONG_CHARS
+CACHED_CHARS_MAX = 2 * LONG_CHARS
 """The most characters of these statements together."""
 
-KEPT_BYTES_MAX = 64 * 1024
+CACHED_BYTES_MAX = 64 * 1024
 """The largest answer that a statement keeps."""
 
 UNSTEADY = ("now", *RANDOM)
@@ -76,7 +76,7 @@ class CubeStatements:
         self._cursor: CatalogCursor | None = None
         self._tables: tuple[CubeTable, ...] = ()
         self._statements = RecentValues[tuple[object, ...], CubeStatement](STATEMENTS_MAX)
-        self._kept_chars = 0
+        self._cached_chars = 0
 
     async def read(
         self, sql: str, parameters: Sequence[pa.DataType | None] = (), settings: Mapping[str, str] = {}
@@ -90,10 +90,10 @@ class CubeStatements:
             results = CubeResults(self._manager, self._access, cursor, settings)
             known = CubeStatement(partial(self._parse, cursor, sql), len(sql), cursor, self.cubes, results, settings)
             await known.describe(parameters)
-            self._kept_chars += len(sql)
-            if self._kept_chars > KEPT_CHARS_MAX:
+            self._cached_chars += len(sql)
+            if self._cached_chars > CACHED_CHARS_MAX:
                 self._statements.clear()
-                self._kept_chars = len(sql)
+                self._cached_chars = len(sql)
             self._statements.keep(key, known)
         return known
 
@@ -162,7 +162,7 @@ class _Plan:
 
 
 @dataclass(frozen=True, slots=True)
-class _KeptAnswer:
+class _CachedResult:
     """The last answer to a statement."""
 
     arguments: tuple[object, ...]
@@ -205,7 +205,7 @@ class CubeStatement:
         self._is_lenient = settings.get("measures", "").lower() == LENIENT
         self._described: _Plan | None = None
         self._types: Sequence[SqlType | None] = ()
-        self._kept: _KeptAnswer | None = None
+        self._cached: _CachedResult | None = None
 
     @property
     def missing(self) -> Sequence[Mapping[str, object]]:
@@ -243,7 +243,7 @@ class CubeStatement:
         if len(arguments) != len(self.parameters):
             text = f"The statement has {len(self.parameters)} parameters, and {len(arguments)} values came."
             raise SqlError(text, INVALID_VALUE)
-        kept = self._kept
+        kept = self._cached
         self._results.missing = []
         if kept is not None and kept.arguments == tuple(arguments) and await self._results.are_current(kept.asked):
             return kept.rows
@@ -279,12 +279,12 @@ class CubeStatement:
 
     def _keep(self, arguments: tuple[object, ...], plan: _Plan, rows: pa.Table) -> None:
         """Keep a small answer until the data changes, if it depends on nothing else."""
-        self._kept = None
+        self._cached = None
         if self.missing:
             return
         is_of_groups = bool(plan.reads) and all(read.is_grouped for read in plan.reads)
-        if plan.is_steady and is_of_groups and rows.nbytes + memory_of(arguments) <= KEPT_BYTES_MAX:
-            self._kept = _KeptAnswer(arguments, rows, self._results.asked)
+        if plan.is_steady and is_of_groups and rows.nbytes + memory_of(arguments) <= CACHED_BYTES_MAX:
+            self._cached = _CachedResult(arguments, rows, self._results.asked)
 
     async def explain(self, arguments: Sequence[object] = ()) -> str:
         """Run the statement, and return how it was answered."""

@@ -14,7 +14,7 @@ from app_framework.sql_endpoint.syntax.column_names import MARKERS
 from app_framework.sql_endpoint.syntax.syntax_tree import CHECKED, Node, arguments_of, name_of, nodes, uncast
 from app_framework.sql_endpoint.translation.aggregates import SAME_KINDS
 from app_framework.sql_endpoint.translation.cube_names import CubeNames
-from app_framework.sql_endpoint.translation.cube_question import is_beyond_cubes
+from app_framework.sql_endpoint.translation.cube_query_builder import is_beyond_cubes
 from app_framework.sql_endpoint.translation.cube_reads import CubeRead, MeasureRead
 from app_framework.sql_endpoint.translation.filters import parts_of
 from app_framework.sql_endpoint.translation.level_aggregates import OF_MEMBERS, ROWS

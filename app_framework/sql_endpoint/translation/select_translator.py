@@ -15,7 +15,7 @@ from app_framework.sql_endpoint.syntax.syntax_tree import Node, key_of, locate, 
 from app_framework.sql_endpoint.translation.aggregates import AggregateWriter
 from app_framework.sql_endpoint.translation.constants import reads_columns
 from app_framework.sql_endpoint.translation.cube_names import CubeNames
-from app_framework.sql_endpoint.translation.cube_question import is_beyond_cubes
+from app_framework.sql_endpoint.translation.cube_query_builder import is_beyond_cubes
 from app_framework.sql_endpoint.translation.cube_reads import GROUPING_SET, CubeRead, RowsNeededError
 from app_framework.sql_endpoint.translation.filters import parts_of
 from app_framework.sql_endpoint.translation.first_rows import first_rows

@@ -71,7 +71,7 @@ def type_statement(
     casts = Casts(Templates(connection, budget))
     typer = _QueryTyper(casts, tables, catalogue, parameters)
     with limited_nesting():
-        query, columns = typer.answer(statement["statements"][0]["node"])
+        query, columns = typer.type_outermost(statement["statements"][0]["node"])
     count = max(typer.expressions.last_parameter, len(parameters.types))
     given = dict(enumerate(parameters.types, 1))
     types = [given.get(number) or casts.parameters.get(number, TEXT) for number in range(1, count + 1)]
@@ -88,7 +88,7 @@ class _QueryTyper:
         self.expressions = ExpressionTyper(casts, catalogue, given, self._subquery)
         self._sources = SourceTyper(casts, self.expressions, tables, self._settled)
 
-    def answer(self, node: Node) -> tuple[Node, list[SqlType]]:
+    def type_outermost(self, node: Node) -> tuple[Node, list[SqlType]]:
         """Return the outermost query, and the types in which clients receive its columns."""
         query, columns = self._settled(node, Scope())
         for column in columns:

@@ -29,14 +29,14 @@ if TYPE_CHECKING:
     from app_framework.studio.field_traits import FieldTraits
     from app_framework.web.access import AccessCheck
 
-ANSWERS_KEPT = 16
+ANSWERS_CACHED = 16
 MARGIN = 800 * DAY
 """The part of a calendar that is read on each side of the data. It has a whole year wherever that begins."""
 
 _DAY = "day of the period"
 _ROWS = "rows of the period"
 _TYPES = {"date": "DATE", "timestamp": "TIMESTAMP", "zoned": "TIMESTAMPTZ"}
-_kept: WeakKeyDictionary[RelativeDates, RecentValues[str, CellSet]] = WeakKeyDictionary()
+_cache: WeakKeyDictionary[RelativeDates, RecentValues[str, CellSet]] = WeakKeyDictionary()
 """The last answers of each cube as some users see it. They are valid until its next commit."""
 
 
@@ -157,13 +157,13 @@ class CalendarReader:
             unavailable="partial",  # the filters of the page may not need the node that is away
         )
         read = self._access.check_query(self._cube.name, query)
-        cells = await self._answer(await self._dates.pin(query))
+        cells = await self._run_query(await self._dates.pin(query))
         read.note(len(cells))
         self.versions = {**cells.versions, **self.versions}
         return cells.rows
 
-    async def _answer(self, query: CubeQuery) -> CellSet:
-        kept = _kept.setdefault(self._dates, RecentValues(ANSWERS_KEPT))
+    async def _run_query(self, query: CubeQuery) -> CellSet:
+        kept = _cache.setdefault(self._dates, RecentValues(ANSWERS_CACHED))
         key = f"{self._cube.fingerprint} {json.dumps(query.to_dict(), default=str)}"
         with suppress(ServiceUnavailableError):
             if (known := kept.get(key)) is not None and known.versions == self._cube.versions(query):

@@ -22,7 +22,7 @@ TAG_CHARS_MAX = 200
 KEYS_MAX = 10_000
 OPERATIONS_MAX = 1_000
 REQUEST_ID_CHARS_MAX = 200
-MISTAKES_MAX = 20
+ERRORS_MAX = 20
 
 _EXPIRY = ("expiresIn", "expiresAt")
 _CONTENT = ("value", "encoding", "tags", *_EXPIRY)
@@ -63,10 +63,10 @@ def prepare_request(body: object) -> list[dict[str, Any]]:
             prepared.append(prepare_operation(operation, f"operations.{at}."))
         except InvalidOperationError as error:
             mistakes += list(error.problems or [error])
-            if len(mistakes) >= MISTAKES_MAX:
+            if len(mistakes) >= ERRORS_MAX:
                 break
     if mistakes:
-        raise InvalidOperationError.of(mistakes[:MISTAKES_MAX])
+        raise InvalidOperationError.of(mistakes[:ERRORS_MAX])
     return prepared
 
 
@@ -87,7 +87,7 @@ def prepare_operation(operation: object, place: str = "") -> dict[str, Any]:
         raise InvalidOperationError(f"there is no operation {shorten(do)}; there are {', '.join(FIELDS)}", f"{place}do")
     prepared: dict[str, Any] = {"do": do}
     mistakes: list[InvalidOperationError] = []
-    for name, value in islice(operation.items(), MISTAKES_MAX):
+    for name, value in islice(operation.items(), ERRORS_MAX):
         sent_as = _SENT_AS.get(name, name)
         if name == "do" or (
             value is None and name in _READERS and name not in ("key", "expected", *_NEEDS.get(do, ()))

@@ -54,7 +54,7 @@ from app_framework.web.content.bodies import json_response
 from app_framework.web.content.encoding import dumps, json_text, read_body, read_json
 from app_framework.web.content.request_body import JsonBody, parsed
 from app_framework.web.errors import InvalidBodyError
-from app_framework.web.problems import Mistake, Problem
+from app_framework.web.problems import ErrorEntry, Problem
 
 BYTES = "application/octet-stream"
 CONTENT_PARAMETERS = ("expiresIn", "expiresAt", "tags")
@@ -311,7 +311,7 @@ async def _answer(
     text = result["before"] if shows_before else result["entry"]
     if text is None:
         detail = f"there is no entry {key!r}"
-        return Problem("NOT_FOUND", detail, (Mistake("NOT_FOUND", detail, "key"),)).response()
+        return Problem("NOT_FOUND", detail, (ErrorEntry("NOT_FOUND", detail, "key"),)).response()
     if is_value_only:
         entry = EntryRow(text)
         value = b64decode(entry.value) if entry.encoding else dumps(entry.value)
@@ -346,7 +346,7 @@ def _embed(text: str | None) -> object:
 def _refusal(refused: Mapping[str, Any], field: str) -> Response:
     """Return the problem of a refused operation, with the present value."""
     facts = {"value": EntryRow(refused["entry"]).value} if refused["entry"] else {}
-    mistake = Mistake(refused["code"], refused["detail"], field)
+    mistake = ErrorEntry(refused["code"], refused["detail"], field)
     return Problem(refused["code"], refused["detail"], (mistake,), facts).response()
 
 

@@ -21,7 +21,7 @@ from app_framework.testing.virtual_time import OWNER, STALLED_AFTER_S, Simulatio
 
 T = TypeVar("T")
 
-ANSWER_S = 0.02
+RESPONSE_S = 0.02
 """Real seconds in which a real thread or socket that has just answered probably does so again."""
 AWAITED_S = 5.0
 """Real seconds that they get while the test waits for a request or a start."""
@@ -52,7 +52,7 @@ class ProcessLoop(SimulationLoop):
         self.run_in_thread: Callable[..., asyncio.Future[Any]] | None = None
         self.has_outside = False
         self.awaited_since_s: list[float] = []
-        self._patient_until_s = 0.0
+        self._wait_until_s = 0.0
         self.threads = {threading.get_ident()}
         """The ids of the threads that only run when it is their turn."""
         self._timers: list[tuple[float, int, Any]] = []
@@ -110,7 +110,7 @@ class ProcessLoop(SimulationLoop):
     def expect_outside(self, seconds: float) -> None:
         """Give real threads and sockets some real time to answer."""
         self.has_outside = True
-        self._patient_until_s = max(self._patient_until_s, real_time_s() + seconds)
+        self._wait_until_s = max(self._wait_until_s, real_time_s() + seconds)
 
     @override
     def call_soon(self, callback: Any, *args: Any, context: Any = None) -> asyncio.Handle:  # type: ignore[override]
@@ -187,15 +187,15 @@ class ProcessLoop(SimulationLoop):
                 raise self._stalled()
         elif self._real_work:
             self._wait_really(STALLED_AFTER_S)
-        elif self.has_outside and (patience_s := self._patience_s()) > 0:
+        elif self.has_outside and (patience_s := self._remaining_wait_s()) > 0:
             if not self._wait_really(seconds := min(patience_s, timers[0][0] - self._now_s)):
                 self._now_s = min(self._now_s + seconds + self._clock_resolution, timers[0][0])
         else:
             self._now_s = timers[0][0]
 
-    def _patience_s(self) -> float:
+    def _remaining_wait_s(self) -> float:
         """Return the real time for which an answer from outside is still expected."""
-        return max([self._patient_until_s, *(each + AWAITED_S for each in self.awaited_since_s)]) - real_time_s()
+        return max([self._wait_until_s, *(each + AWAITED_S for each in self.awaited_since_s)]) - real_time_s()
 
     def _wait_really(self, seconds: float) -> bool:
         """Wait in real time, and return whether a real thread or socket has added a callback."""
@@ -209,7 +209,7 @@ class ProcessLoop(SimulationLoop):
 
     def _poll(self, seconds: float) -> None:
         if events := self._selector.select(seconds):
-            self.expect_outside(ANSWER_S)
+            self.expect_outside(RESPONSE_S)
             self._process_events(events)  # type: ignore[attr-defined]
             for key, _ in events:
                 if any(each and each._context.get(OWNER) in self._frozen for each in key.data):
@@ -220,7 +220,7 @@ class ProcessLoop(SimulationLoop):
     def _write_to_self(self) -> None:
         if threading.get_ident() not in self.threads:
             self.on_outside(f"thread {threading.current_thread().name!r}")
-            self.expect_outside(ANSWER_S)
+            self.expect_outside(RESPONSE_S)
             with suppress(RuntimeError):  # another thread has released it
                 self._called.release()
 
@@ -282,7 +282,7 @@ class _LateSelector(selectors.DefaultSelector):
     @override
     def register(self, fileobj: Any, events: int, data: Any = None) -> selectors.SelectorKey:
         self._loop.on_outside("")
-        self._loop.expect_outside(ANSWER_S)
+        self._loop.expect_outside(RESPONSE_S)
         self.is_used = True
         return super().register(fileobj, events, data)
 

@@ -38,7 +38,7 @@ from app_framework.testing.virtual_time import EPOCH, OWNER
 
 T = TypeVar("T")
 
-FIRST_ANSWER_S = 0.5
+FIRST_RESPONSE_S = 0.5
 """Real seconds that a new thread, socket or program gets before the clock runs ahead again."""
 GARBAGE_OBJECTS = 50_000
 """The new objects after which garbage is collected. With Python's 700, that takes a quarter of the time."""
@@ -276,7 +276,7 @@ class SimulatedMachine:
         places = self._code.places_in_thread(sys._getframe())
         place = f", from {places[-1]}" if places else ""
         self.note_outside(f"{name} (module {module}{place})")
-        self.loop.expect_outside(FIRST_ANSWER_S)
+        self.loop.expect_outside(FIRST_RESPONSE_S)
 
     def _note_in_loop(self, name: str) -> None:
         """Record a thread that was started before the test, or a socket of a library that is not written in Python."""

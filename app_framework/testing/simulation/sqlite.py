@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-PAUSES_S = (0.001, 0.1)
+BACKOFF_S = (0.001, 0.1)
 """The first and the longest pause between two attempts to get a lock, as in SQLite."""
 
 
@@ -84,7 +84,7 @@ class _Connection(CuttableConnection):
 
     def retry_while_busy(self, work: Callable[..., T], *args: Any) -> T:
         end_s = time.monotonic() + self.timeout_s
-        delays = backoff(*PAUSES_S)
+        delays = backoff(*BACKOFF_S)
         while not self.machine.halt_if_killed():
             self.owner = OWNER.get()
             try:
@@ -148,11 +148,11 @@ class _Jobs(SimpleQueue[Any]):
     def put_nowait(self, item: Any) -> None:
         future, work = item
         if future is not None and future.get_loop() is self._machine.loop and OWNER.get():
-            self._machine.loop.run_in_executor(self._executor, work).add_done_callback(partial(self._answer, future))
+            self._machine.loop.run_in_executor(self._executor, work).add_done_callback(partial(self._resolve, future))
         else:
             self.put(item)
 
-    def _answer(self, future: asyncio.Future[Any], done: asyncio.Future[Any]) -> None:
+    def _resolve(self, future: asyncio.Future[Any], done: asyncio.Future[Any]) -> None:
         if (error := done.exception()) is None and done.result() is self._stop:
             self._executor.shutdown(wait=False)
             self.put((None, done.result))

@@ -15,7 +15,7 @@ from app_framework.verify.aggregations import AGGREGATIONS
 from app_framework.verify.comparison import Difference, same
 from app_framework.verify.conditions import BOUNDS, in_json
 from app_framework.verify.periods import NaivePeriod, Window
-from app_framework.verify.statement import NaiveStatement, Question, names_in
+from app_framework.verify.statement import NaiveStatement, QueryDocument, names_in
 
 if TYPE_CHECKING:
     from app_framework.database.model.rows import Row
@@ -36,13 +36,13 @@ class Counterpart:
     """A question that has the same numbers as another one."""
 
     law: str
-    question: Question
+    question: QueryDocument
     variant: Variant = "same"
     selected: Mapping[str, object] | None = None  # the members that it selects by filters instead of showing them
 
 
 def check_laws(
-    raw: RawRows, question: Question, answer: CellSet, ask: Callable[[Counterpart], CellSet | None], chance: Random
+    raw: RawRows, question: QueryDocument, answer: CellSet, ask: Callable[[Counterpart], CellSet | None], chance: Random
 ) -> Difference | None:
     """Return the first number of an answer that breaks a law.
 
@@ -77,7 +77,7 @@ def check_laws(
 
 
 def _list_counterparts(
-    statement: NaiveStatement, question: Question, details: Sequence[Row], chance: Random
+    statement: NaiveStatement, question: QueryDocument, details: Sequence[Row], chance: Random
 ) -> Iterator[Counterpart]:
     """Yield a counterpart for each law that applies to a question."""
     model = statement.model

@@ -22,7 +22,7 @@ from app_framework.security.cube_rules import ReadablePart
 from app_framework.verify.comparison import Difference, same
 from app_framework.verify.questions import CALCULATION, INNER, Topics
 from app_framework.verify.raw_rows import RawRows, list_levels
-from app_framework.verify.statement import NaiveStatement, Question, names_in
+from app_framework.verify.statement import NaiveStatement, QueryDocument, names_in
 
 if TYPE_CHECKING:
     from app_framework.olap.interfaces import Queryable
@@ -51,7 +51,7 @@ class PairLaws:
     """
 
     def __init__(
-        self, cube: Queryable, raw: RawRows, topics: Topics, chance: Random, read: Callable[[Question], CubeQuery]
+        self, cube: Queryable, raw: RawRows, topics: Topics, chance: Random, read: Callable[[QueryDocument], CubeQuery]
     ) -> None:
         self._cube = cube
         self._topics = topics
@@ -214,12 +214,14 @@ class PairLaws:
         ]
         return self._chance.choice(words)
 
-    def _ask(self, question: Question, cube: Queryable | None = None) -> Values:
+    def _ask(self, question: QueryDocument, cube: Queryable | None = None) -> Values:
         """Return the values of the only measure of a question, by the members of their cells."""
         return {tuple(row[:-1]): row[-1] for row in (cube or self._cube).query_sync(self._read(question)).rows}
 
 
-def _compare(law: str, question: Question, found: Values, other: Question, expected: Values) -> Difference | None:
+def _compare(
+    law: str, question: QueryDocument, found: Values, other: QueryDocument, expected: Values
+) -> Difference | None:
     """Return the first difference in the cells that two answers have."""
     for cell, value in found.items():
         if cell in expected and not same(value, expected[cell]):

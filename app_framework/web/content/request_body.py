@@ -36,7 +36,7 @@ T = TypeVar("T")
 B = TypeVar("B", bound="RequestBody")
 PARSED_AT_ONCE_BYTES = 32 * 1024
 """Larger bodies are parsed in a thread, so that other requests do not wait."""
-MISTAKES_MAX = 20
+ERRORS_MAX = 20
 VALUE_CHARS_MAX = 80
 """The most characters of a wrong value that a message repeats."""
 
@@ -101,7 +101,7 @@ class RequestBody(BaseModel):
         try:
             return cls.model_validate(document)
         except ValidationError as error:
-            mistakes = tuple(islice(_mistakes(error, document, cls), MISTAKES_MAX))
+            mistakes = tuple(islice(_mistakes(error, document, cls), ERRORS_MAX))
         first = mistakes[0]
         raise InvalidBodyError(first.reason, field=first.field, near=first.near, problems=mistakes)
 

@@ -74,7 +74,7 @@ def test_heartbeats_have_what_the_previous_release_looks_for(tmp_path: Path) -> 
             received.append(message)
 
         assert a.session is not None
-        a.session.status.disk_trouble = "the disk is full"
+        a.session.status.disk_error = "the disk is full"
         await a.session.backend.messenger.subscribe(f"{a.session.me.identity.subject}.pulse", receive)
         await nodes.until(lambda: len(received) > 1)
         assert json.loads(received[0].data).keys() == FIELDS

@@ -7,7 +7,7 @@ import random
 
 import pytest
 
-from app_framework.cluster.membership.lost_decisions import STARTS_KEPT
+from app_framework.cluster.membership.lost_decisions import STARTS_RETAINED
 from app_framework.cluster.membership.voter_comparison import has_forked, record_start
 from app_framework.cluster.store.records import change_record
 from app_framework.cluster.store.snapshot import Snapshot
@@ -39,7 +39,7 @@ def test_only_a_copy_of_another_history_differs(seed: int) -> None:
     async def main() -> None:
         chance, store = random.Random(seed), LocalConsensusStore(None)
         copies = []
-        for _ in range(STARTS_KEPT // 2):  # so many starts that the first ones are forgotten
+        for _ in range(STARTS_RETAINED // 2):  # so many starts that the first ones are forgotten
             await work(store, chance, 10)
             copies.append(copy_of(store))
         assert [await has_forked(store, each) for each in copies] == [False] * len(copies)

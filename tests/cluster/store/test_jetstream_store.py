@@ -31,11 +31,11 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NatsCluster]:
 
 
 def run(
-    cluster: NatsCluster, use: Use, *, replicas: int = 1, deletions_kept_s: int = 60, relist_s: float = 300
+    cluster: NatsCluster, use: Use, *, replicas: int = 1, deletions_retained_s: int = 60, relist_s: float = 300
 ) -> None:
     async def whole() -> None:
         async with cluster.node() as messenger:
-            store = JetStreamConsensusStore(messenger, deletions_kept_s=deletions_kept_s, relist_s=relist_s)
+            store = JetStreamConsensusStore(messenger, deletions_retained_s=deletions_retained_s, relist_s=relist_s)
             if replicas:
                 await formed(store, replicas, first_revision=500)
             await use(store, messenger)
@@ -243,7 +243,7 @@ def test_a_deletion_is_forgotten_after_a_while(server: NatsCluster) -> None:
             await store.update("a", b"", revision)
         assert await store.create("a", b"new") > revision
 
-    run(server, use, deletions_kept_s=1)
+    run(server, use, deletions_retained_s=1)
 
 
 @pytest.mark.slow

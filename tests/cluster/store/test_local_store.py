@@ -206,7 +206,7 @@ def test_every_thread_may_use_it_and_is_told(path: Path) -> None:
 
 def test_what_is_remembered_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     """The last deletions and the last calls that can be repeated."""
-    for name, value in (("DELETIONS_KEPT", 5), ("OPERATIONS_KEPT", 5), ("SWEEP_EVERY", 10)):
+    for name, value in (("DELETIONS_RETAINED", 5), ("OPERATIONS_RETAINED", 5), ("SWEEP_EVERY", 10)):
         monkeypatch.setattr(local_store, name, value)
 
     async def use() -> None:

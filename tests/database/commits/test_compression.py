@@ -115,7 +115,7 @@ def test_an_application_compresses_its_tables_after_its_start(file: Path) -> Non
 
 
 def test_the_start_does_not_compress(file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(compression, "PAUSE_S", 0)
+    monkeypatch.setattr(compression, "QUIET_S", 0)
     with open_sales(file) as database:
         for number in range(3):
             correct_row(database, number)
@@ -140,7 +140,7 @@ def test_committed_rows_are_compressed(file: Path, commits: int) -> None:
 
 
 def test_busy_commits_postpone_it_for_a_limited_time(file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    for name, value in {"SHORT_WAIT_S": 0, "BRIEF_ROWS_MAX": 0, "LONG_PAUSE_S": 600, "FIRST_QUERY_S": 600}.items():
+    for name, value in {"SHORT_WAIT_S": 0, "BRIEF_ROWS_MAX": 0, "LONG_QUIET_S": 600, "FIRST_QUERY_S": 600}.items():
         monkeypatch.setattr(compression, name, value)
     with open_sales(file, provisional=False) as database:
         correct_row(database, 0)
@@ -156,7 +156,7 @@ def test_busy_commits_postpone_it_for_a_limited_time(file: Path, monkeypatch: py
 def test_a_feed_without_pauses_gets_its_rows_compressed_while_they_are_few(
     file: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    for name, value in {"PAUSE_S": 600, "SHORT_WAIT_S": 0.1, "COMMITS_WAIT_S": 600}.items():
+    for name, value in {"QUIET_S": 600, "SHORT_WAIT_S": 0.1, "COMMITS_WAIT_S": 600}.items():
         monkeypatch.setattr(compression, name, value)
     with open_sales(file, provisional=False) as database:
         await_compression(database, partial(correct_row, database, 0))
@@ -164,35 +164,35 @@ def test_a_feed_without_pauses_gets_its_rows_compressed_while_they_are_few(
 
 def test_a_routine_checkpoint_waits_with_a_long_compression(file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(checkpoints, "TRANSACTIONS_MAX", 2)
-    for name, value in {"BRIEF_ROWS_MAX": 0, "LONG_PAUSE_S": 600, "FIRST_QUERY_S": 600}.items():
+    for name, value in {"BRIEF_ROWS_MAX": 0, "LONG_QUIET_S": 600, "FIRST_QUERY_S": 600}.items():
         monkeypatch.setattr(compression, name, value)
     with open_sales(file, provisional=False) as database:
         core_of(database).engine.stop_automatic_checkpoints()  # as the index of a large table's keys does
         for number in range(5):
             correct_row(database, number)
         assert not is_small(database)
-        monkeypatch.setattr(compression, "LONG_PAUSE_S", 0)
+        monkeypatch.setattr(compression, "LONG_QUIET_S", 0)
         await_compression(database, partial(correct_row, database, 0))
 
 
 def test_an_overdue_compression_begins_after_a_commit_and_not_before_it(
     file: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    for name, value in {"BRIEF_ROWS_MAX": 0, "SHORT_WAIT_S": 0, "LONG_PAUSE_S": 600, "FIRST_QUERY_S": 600}.items():
+    for name, value in {"BRIEF_ROWS_MAX": 0, "SHORT_WAIT_S": 0, "LONG_QUIET_S": 600, "FIRST_QUERY_S": 600}.items():
         monkeypatch.setattr(compression, name, value)
     with open_sales(file, provisional=False) as database:
         correct_row(database, 0)
         monkeypatch.setattr(compression, "FIRST_QUERY_S", 0)
         database.confirm().result()
-        wait_until(lambda: core_of(database).idle_s > 2 * compression.PAUSE_S)
+        wait_until(lambda: core_of(database).idle_s > 2 * compression.QUIET_S)
         monkeypatch.setattr(compression, "COMMITS_WAIT_S", 0)
-        wait_until(lambda: core_of(database).idle_s > 6 * compression.PAUSE_S)  # the writer wakes after each pause
+        wait_until(lambda: core_of(database).idle_s > 6 * compression.QUIET_S)  # the writer wakes after each pause
         assert not is_small(database)
         await_compression(database, partial(correct_row, database, 0))
 
 
 def test_a_table_without_a_source_gets_time_for_its_first_commit(file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    for name, value in {"BRIEF_ROWS_MAX": 0, "LONG_PAUSE_S": 600, "PAUSE_S": 0.01}.items():
+    for name, value in {"BRIEF_ROWS_MAX": 0, "LONG_QUIET_S": 600, "QUIET_S": 0.01}.items():
         monkeypatch.setattr(compression, name, value)
     tables = [Table("sales", Source.of(parquet=file)), Table("notes", columns={"text": "text"})]
     with Database.open(tables=tables) as database:
@@ -200,7 +200,7 @@ def test_a_table_without_a_source_gets_time_for_its_first_commit(file: Path, mon
         wait_until(lambda: core_of(database).idle_s > 1.5)  # the writer first wakes after a second
         database.commit([Insert("notes", [{"text": "the first"}])])
         assert not is_small(database)
-        monkeypatch.setattr(compression, "LONG_PAUSE_S", 0)
+        monkeypatch.setattr(compression, "LONG_QUIET_S", 0)
         await_compression(database)
 
 

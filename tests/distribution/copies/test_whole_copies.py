@@ -48,7 +48,7 @@ def start(distribution, shop, tmp_path, monkeypatch):
     return start
 
 
-def find_answering(node, cube="sales", **query):
+def find_serving_node(node, cube="sales", **query):
     answer = ask(node, cube, **query)
     assert len(answer.get("versions", ())) == 1, answer
     return min(answer["versions"])
@@ -70,7 +70,7 @@ def test_a_node_without_a_copy_answers_and_refuses_like_one_with_it(start, shop,
     shop["schemas"]["Shop"]["cubes"]["sales"]["dimensions"]["Date"] = {"date": "day", "levels": ["month", "date"]}
     shop["olap"] = {"rewrites": {"shared-scan": "always"}}
     a, b, c = start()
-    assert [find_answering(a), find_answering(b), count_stored(a), count_stored(b)] == ["a", "b", 40, 40]
+    assert [find_serving_node(a), find_serving_node(b), count_stored(a), count_stored(b)] == ["a", "b", 40, 40]
     with pytest.raises(UserError, match="no copy of table 'orders'"):
         count_stored(c)
 
@@ -128,7 +128,7 @@ def test_a_node_with_a_copy_sends_no_more_than_its_own_limit(start, distribution
 
 def test_reads_go_on_until_the_last_copy_is_lost(distribution, start, sql):
     a, b, c = start()
-    first, second = (a, b) if find_answering(c) == "a" else (b, a)
+    first, second = (a, b) if find_serving_node(c) == "a" else (b, a)
     before, totals = ask(first)["versions"], []
 
     async def follow():
@@ -148,7 +148,7 @@ def test_reads_go_on_until_the_last_copy_is_lost(distribution, start, sql):
 
     distribution.advance("21s")
     distribution.hold(first)  # it neither answers nor closes its connections
-    assert (rows(c), find_answering(c)) == ([[40, 40]], second.name)
+    assert (rows(c), find_serving_node(c)) == ([[40, 40]], second.name)
     assert f"Table 'orders' has 1 of 2 copies: {first.name} does not answer." in summarize(c)
     assert "leave out `version`" in ask(c, version=before)["detail"]
     sql.execute("UPDATE orders SET amount = 2")
@@ -166,7 +166,7 @@ def test_an_old_disk_answers_only_as_the_last_copy_and_with_a_mark(distribution,
     sql.execute("UPDATE orders SET amount = 'unreadable'")
     distribution.restore(b, old)
     distribution.restart(b)
-    assert (ask(b)["rows"], find_answering(b), find_answering(c)) == ([[40, 40]], "a", "a")
+    assert (ask(b)["rows"], find_serving_node(b), find_serving_node(c)) == ([[40, 40]], "a", "a")
 
     distribution.kill(a)
     for answer in (ask(b), ask(c)):
@@ -184,11 +184,11 @@ def test_a_node_forwards_during_its_first_copy(distribution, start, shop, sql, t
         distribution.restart(b)
     assert "b has not caught up with the source yet" in summarize(a)
     for cube in ("sales", "both"):
-        assert (ask(b, cube)["rows"], find_answering(b, cube)) == (TOTAL, "a")
+        assert (ask(b, cube)["rows"], find_serving_node(b, cube)) == (TOTAL, "a")
         assert b.client.get(f"/cubes/{cube}").json()["measures"] == a.client.get(f"/cubes/{cube}").json()["measures"]
         assert b.client.get(f"/cubes/{cube}/query?measures=orders&where.customer=1").json()["rows"] == [[6]]
     sql.execute("UPDATE orders SET weight = 1")
-    distribution.until(lambda: find_answering(b) == find_answering(b, "both") == "b")
+    distribution.until(lambda: find_serving_node(b) == find_serving_node(b, "both") == "b")
     assert rows(b) == rows(b, "both") == TOTAL
 
 
@@ -208,7 +208,7 @@ def test_files_models_and_nodes_change_one_node_at_a_time(distribution, start, s
         assert "copies" not in summarize(node)
         health = node.client.get("/actuator/health").text
         assert ("different models" in health) == ("different files" in health) == (node is not a)
-    assert find_answering(a) != "a"
+    assert find_serving_node(a) != "a"
 
 
 def list_warnings(node):
@@ -254,7 +254,7 @@ def test_a_node_that_cannot_follow_its_source_forwards_while_another_can(distrib
         own.execute("ALTER TABLE orders RENAME TO unreachable")
         sql.execute("UPDATE orders SET amount = 1")
         assert rows(b, fresh=True) == [[40, 40]]  # this request is the first that finds the fault
-        assert (rows(b), find_answering(b)) == ([[40, 40]], "a")
+        assert (rows(b), find_serving_node(b)) == ([[40, 40]], "a")
         assert b.client.post("/sql", json={"sql": "select sum(amount) from sales"}).status_code != 503
         assert ask(b, version=before)["rows"] == ask(b, branch="mine")["rows"] == TOTAL
 
@@ -267,7 +267,7 @@ def test_a_node_that_cannot_follow_its_source_forwards_while_another_can(distrib
         assert (ask(b)["rows"], ask(b)["missing"][0]["reason"]) == (TOTAL, "behind")
         distribution.restart(a)
         own.execute("ALTER TABLE unreachable RENAME TO orders")
-        distribution.until(lambda: find_answering(b) == "b", "2m")
+        distribution.until(lambda: find_serving_node(b) == "b", "2m")
 
 
 def test_cube_rules_apply_on_the_node_that_answers(distribution, start, shop):
@@ -348,7 +348,7 @@ def test_each_kind_of_source_is_caught_up_with_after_a_kill(distribution, start,
     distribution.kill(b)
     write(2)
     distribution.restart(b)
-    assert (rows(b), find_answering(b)) == ([[2, 1]], "b")
+    assert (rows(b), find_serving_node(b)) == ([[2, 1]], "b")
 
 
 def test_written_rows_are_not_dropped_for_a_copy(distribution, start, shop):
@@ -369,5 +369,5 @@ def test_branches_are_compared_through_another_node(distribution, start):
     assert rows(c, branch="plan") == rows(a, branch="plan", version=written["versions"]) == [[900, 41]]
     compared = [["master", 820, 40], ["plan", 900, 41]]
     assert rows(b, levels=["@branch"], version=ask(a, levels=["@branch"])["versions"]) == compared
-    distribution.kill(find_answering(c))
+    distribution.kill(find_serving_node(c))
     assert rows(c, levels=["@branch"]) == compared

@@ -219,7 +219,7 @@ def test_a_node_that_was_replaced_is_not_the_reason_of_a_refusal(
     for name, rows, priority in (("a", OSLO, 1), ("b", OSLO, 2), ("c", BARI, None)):
         distribution.data_node(name, {"sales": rows}, priority=priority)
     world = distribution.query_node("world", REGIONS, data_overlap=True)
-    answer = DataCubeService._answer_query
+    answer = DataCubeService._handle_query
 
     async def part(service: DataCubeService, call: Call) -> PartialAnswer:
         if service._id.node == "a":
@@ -229,7 +229,7 @@ def test_a_node_that_was_replaced_is_not_the_reason_of_a_refusal(
             raise OtherIncarnationError("c/sales")
         return await answer(service, call)
 
-    monkeypatch.setattr(DataCubeService, "_answer_query", part)
+    monkeypatch.setattr(DataCubeService, "_handle_query", part)
     assert refusal(world).missing == ({"node": "c", "members": {"region": ["Bari"]}},)
 
 

@@ -50,7 +50,7 @@ def run_node(folder, settings, *sources):
 
 def shorten_logs(monkeypatch, entries):
     """Let logs be folded after a few entries, and store small payloads in pieces too."""
-    monkeypatch.setattr(folder, "FOLD_ENTRIES", entries)
+    monkeypatch.setattr(folder, "COMPACT_ENTRIES", entries)
     monkeypatch.setattr(row_log, "INLINE_BYTES", 650)
     monkeypatch.setattr(row_log, "PIECE_BYTES", 650)
 

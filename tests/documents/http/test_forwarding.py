@@ -230,7 +230,7 @@ def test_a_copy_that_catches_up_lets_members_answer(nodes: DocumentCluster) -> N
 @pytest.mark.slow
 def test_a_silent_node_is_left_out(nodes: DocumentCluster, monkeypatch: pytest.MonkeyPatch) -> None:
     """Reads and queries go to the next node. A write does not, because the silent one may have stored it."""
-    monkeypatch.setattr(database_forwarder, "PATIENCE_S", 0.3)
+    monkeypatch.setattr(database_forwarder, "FAILOVER_TIMEOUT_S", 0.3)
     monkeypatch.setattr(database_forwarder, "WRITE_S", 0.3)
     nodes.create("Quiet", "a", "b")
     members, before = nodes.members.members, nodes.members.members["a"]
@@ -256,7 +256,7 @@ def test_a_read_goes_to_a_second_node_only_with_its_whole_body(nodes: DocumentCl
     name = f"Large{is_kept}"
     nodes.create(name, "a", "b")
     members, before = nodes.members.members, nodes.members.members["a"]
-    body = b"{%s}" % (b" " * (1_000 if is_kept else 3 * database_forwarder.KEPT_BYTES_MAX))
+    body = b"{%s}" % (b" " * (1_000 if is_kept else 3 * database_forwarder.BUFFERED_BYTES_MAX))
     with socket.create_server(("127.0.0.1", 0)) as ending, ThreadPoolExecutor(1) as client:
         members["a"] = replace(before, url=f"http://127.0.0.1:{ending.getsockname()[1]}")
         try:

@@ -146,8 +146,8 @@ def read_copy(application: ContextRunner) -> list[tuple[object, str]]:
     """Return the type and the value of each column in the first row."""
     with application.run() as context:
         state = context[SqlTables].feeds[0].state
-        until(lambda: state.is_complete or state.trouble)
-        assert not state.trouble
+        until(lambda: state.is_complete or state.error)
+        assert not state.error
         values, nulls = rows(context, "SELECT COLUMNS(* EXCLUDE id)::VARCHAR FROM orders ORDER BY id")
         assert set(nulls) == {None}
         kinds = rows(context, "SELECT typeof(COLUMNS(* EXCLUDE id)) FROM orders")[0]
@@ -197,11 +197,11 @@ def ask_failed_cube(address: str, sql: str) -> str:
     auto = [SqlAutoConfiguration, DatabaseAutoConfiguration, OlapAutoConfiguration, WebAutoConfiguration]
     with ContextRunner(auto=auto).properties(settings).run() as context, Client(context) as client:
         state = context[SqlTables].feeds[0].state
-        until(lambda: state.trouble or state.is_complete)
-        assert state.trouble, rows(context, "SELECT COLUMNS(*)::VARCHAR FROM orders")
+        until(lambda: state.error or state.is_complete)
+        assert state.error, rows(context, "SELECT COLUMNS(*)::VARCHAR FROM orders")
         for fresh in (True, False):
             answer = client.post("/cubes/orders/query", json={"measures": ["total"], "fresh": fresh})
-            assert (answer.status_code, answer.json()["retryable"]) == (503, False), state.trouble
+            assert (answer.status_code, answer.json()["retryable"]) == (503, False), state.error
             assert "retry-after" not in answer.headers
         return answer.json()["detail"]
 
@@ -227,7 +227,7 @@ def test_a_column_that_is_dropped_later_is_reported(address: str, engine: Engine
         state = context[SqlTables].feeds[0].state
         until(lambda: state.is_complete)
         run(engine, "ALTER TABLE orders DROP COLUMN c0")
-        until(lambda: "c0" in state.trouble)
+        until(lambda: "c0" in state.error)
         assert rows(context, "SELECT c0 FROM orders WHERE id = 1") == [("kept",)]
 
 

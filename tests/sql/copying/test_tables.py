@@ -118,9 +118,9 @@ def test_a_changed_query_fills_the_table_anew(address: str, engine: Engine, tmp_
 def test_values_that_a_column_cannot_keep_are_refused(address: str, engine: Engine) -> None:
     with copying(address, columns={"price": "decimal(12,1)"}).run() as context:
         (feed,) = context[SqlTables].feeds
-        until(lambda: feed.state.trouble)
-        assert "'price'" in feed.state.trouble
-        assert "1.25" in feed.state.trouble
+        until(lambda: feed.state.error)
+        assert "'price'" in feed.state.error
+        assert "1.25" in feed.state.error
         assert context[SqlTablesHealth].health().status == Status.DOWN
         with pytest.raises(IncompleteTableError, match="cannot be copied: column 'price' has a value"):
             context[Database].require_complete(["orders"])
@@ -138,7 +138,7 @@ def test_only_truth_values_are_read_as_such(sqlite_address: str) -> None:
     run(engine, "CREATE TABLE orders (id integer PRIMARY KEY, paid boolean)", "INSERT INTO orders VALUES (1, 'false')")
     with copying(sqlite_address).run() as context:
         (feed,) = context[SqlTables].feeds
-        until(lambda: "'false' is not a boolean" in feed.state.trouble)
+        until(lambda: "'false' is not a boolean" in feed.state.error)
         run(engine, "UPDATE orders SET paid = 0", "INSERT INTO orders VALUES (2, 1)")
         until(lambda: feed.state.is_complete)
         assert rows(context, "SELECT paid FROM orders ORDER BY id") == [(False,), (True,)]
@@ -155,19 +155,19 @@ def test_numbers_without_fixed_digits_keep_them_all(address: str, engine: Engine
     with copying(address, columns={"price": "decimal(18,4)"}).run() as context:
         assert rows(context, "SELECT price::VARCHAR FROM orders") == [("1.2550",)]
         run(engine, "UPDATE orders SET price = 1.23456")
-        until(lambda: "1.23456" in context[SqlTables].feeds[0].state.trouble)
+        until(lambda: "1.23456" in context[SqlTables].feeds[0].state.error)
 
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("_no_wait_for_rows")
 def test_rows_without_a_key_of_their_own_are_refused(address: str, engine: Engine) -> None:
     with copying(address, "select 7 + 0 * id as id from orders", columns={"id": "bigint"}).run() as context:
-        until(lambda: context[SqlTables].feeds[0].state.trouble)
-        assert "the key (id) = (7) is in row 1 already" in context[SqlTables].feeds[0].state.trouble
+        until(lambda: context[SqlTables].feeds[0].state.error)
+        assert "the key (id) = (7) is in row 1 already" in context[SqlTables].feeds[0].state.error
         run(engine, "DELETE FROM orders WHERE id > 1")
-        until(lambda: not context[SqlTables].feeds[0].state.trouble)
+        until(lambda: not context[SqlTables].feeds[0].state.error)
         run(engine, "INSERT INTO orders (id) VALUES (2)")
-        until(lambda: "several rows have the key (id) = (7)" in context[SqlTables].feeds[0].state.trouble)
+        until(lambda: "several rows have the key (id) = (7)" in context[SqlTables].feeds[0].state.error)
         assert rows(context, "FROM orders") == [(7,)]
 
 
@@ -209,7 +209,7 @@ def test_a_missing_sqlite_source_is_not_created(tmp_path: Path, caplog: pytest.L
         until(lambda: rows(context, "FROM orders") == [(1,)])
     shutil.rmtree(file.parent)
     with application.run() as context:
-        until(lambda: context[SqlTables].feeds[0].state.trouble)
+        until(lambda: context[SqlTables].feeds[0].state.error)
         assert context.call(context[SqlHealth].health()).status == Status.DOWN
         assert rows(context, "FROM orders") == [(1,)]
         assert f"there is no file {file}" in caplog.text
@@ -455,7 +455,7 @@ def test_a_node_works_without_the_server_and_continues_when_it_returns(
     with application.run() as context:
         assert rows(context, "FROM orders") == [(1,)]
         own_server.stop()
-        until(lambda: context[SqlTables].feeds[0].state.trouble)
+        until(lambda: context[SqlTables].feeds[0].state.error)
         assert rows(context, "FROM orders") == [(1,)]
     assert "its database does not answer" in str(copying(own_server.address).fails().analysis)  # it has no rows yet
     with application.run() as context:

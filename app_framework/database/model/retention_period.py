@@ -5,7 +5,7 @@ from __future__ import annotations
 from app_framework._internal.text.relative_period import RelativePeriod
 
 
-def parse_kept_period(text: str) -> RelativePeriod:
+def parse_retention_period(text: str) -> RelativePeriod:
     """Return a period that reaches back from today.
 
     Raises:

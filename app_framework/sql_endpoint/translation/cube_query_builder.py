@@ -26,7 +26,7 @@ _OF_CUBES = (FUNCTIONS | OPERATORS) - (GROWING - JOINING)
 
 
 @dataclass
-class CubeQuestion:
+class CubeQueryBuilder:
     """The parts of one query, while they are written."""
 
     cube: CubeNames  # the names of the cube
@@ -45,7 +45,7 @@ class CubeQuestion:
         for each in read.measures:
             measure = each.measure or self.defined(ROW_COUNT)
             if each.where is not None:
-                own = CubeQuestion(self.cube, self.constants, self.connection, self.time_zone, define=self.define)
+                own = CubeQueryBuilder(self.cube, self.constants, self.connection, self.time_zone, define=self.define)
                 own.filter(parts_of(each.where))
                 measure = self.defined({"filter": measure, "where": own.where}) if own.where else measure
             measures.append(measure)
