@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import date, datetime, timedelta
 from itertools import pairwise
@@ -33,7 +33,6 @@ SERIES_MAX = 12
 SCALE_RATIO_MAX = 5
 """The ratio between the largest numbers of measures that share a panel."""
 MARKERS_MAX = 40
-ADDITIVE = ("count", "long", "short", "square_sum", "sum", "sum_product")
 DATE_PARTS = (("year",), ("year", "quarter"), ("year", "month"), ("year", "quarter", "month"))
 
 _PART = re.compile(r"(?:[\w\"]+\.)*\"?(year|quarter|month|day)\"?(?:\(.*\))?", re.IGNORECASE)
@@ -47,6 +46,7 @@ class ChartModel:
     list_members: Callable[[str], Sequence[Any]]  # returns the first members of a level
     filters: str = ""  # the filters of the query, in a few words
     notes: Sequence[str] = ()  # the rows that the query has left out
+    additive: Collection[str] = ()  # the measures whose cells add up, by each of their names
 
 
 @dataclass(slots=True)
@@ -214,7 +214,7 @@ class _Chart:
         has_losses = any(value is not None and value < 0 for each in panel for value in each.values)
         if not self._others or self._kind not in ("stacked", "area") or (self._kind == "area" and has_losses):
             return False
-        adds_up = self._model.fields.get(panel[0].measure.name, {}).get("kind") in ADDITIVE
+        adds_up = panel[0].measure.name in self._model.additive
         if not adds_up and self._kind == "stacked":
             self._notes.append(f"{self._caption(panel[0].measure)} is not a sum or a count, so it is not stacked.")
         return adds_up

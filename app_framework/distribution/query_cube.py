@@ -48,7 +48,7 @@ from app_framework.errors import ServiceUnavailableError
 from app_framework.olap.access.deletion_rights import check_filtered_columns, explain_closed
 from app_framework.olap.base_cube import BaseCube
 from app_framework.olap.errors import QueryError, QueryProblem, WriteRefusedError
-from app_framework.olap.model.aggregation import AGGREGATIONS, Aggregations
+from app_framework.olap.model.aggregation import AGGREGATIONS, Aggregations, describe_aggregations
 from app_framework.olap.query import CubeQuery
 from app_framework.olap.relative_dates import RelativeDates
 from app_framework.olap.restricted_cube import without_definitions
@@ -332,7 +332,12 @@ class QueryCube(BaseCube, Forwarder):
     def discovery(self) -> dict[str, object]:
         """Describe the model and the data cubes. The model is empty while the query cube is stopped."""
         known = self._nothing if self._registry is None else self._registry.view.federated.discovery()
-        return {**known, "model": self.fingerprint, **self.describe()}
+        return {
+            **known,
+            "aggregations": describe_aggregations(self._aggregations),
+            "model": self.fingerprint,
+            **self.describe(),
+        }
 
     @property
     def _nothing(self) -> dict[str, object]:

@@ -9,16 +9,16 @@ from app_framework.olap.builder.row_formulas import split_formulas
 from app_framework.olap.model.cube_model import AggregateMeasure, CubeModel
 from app_framework.olap.model.dimension import Path
 
-UNCHANGED = frozenset({"min", "max", "single_value", "first", "last", "count_distinct", "approx_count_distinct"})
-"""The aggregations whose result does not depend on how often a row is repeated."""
-WITH_HINT = frozenset({"sum", "avg", "count", "median", "stddev", "variance"})
-
 
 def describe_repeated_sums(model: CubeModel, definitions: Definitions) -> Iterator[str]:
     """Yield a warning for each aggregation in some definitions whose columns all lie behind one reference."""
     for name, part in split_formulas(definitions).items():
         measure = model.measures.get(name)
-        if not isinstance(measure, AggregateMeasure) or measure.kind in UNCHANGED or not measure.joins:
+        if (
+            not isinstance(measure, AggregateMeasure)
+            or not measure.aggregation.changed_by_repetition
+            or not measure.joins
+        ):
             continue
         path = min(measure.joins, key=len)
         while any(each[: len(path)] != path for each in measure.joins):
@@ -31,7 +31,7 @@ def describe_repeated_sums(model: CubeModel, definitions: Definitions) -> Iterat
             yield (
                 f"{part.owner}: {measure.kind}({measure.text}) counts a row of {reference.target} once for each row of"
                 f" {model.joins.base.name} that refers to it. To count it once, use `per`"
-                + (f": define(**{cure})" if measure.kind in WITH_HINT else ".")
+                + (f": define(**{cure})" if measure.aggregation.in_row_formulas else ".")
             )
 
 

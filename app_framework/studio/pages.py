@@ -26,7 +26,7 @@ from app_framework.olap.http.section import (
     widest_first,
 )
 from app_framework.olap.http.workbook import XLSX
-from app_framework.olap.model.aggregation import ADDITIVE
+from app_framework.olap.model.aggregation import ADDITIVE, AGGREGATIONS, describe_aggregations
 from app_framework.olap.model.level_names import level_names, named_levels
 from app_framework.olap.scenarios.level import BRANCH_LEVEL, BRANCHES_MAX
 from app_framework.security.access_rules import VIEWS_DATABASE
@@ -255,6 +255,7 @@ def describe_fields(cube: Mapping[str, Any], traits: FieldTraits) -> dict[str, A
             for dimension in cube["dimensions"]
         ],
         "measures": [describe_measure(measure) for measure in cube["measures"]],
+        "aggregations": cube.get("aggregations") or describe_aggregations(AGGREGATIONS),  # a user's cube has none
         "dates": [
             {
                 "name": names[date.level],

@@ -6,11 +6,12 @@ import pickle
 from collections.abc import Iterator
 from itertools import permutations
 from typing import Any, get_args
+from unittest.mock import AsyncMock
 
 import pandas as pd
 import pytest
 
-from app_framework.client import AnswerWarning, Client, Cube, ProblemError
+from app_framework.client import AnswerWarning, AsyncCube, Client, Cube, ProblemError
 from app_framework.client.charts import ChartKind
 from app_framework.client.topology import TopologyCache
 from tests.studio.store import SALES, run_store
@@ -76,6 +77,18 @@ def test_every_kind_of_chart_is_a_valid_figure_without_totals(sales: Cube, kind:
     assert figure.data
     assert "u003ca href" not in written
     assert str(sum(sale.amount for sale in SALES)) not in written
+
+
+@pytest.mark.parametrize("is_older_node", [False, True])
+def test_only_sums_and_counts_are_stacked(sales: Cube, monkeypatch: pytest.MonkeyPatch, is_older_node: bool) -> None:
+    """An older node does not list the traits of its aggregations."""
+    description = sales.discovery()
+    if is_older_node:
+        del description["aggregations"]
+    monkeypatch.setattr(AsyncCube, "discovery", AsyncMock(return_value=description))
+    measures = ["amount", "customers", "margin"]
+    figures = [sales.query(measure, ["item", "channel"]).plot("stacked") for measure in measures]
+    assert ["so it is not stacked" in figure.to_json() for figure in figures] == [False, True, True]
 
 
 def test_a_chart_says_what_its_query_leaves_out(sales: Cube) -> None:

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import random
 from collections.abc import Iterator
+from dataclasses import replace
 from decimal import ROUND_HALF_UP, Decimal
 from itertools import product
 from typing import Any
 
 import pytest
 
+from app_framework.olap.model.aggregation import AGGREGATIONS, describe_aggregations
 from tests.studio.scripts import Evaluate, ScriptError, run_scripts
 
 MODULES = [f"pivot/model/{name}" for name in ("derived", "fields", "filter", "format", "formula", "layout")]
@@ -108,6 +110,26 @@ def test_numbers_are_subtracted_compared_and_rounded_as_decimals(js: Evaluate) -
 )
 def test_only_linear_formulas_of_sums_add_up(js: Evaluate, formula: str, adds_up: bool) -> None:
     assert bool(with_layout(js, 'cube.fields.get("own").additive', define={"own": {"formula": formula}})) == adds_up
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_older_node", [False, True])
+def test_the_page_reads_formulas_with_the_aggregations_of_the_node(is_older_node: bool) -> None:
+    """An older node lists none, and has only the built-in ones."""
+    norm = replace(AGGREGATIONS["avg"], name="norm")
+    cube = {**CUBE, "open_columns": [{"path": ["shops", "area"], "family": "integer"}]}
+    if not is_older_node:
+        cube["aggregations"] = describe_aggregations(AGGREGATIONS.plus(norm))
+    changed = ["sum(area)", "MEAN (area)", "median(area)", "count(area)", "norm(area)"]
+    unchanged = ["max(area)", "count( DISTINCT area)", "count_distinct(area)"]
+    code = """formulas.map((formula) => {
+      const cube = cubeFor(model, { define: { own: { formula } } });
+      return [isOverRows(formula), describeRepeatedSums(cube, { values: ["own"] }) !== ""];
+    })"""
+    with run_scripts("pivot/model/fields", "pivot/model/formula", "pivot/own/summaries") as js:
+        found = js(code, model=cube, formulas=[*changed, *unchanged, "abs(area)", "constructor(area)"])
+    knows_norm = not is_older_node
+    assert found == [[True, True]] * 4 + [[knows_norm, knows_norm]] + [[True, False]] * 3 + [[False, False]] * 2
 
 
 def test_a_query_defines_only_the_formulas_that_it_needs(js: Evaluate) -> None:

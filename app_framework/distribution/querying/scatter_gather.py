@@ -26,6 +26,7 @@ from app_framework.distribution.querying.routing import (
 )
 from app_framework.olap.builder.row_formulas import split_formulas
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
+from app_framework.olap.model.aggregation import Aggregations
 from app_framework.olap.model.dimension import Hierarchy, levels_of
 from app_framework.olap.model.part_level import PART_LEVEL
 from app_framework.olap.model.tree import find_owner
@@ -176,7 +177,7 @@ class ScatterGather:
             view.branch_of(id_, query.branch),
             requested_versions(query).get(contribution.id.node, view.version_of(id_, query.branch)),
             dictionaries=self.dictionaries.lengths(),
-            define=defined_in((share.cuboid for share in shares), query),
+            define=defined_in((share.cuboid for share in shares), query, self.registry.context.aggregations),
         )
 
     def plans(
@@ -441,10 +442,10 @@ def undiscovered_data_cubes(view: View, split: Split, plans: Sequence[Applicatio
     return view.undiscovered_with(measures, repeated)
 
 
-def defined_in(cuboids: Iterable[PartialCuboid], query: CubeQuery) -> Mapping[str, object]:
+def defined_in(cuboids: Iterable[PartialCuboid], query: CubeQuery, aggregations: Aggregations) -> Mapping[str, object]:
     """Return the aggregated measures of cuboids that a query defines for itself."""
     names = {find_owner(cell.measure) for cuboid in cuboids for cell in cuboid.cells}
-    return {name: part.body for name, part in split_formulas(query.definitions).items() if name in names}
+    return {name: part.body for name, part in split_formulas(query.definitions, aggregations).items() if name in names}
 
 
 def missing_in(view: View, missing: MissingDataCube) -> dict[str, object]:

@@ -94,7 +94,7 @@ class DefinedMeasures:
         problems: list[ModelProblem] = []
         reader = MeasureReader(problems, self.aggregations)
         levels = {name: body for name, body in measures.items() if EXPRESSION in body}
-        parts = split_formulas(measures)
+        parts = split_formulas(measures, self.aggregations)
         calls = {name: part for name, part in parts.items() if part.aggregate}
         if len(calls) > CALLS_MAX:
             text = f"the formulas of a query can have at most {CALLS_MAX} aggregations; these have {len(calls):,}."

@@ -10,20 +10,16 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
+from functools import lru_cache
 from itertools import count
 from types import MappingProxyType
 
 from app_framework.database.model.quoting import quote
-from app_framework.olap.model.aggregation import FORMULA
+from app_framework.olap.model.aggregation import AGGREGATIONS, FORMULA, Aggregations, list_row_functions
 from app_framework.olap.model.reader import SHOWN
 
 Body = Mapping[str, object]
 
-_TOKEN = re.compile(
-    r"""'[^']*'|"[^"]*"|--[^\n]*|/\*.*?(?:\*/|$)|[()]"""
-    r"|(?<![\w.])(?P<kind>sum|avg|average|mean|min|max|median|stddev|variance|count|count_distinct)\s*\(",
-    re.IGNORECASE | re.DOTALL,
-)
 _NAME = r'"(?:[^"]|"")+"|[\w.]+'
 _PER = re.compile(rf"\s*per\s+((?:{_NAME})(?:\s*,\s*(?:{_NAME}))*)", re.IGNORECASE)
 _HIDDEN: Body = MappingProxyType({"visible": False})
@@ -52,7 +48,7 @@ class _Call:
     argument: str
 
 
-def split_formulas(definitions: Mapping[str, Body]) -> dict[str, Part]:
+def split_formulas(definitions: Mapping[str, Body], aggregations: Aggregations = AGGREGATIONS) -> dict[str, Part]:
     """Return definitions by name, with a hidden measure for each aggregation inside a longer formula.
 
     >>> for name, part in split_formulas({"price": {"formula": "SUM(a * b) / units"}}).items():
@@ -60,31 +56,36 @@ def split_formulas(definitions: Mapping[str, Body]) -> dict[str, Part]:
     price_part_1 {'sum': 'a * b', 'visible': False}
     price {'formula': ' "price_part_1"  / units'}
     """
+    functions = list_row_functions(aggregations)
     parts: dict[str, Part] = {}
     taken = {name.casefold() for name in definitions}
     for name, body in definitions.items():
         text = body.get(FORMULA)
         shown = {key: value for key, value in body.items() if key != FORMULA}
-        if not isinstance(text, str) or shown.keys() - SHOWN or not (calls := [*_find_calls(text)]):
+        if not isinstance(text, str) or shown.keys() - SHOWN or not (calls := [*_find_calls(text, functions)]):
             parts[name] = Part(name, body)
             continue
         free = (each for number in count(1) if (each := f"{name}_part_{number}").casefold() not in taken)
         if text[calls[0].start : calls[0].end] == text.strip():
-            parts |= _split_call(calls[0], name, Part(name, body), shown, free)
+            parts |= _split_call(calls[0], name, Part(name, body), shown, free, functions)
             continue
         pieces = []
         position = 0
         for call, own in zip(calls, free, strict=False):
-            parts |= _split_call(call, own, Part(name, {FORMULA: text[call.start : call.end]}), _HIDDEN, free)
+            parts |= _split_call(
+                call, own, Part(name, {FORMULA: text[call.start : call.end]}), _HIDDEN, free, functions
+            )
             pieces += [text[position : call.start], quote(own)]
             position = call.end
         parts[name] = Part(name, {FORMULA: " ".join([*pieces, text[position:]]), **shown})
     return parts
 
 
-def _split_call(call: _Call, name: str, part: Part, shown: Body, free: Iterator[str]) -> dict[str, Part]:
+def _split_call(
+    call: _Call, name: str, part: Part, shown: Body, free: Iterator[str], functions: Mapping[str, str]
+) -> dict[str, Part]:
     """Return the measure for a call, after the one that it aggregates for each member of some levels."""
-    inner = next(_find_calls(call.argument), None)
+    inner = next(_find_calls(call.argument, functions), None)
     if inner is None or inner.start or not (per := _PER.fullmatch(call.argument, inner.end)):
         return {name: replace(part, aggregate={call.kind: call.argument, **shown})}
     levels = [each[1:-1].replace('""', '"') if each[0] == '"' else each for each in re.findall(_NAME, per[1])]
@@ -95,11 +96,11 @@ def _split_call(call: _Call, name: str, part: Part, shown: Body, free: Iterator[
     }
 
 
-def _find_calls(text: str) -> Iterator[_Call]:
+def _find_calls(text: str, functions: Mapping[str, str]) -> Iterator[_Call]:
     """Yield the outermost calls of aggregations. The parser refuses those inside them, and those that do not end."""
     opening = None
     depth = 0
-    for token in _TOKEN.finditer(text):
+    for token in _compile_tokens(tuple(functions)).finditer(text):
         if opening is None:
             opening = token if token["kind"] else None
             depth = 1
@@ -111,5 +112,15 @@ def _find_calls(text: str) -> Iterator[_Call]:
             if kind == "count" and (distinct := _DISTINCT.match(argument)):
                 kind = "count_distinct"
                 argument = argument[distinct.end() :]
-            yield _Call(opening.start(), token.end(), "avg" if kind in ("average", "mean") else kind, argument)
+            yield _Call(opening.start(), token.end(), functions.get(kind, kind), argument)
             opening = None
+
+
+@lru_cache(maxsize=16)
+def _compile_tokens(functions: tuple[str, ...]) -> re.Pattern[str]:
+    """Return the pattern of quoted texts, comments, parentheses, and the beginnings of calls of these functions."""
+    names = "|".join(map(re.escape, functions))
+    return re.compile(
+        r"""'[^']*'|"[^"]*"|--[^\n]*|/\*.*?(?:\*/|$)|[()]""" rf"|(?<![\w.])(?P<kind>{names})\s*\(",
+        re.IGNORECASE | re.DOTALL,
+    )

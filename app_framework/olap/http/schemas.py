@@ -263,6 +263,14 @@ class Measure(Shown):
     applications: NotRequired[Annotated[list[str], about("Of a query cube: the applications that have it.")]]
 
 
+class AggregationTraits(TypedDict):
+    """The traits of the aggregations that a cube knows, which are the `kind` of its measures."""
+
+    additive: Annotated[list[str], about("Those whose total is the sum of the cells.")]
+    changed_by_repetition: Annotated[list[str], about("Those whose result may change if a join repeats a row.")]
+    in_row_formulas: Annotated[dict[str, str], about("The aggregation of each function that a formula can call.")]
+
+
 class Cube(Described):
     """The model of a cube."""
 
@@ -272,6 +280,7 @@ class Cube(Described):
     model: Annotated[str, about("Fingerprint of the model, which changes with it.")]
     dimensions: list[Dimension]
     measures: list[Measure]
+    aggregations: NotRequired[AggregationTraits]
     time_zone: NotRequired[Annotated[str, about("Time zone of queries that name none, if it is not UTC.")]]
     application: NotRequired[Annotated[str, about("Of a data cube.")]]
     state: NotRequired[Annotated[str, about("Of a data cube: `joined` or `stopped`.")]]

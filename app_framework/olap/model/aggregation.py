@@ -25,7 +25,7 @@ The count distinguishes a sum of no values from a sum of 0.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from decimal import Decimal
 from types import MappingProxyType
 from typing import Literal
@@ -181,6 +181,10 @@ class Aggregation:
             store it, and several nodes cannot answer it together.
         ignores_repetition: whether it has the same result over the distinct values of its argument.
         counts_distinct: whether it counts the distinct values of its argument, for which there are faster ways.
+        description: a sentence about its result, which editors show for the built-in aggregations.
+        in_row_formulas: whether the formula of a query can call it, as in ``sum(price * units)``.
+        changed_by_repetition: whether its result may change if a row is repeated, as by a join. The Studio and
+            notebooks then warn about it.
 
     >>> largest = Aggregation(
     ...     "largest", "mergeable", ("max",), "numbers", lambda kind: kind if kind.numeric else None,
@@ -206,6 +210,10 @@ class Aggregation:
     state: State | None = None
     ignores_repetition: bool = False
     counts_distinct: bool = False
+    # These change no value of a measure, so they are no part of the fingerprint of a model.
+    description: str = field(default="", compare=False)
+    in_row_formulas: bool = field(default=False, compare=False)
+    changed_by_repetition: bool = field(default=True, compare=False)
 
     @property
     def options(self) -> tuple[str, ...]:
@@ -580,23 +588,34 @@ COUNTED_ROWS = PartialState((ROWS,), _COUNTED)
 SUM = Aggregation(
     "sum", "mergeable", ("sum",), "numbers", _or_array_of(_sum_type),
     _or_element_wise("list_sum", _sum_type, _sum_of(summand)), by_element="sum", state=_sum_state(summand),
+    in_row_formulas=True,
+    description="Sum of a column or expression.",
 )  # fmt: skip
-COUNT = Aggregation("count", "mergeable", ("count",), "anything", _int64, _call("count({0})"), state=_count_state)
+COUNT = Aggregation(
+    "count", "mergeable", ("count",), "anything", _int64, _call("count({0})"), state=_count_state, in_row_formulas=True,
+    description='Number of rows with a value in a column. `"*"` counts all rows.',
+)  # fmt: skip
 AVG = Aggregation(
     "avg", "mergeable", ("sum", "count"), "numbers", _or_array_of(_double),
     _or_element_wise("list_avg", _double, _over_number("avg({0})")), by_element="avg", state=_avg_state,
+    in_row_formulas=True,
+    description="Mean of a column or expression.",
 )  # fmt: skip
 MIN = Aggregation(
     "min", "mergeable", ("min",), "values with an order", _ordered, _over_values("min({0})"),
-    state=_extreme_state("min"), ignores_repetition=True,
+    state=_extreme_state("min"), ignores_repetition=True, in_row_formulas=True, changed_by_repetition=False,
+    description="Smallest value of a column or expression.",
 )  # fmt: skip
 MAX = Aggregation(
     "max", "mergeable", ("max",), "values with an order", _ordered, _over_values("max({0})"),
-    state=_extreme_state("max"), ignores_repetition=True,
+    state=_extreme_state("max"), ignores_repetition=True, in_row_formulas=True, changed_by_repetition=False,
+    description="Largest value of a column or expression.",
 )  # fmt: skip
 COUNT_DISTINCT = Aggregation(
     "count_distinct", "detail-shipping", (), "anything", _int64, _call("count(DISTINCT {0})"),
     state=_distinct_state, ignores_repetition=True, counts_distinct=True,
+    in_row_formulas=True, changed_by_repetition=False,
+    description="Exact number of different values of a column or expression.",
 )  # fmt: skip
 APPROX_COUNT_DISTINCT = Aggregation(
     "approx_count_distinct", "sketch", ("hyperloglog",), "anything", _int64, _approximate,
@@ -605,10 +624,14 @@ APPROX_COUNT_DISTINCT = Aggregation(
         "approx_count_distinct", _approximate, 'STRUCT("precision" UTINYINT, registers UTINYINT[])',
         "to_aggregate_state({0}, 'approx_count_distinct', ['BIGINT'])",
     ),
+    changed_by_repetition=False,
+    description="Estimated number of different values of a column or expression.",
 )  # fmt: skip
 MEDIAN = Aggregation(
     "median", "detail-shipping", (), "numbers", _double, _median,
     state=_engine_state("median", _median, "DOUBLE[]", "to_aggregate_state({0}, 'median', ['DOUBLE'])"),
+    in_row_formulas=True,
+    description="Median of a column or expression, interpolated between two neighbouring values.",
 )  # fmt: skip
 QUANTILE = Aggregation(
     "quantile", "detail-shipping", (), "numbers", _double, _quantile,
@@ -617,43 +640,60 @@ QUANTILE = Aggregation(
         "quantile", _quantile, "DOUBLE[]",
         "to_aggregate_state({0}, 'quantile_cont', ['DOUBLE', 'DOUBLE'], [NULL, FRACTION])",
     ),
+    description="Quantile `q` of a column, interpolated between two neighbouring values.",
 )  # fmt: skip
 QUANTILE_DISC = Aggregation(
     "quantile_disc", "detail-shipping", (), "values with an order", _ordered, _discrete_quantile,
     fractions=("q",), state=_discrete_quantile_state,
+    description="Quantile `q` of a column that is one of its values, like `percentile_disc` in SQL.",
 )  # fmt: skip
 VARIANCE = Aggregation(
     "variance", "mergeable", ("count", "mean", "m2"), "numbers", _double, _over_number("var_samp(CAST({0} AS DOUBLE))"),
-    state=_variance_state("finalize({0})"),
+    state=_variance_state("finalize({0})"), in_row_formulas=True,
+    description="Sample variance of a column or expression.",
 )  # fmt: skip
 STDDEV = Aggregation(
     "stddev", "mergeable", ("count", "mean", "m2"), "numbers", _double,
     _over_number("stddev_samp(CAST({0} AS DOUBLE))"), state=_variance_state("sqrt(finalize({0}))"),
+    in_row_formulas=True,
+    description="Sample standard deviation of a column or expression.",
 )  # fmt: skip
 PRODUCT = Aggregation(
     "product", "mergeable", ("product",), "numbers", _double, _over_number("product(CAST({0} AS DOUBLE))"),
     state=_product_state,
+    description="Product of all values of a column or expression.",
 )  # fmt: skip
 SUM_PRODUCT = Aggregation(
-    "sum_product", "mergeable", ("sum",), "numbers", _sum_type, _sum_of(summand), factors=2, state=_sum_state(summand)
-)
+    "sum_product", "mergeable", ("sum",), "numbers", _sum_type, _sum_of(summand), factors=2, state=_sum_state(summand),
+    description="Columns that are multiplied in each row. The products are added up.",
+)  # fmt: skip
 SQUARE_SUM = Aggregation(
-    "square_sum", "mergeable", ("sum",), "numbers", _sum_type, _sum_of(summand), power=2, state=_sum_state(summand)
-)
-LONG = Aggregation("long", "mergeable", ("sum",), "numbers", _sum_type, _sum_of(_above), state=_sum_state(_above))
-SHORT = Aggregation("short", "mergeable", ("sum",), "numbers", _sum_type, _sum_of(_below), state=_sum_state(_below))
+    "square_sum", "mergeable", ("sum",), "numbers", _sum_type, _sum_of(summand), power=2, state=_sum_state(summand),
+    description="Sum of the squares of a column or expression.",
+)  # fmt: skip
+LONG = Aggregation(
+    "long", "mergeable", ("sum",), "numbers", _sum_type, _sum_of(_above), state=_sum_state(_above),
+    description="Sum of the values above zero.",
+)  # fmt: skip
+SHORT = Aggregation(
+    "short", "mergeable", ("sum",), "numbers", _sum_type, _sum_of(_below), state=_sum_state(_below),
+    description="Sum of the values below zero.",
+)  # fmt: skip
 SINGLE_VALUE = Aggregation(
     "single_value", "mergeable", ("min", "max"), "values with an order", _same,
     _over_values("CASE WHEN min({0}) = max({0}) THEN min({0}) END"),
-    state=_single_value_state, ignores_repetition=True,
+    state=_single_value_state, ignores_repetition=True, changed_by_repetition=False,
+    description="Value of a column if all rows have the same one, otherwise null.",
 )  # fmt: skip
 FIRST = Aggregation(
     "first", "mergeable", ("value", "by"), "values with an order", _same, _at_extreme("arg_min"), columns=("by",),
-    state=_at_extreme_state("min"),
+    state=_at_extreme_state("min"), changed_by_repetition=False,
+    description="Value of a column in the row with the smallest `by`.",
 )  # fmt: skip
 LAST = Aggregation(
     "last", "mergeable", ("value", "by"), "values with an order", _same, _at_extreme("arg_max"), columns=("by",),
-    state=_at_extreme_state("max"),
+    state=_at_extreme_state("max"), changed_by_repetition=False,
+    description="Value of a column in the row with the largest `by`.",
 )  # fmt: skip
 
 AS_IT_IS = Aggregation("as_it_is", "detail-shipping", (), "anything", _same, _call("{0}"))
@@ -690,6 +730,25 @@ ARRAY_KINDS: Mapping[str, str | None] = MappingProxyType(
     }
 )
 """The measures over an array, each with the name of its option."""
+
+
+def list_row_functions(aggregations: Aggregations) -> dict[str, str]:
+    """Return the functions over rows that a formula can call, in lower case, each with the name of its aggregation.
+
+    An aggregation that replaces a built-in one keeps its function.
+    """
+    candidates = (*AGGREGATIONS.values(), *aggregations.values())
+    names = [aggregation.name for aggregation in candidates if aggregation.in_row_formulas]
+    return {"average": AVG.name, "mean": AVG.name} | {name.lower(): name for name in names}
+
+
+def describe_aggregations(aggregations: Aggregations) -> dict[str, object]:
+    """Return the traits of aggregations for the description of a cube, so that clients need no lists of their own."""
+    return {
+        "additive": sorted(ADDITIVE),
+        "changed_by_repetition": sorted(name for name in aggregations if aggregations[name].changed_by_repetition),
+        "in_row_formulas": list_row_functions(aggregations),
+    }
 
 
 def element_wise(function: str, array: str, kind: DataType) -> str:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from app_framework.olap.model.aggregation import AGGREGATIONS
+
 COMMON = {
     "caption": "Name that people see.",
     "description": "Explanation that people see.",
@@ -53,27 +55,7 @@ ORDER = {
     "descending": "Whether the largest comes first.",
 }
 MEASURE = {
-    # Aggregations of columns
-    "approx_count_distinct": "Estimated number of different values of a column or expression.",
-    "avg": "Mean of a column or expression.",
-    "count": 'Number of rows with a value in a column. `"*"` counts all rows.',
-    "count_distinct": "Exact number of different values of a column or expression.",
-    "first": "Value of a column in the row with the smallest `by`.",
-    "last": "Value of a column in the row with the largest `by`.",
-    "long": "Sum of the values above zero.",
-    "max": "Largest value of a column or expression.",
-    "median": "Median of a column or expression, interpolated between two neighbouring values.",
-    "min": "Smallest value of a column or expression.",
-    "product": "Product of all values of a column or expression.",
-    "quantile": "Quantile `q` of a column, interpolated between two neighbouring values.",
-    "quantile_disc": "Quantile `q` of a column that is one of its values, like `percentile_disc` in SQL.",
-    "short": "Sum of the values below zero.",
-    "single_value": "Value of a column if all rows have the same one, otherwise null.",
-    "square_sum": "Sum of the squares of a column or expression.",
-    "stddev": "Sample standard deviation of a column or expression.",
-    "sum": "Sum of a column or expression.",
-    "sum_product": "Columns that are multiplied in each row. The products are added up.",
-    "variance": "Sample variance of a column or expression.",
+    **{name: aggregation.description for name, aggregation in AGGREGATIONS.items()},
     # Calculations from other measures
     "array_avg": "Mean of the elements of an array measure.",
     "array_element": "Element of an array measure at `position`.",

@@ -27,7 +27,16 @@ def _squares(arguments: Sequence[Argument], _: Sequence[float]) -> PartialState:
     return PartialState((StatePart("squares", squares, "sum({0}){where}"),), "sqrt({0})")
 
 
-NORM = Aggregation("norm", "mergeable", ("squares",), "numbers", AGGREGATIONS["avg"].result, _norm, state=_squares)
+NORM = Aggregation(
+    "norm",
+    "mergeable",
+    ("squares",),
+    "numbers",
+    AGGREGATIONS["avg"].result,
+    _norm,
+    state=_squares,
+    in_row_formulas=True,
+)
 MODE = Aggregation("mode", "detail-shipping", (), "anything", lambda kind: kind, lambda a, _: f"mode({a[0].sql})")
 SCHEMAS: dict[str, Any] = {
     "Sales": {

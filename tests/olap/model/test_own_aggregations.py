@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Iterator
 from contextlib import ExitStack
 
@@ -11,6 +12,7 @@ import pytest
 from app_framework.database import Condition, Database, Delete, Insert
 from app_framework.olap import (
     CubeQuery,
+    QueryError,
 )
 from app_framework.olap.partial import distributable
 from tests.olap.model.own_aggregations import cube_of, opened
@@ -50,3 +52,18 @@ def test_several_nodes_merge_the_states_of_an_own_aggregation(sales: Database) -
             assert split.query(query) == whole.query_sync(query)
     assert distributable(whole.model.measures["size"], whole.model.measures) is None
     assert "is aggregated by 'mode'" in str(distributable(whole.model.measures["usual"], whole.model.measures))
+
+
+def test_a_formula_calls_an_own_aggregation_only_if_it_is_declared_for_formulas(sales: Database) -> None:
+    cube = cube_of(sales)
+    doubled = cube.query_sync(CubeQuery(["own"], define={"own": {"formula": "NORM(2 * amount) + 1"}}))
+    assert doubled.rows[0][0] == pytest.approx(2 * math.hypot(*(row["amount"] for row in ROWS)) + 1)
+    with pytest.raises(QueryError):
+        cube.query_sync(CubeQuery(["own"], define={"own": {"formula": "mode(amount)"}}))
+
+
+def test_the_description_of_a_cube_has_the_traits_of_all_its_aggregations(sales: Database) -> None:
+    traits = cube_of(sales).discovery()["aggregations"]
+    assert traits["additive"] == ["count", "long", "short", "square_sum", "sum", "sum_product"]
+    assert {"norm", "mode", "sum", "max"} & {*traits["changed_by_repetition"]} == {"norm", "mode", "sum"}
+    assert [traits["in_row_formulas"].get(name) for name in ("norm", "mode", "mean")] == ["norm", None, "avg"]

@@ -1,4 +1,5 @@
 // The fields of a cube by name: those of its model, the grains of its dates, and those that a layout defines.
+import { addAggregations } from "./aggregations.js";
 import { BRANCH } from "./branches.js";
 import { grainsOf, nameOfGrain, truncate } from "../period/period.js";
 import { treesOf } from "../tree/field.js";
@@ -48,7 +49,8 @@ const findSums = (fields) => {
 };
 
 // Returns the fields of a cube. `define` has the measures and levels of a layout; they never replace one of the model.
-export const fieldsOf = ({ dimensions, measures, dates = [], branches, own = {} }, define = {}) => {
+export const fieldsOf = ({ dimensions, measures, dates = [], branches, own = {}, aggregations }, define = {}) => {
+  addAggregations(aggregations);
   const all = [...levelsOf(dimensions), ...measures.map((measure) => ({ ...measure, short: measure.caption, role: "measure" }))];
   const fields = new Fields(all.map((field) => [field.name, field]));
   for (const { field, body } of Object.values(own)) if (body) Object.assign(fields.get(field), { isOwn: true, formula: body.formula });

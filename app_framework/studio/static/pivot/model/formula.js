@@ -1,11 +1,12 @@
 // Formulas over measures, as far as the page has to read them. The node checks and computes them.
+import { aggregationOf } from "./aggregations.js";
 
 export const TOKENS = /"(?:[^"]|"")*"|'(?:[^']|'')*'|[\p{L}_][\p{L}\p{N}_]*|\d*\.?\d+(?:e[-+]?\d+)?|\S/giu;
 
 export const quoted = (name) => `"${name.replaceAll('"', '""')}"`;
 
 export const unquoted = (token) => (token.startsWith('"') ? token.slice(1, -1).replaceAll('""', '"') : token);
-export const isOverRows = (text) => /^(sum|avg|average|mean|min|max|median|stddev|variance|count|count_distinct)\s*\(/i.test(text);
+export const isOverRows = (text) => aggregationOf(text) !== undefined;
 
 // Cuts a formula around calls such as sum(a * b), whose names are columns.
 export const piecesOf = (formula) => {

@@ -1,4 +1,5 @@
 // Summarizes a column without a typed formula. A summary is a measure of the model, or else an ordinary formula of the layout.
+import { aggregationOf, isChangedByRepetition } from "../model/aggregations.js";
 import { baseOf } from "../model/derived.js";
 import { TOKENS, namesIn, piecesOf, quoted, splitPer, unquoted } from "../model/formula.js";
 import { put, remove } from "../model/layout.js";
@@ -16,8 +17,6 @@ import { put, remove } from "../model/layout.js";
  */
 
 const SUMMARIES = { sum: "Sum", avg: "Average", min: "Minimum", max: "Maximum", count_distinct: "Distinct count" };
-const WEIGHTED = ["sum", "avg"]; // the summaries that change if a row is repeated
-const CHANGED_BY_REPETITION = /^(sum|avg|average|mean|median|stddev|variance|count(?!\s*\(\s*distinct\b))\s*\(/i;
 const NUMBERS = ["integer", "decimal", "float", "boolean"];
 const CAPTION_MAX = 40;
 
@@ -28,7 +27,7 @@ const listColumns = (cube) => (cube.open_columns ?? []).filter(({ family }) => f
 const writeFormula = ({ path, family, per }, kind) => {
   const name = path.map(quoted).join(".");
   const value = family === "boolean" && kind !== "count_distinct" ? `CAST(${name} AS INTEGER)` : name;
-  return per.length && WEIGHTED.includes(kind) ? `${kind}(max(${value}) per ${per.map(quoted).join(", ")})` : `${kind}(${value})`;
+  return per.length && isChangedByRepetition(kind) ? `${kind}(max(${value}) per ${per.map(quoted).join(", ")})` : `${kind}(${value})`;
 };
 
 // Returns the column behind a field or a summary, if it has one.
@@ -61,7 +60,7 @@ export const listSummaries = ({ family, has_own_order: hasOwnOrder }) => {
 const chooseName = (column, kind, fields) => {
   const caption = [...nameColumn(column, fields).replace(/[.,~"\s]+/g, " ")].slice(0, CAPTION_MAX).join("").trim();
   // Exports and dashboards lack the warning of the page, so the name carries it.
-  const wanted = `${SUMMARIES[kind]} of ${caption}${WEIGHTED.includes(kind) && column.path.length > 1 && !column.per.length ? " (repeated per row)" : ""}`;
+  const wanted = `${SUMMARIES[kind]} of ${caption}${isChangedByRepetition(kind) && column.path.length > 1 && !column.per.length ? " (repeated per row)" : ""}`;
   const taken = new Set([...fields.keys()].map((each) => each.toLowerCase()));
   let name = wanted;
   for (let number = 2; taken.has(name.toLowerCase()); number += 1) name = `${wanted} ${number}`;
@@ -111,7 +110,7 @@ const listOwnFormulas = (names, fields) => {
 // Returns the warning about the reader's sums, averages and counts that read only joined tables; an empty text if the table has none.
 export const describeRepeatedSums = (cube, { values }) => {
   const formulas = listOwnFormulas(values.map(baseOf), cube.fields);
-  const sums = formulas.flatMap(piecesOf).map((piece) => splitPer(piece)?.inner ?? piece).filter((piece) => CHANGED_BY_REPETITION.test(piece)).map((piece) => findNamed(piece, listColumns(cube)));
+  const sums = formulas.flatMap(piecesOf).map((piece) => splitPer(piece)?.inner ?? piece).filter((piece) => isChangedByRepetition(aggregationOf(piece))).map((piece) => findNamed(piece, listColumns(cube)));
   const names = new Set(sums.filter((columns) => columns.every(({ path }) => path.length > 1)).flat().map(({ path }) => path.join(".")));
   return names.size ? `This table counts ${[...names].join(" and ")} once for each row that refers to it, which changes sums, averages and counts. To count each row of a joined table once, use \u201cper\u201d with the level of its key, as in avg(max(column) per level).` : "";
 };
