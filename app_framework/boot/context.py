@@ -95,6 +95,7 @@ class ApplicationContext:
         self.installed = Installed()
         self.stop_failures: list[StopFailure] = []
         self._logging: LoggingSystem | None = None
+        self._has_configuration = False
         self._stop_requested = asyncio.Event()
         self.is_starting = False
         self.exit_code = 0
@@ -113,6 +114,34 @@ class ApplicationContext:
             WiringError: with every mistake in the component graph.
         """
         if self._core.is_prepared:
+            return
+        options = self._core.options
+        self._load_configuration()
+        environment = self._core.environment
+        auto = self.installed.auto_configurations
+        settings = environment.bind(AppProperties)
+        with self.startup.step("assemble"):
+            self._core.assembly = assemble(
+                options.sources,
+                auto if settings.autoconfigure.enabled else [each for each in auto if not each.distributions],
+                environment,
+                builtin=self._builtin(),
+                overrides=options.overrides,
+                hidden_modules=options.hidden_modules,
+                excluded=(*options.exclude, *settings.autoconfigure.exclude),
+            )
+        if options.auto is None:  # a test that chooses its auto-configurations lacks the others on purpose
+            environment._check_starters(self._is_installed)
+        with self.startup.step("wire"):
+            inspect_application(options._home, options.sources, auto, self._core.assembly, environment)
+            self._core.wiring = self._core.wire(self._core.assembly)
+        for each in self.definitions.values():
+            for name, mark in marked_attributes(each.provided_class, ScheduledMark):
+                configured(mark, f"{each.name}.{name}", getattr(each.provided_class, name), environment)
+
+    def _load_configuration(self) -> None:
+        """Read and check the configuration, without assembling components. Further calls do nothing."""
+        if self._has_configuration:
             return
         options = self._core.options
         with self.startup.step("environment"):
@@ -138,25 +167,7 @@ class ApplicationContext:
             models.update(dict.fromkeys(property_models([*options.sources, *options._units.list_models()], auto)))
             environment.claim(tuple(models), defaults=defaults)
             environment.check()
-        settings = environment.bind(AppProperties)
-        with self.startup.step("assemble"):
-            self._core.assembly = assemble(
-                options.sources,
-                auto if settings.autoconfigure.enabled else [each for each in auto if not each.distributions],
-                environment,
-                builtin=self._builtin(),
-                overrides=options.overrides,
-                hidden_modules=options.hidden_modules,
-                excluded=(*options.exclude, *settings.autoconfigure.exclude),
-            )
-        if options.auto is None:  # a test that chooses its auto-configurations lacks the others on purpose
-            environment._check_starters(self._is_installed)
-        with self.startup.step("wire"):
-            inspect_application(options._home, options.sources, auto, self._core.assembly, environment)
-            self._core.wiring = self._core.wire(self._core.assembly)
-        for each in self.definitions.values():
-            for name, mark in marked_attributes(each.provided_class, ScheduledMark):
-                configured(mark, f"{each.name}.{name}", getattr(each.provided_class, name), environment)
+        self._has_configuration = True
 
     def _watches_sockets(self) -> bool:
         """Return whether the event loop has to watch sockets. Checking the address of a database imports its driver."""

@@ -347,17 +347,20 @@ class Environment:
 
     def effective(self, *, defaults: bool = False) -> dict[str, Setting]:
         """Return the effective setting of every key. With `defaults`, include the defaults of models."""
+        return self._list_effective(self.models if defaults else ())
+
+    def _list_effective(self, models: Iterable[type[ConfigProperties]]) -> dict[str, Setting]:
+        """Return the effective setting of every key, and the defaults of these models."""
         found: dict[str, Setting] = {}
         for path, _ in self._resolved.leaves():
             values = ((source, _value_in(source, path)) for source in self.sources)
             winner = next(((source, value) for source, value in values if path and value is not None), None)
             if winner:
                 found[dotted(path)] = self._setting(path, *winner, winner=True)
-        if defaults:
-            for model in self.models:
-                for path, default in self._declared(model):
-                    if not self._is_covered(path):
-                        found[dotted(path)] = self._as_default(model, path, default, winner=True)
+        for model in models:
+            for path, default in self._declared(model):
+                if not self._is_covered(path):
+                    found[dotted(path)] = self._as_default(model, path, default, winner=True)
         return dict(sorted(found.items()))
 
     def near_keys(self, key: str) -> tuple[str, ...]:

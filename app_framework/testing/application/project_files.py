@@ -45,7 +45,7 @@ class ProjectFiles:
         """Copy the files that the configuration of an application names, and return the settings that lead to them.
 
         Args:
-            context: the application, which is prepared here but not started.
+            context: the application, whose configuration is loaded here.
             options: its inputs, which tell what the test has set.
             own: a folder whose files belong to the test.
 
@@ -53,7 +53,7 @@ class ProjectFiles:
             UserError: if a file cannot be copied.
         """
         with suppress(Exception):  # the start raises it again
-            context.prepare()
+            context._load_configuration()
         environment = context.environment
         inputs = (options.properties, options.environ, [each.partition("=")[2] for each in options.arguments])
         given = tuple(_list_texts(inputs))
@@ -172,9 +172,9 @@ def _read_stamp(file: Path) -> tuple[int, int] | None:
 
 def _list_project_settings(environment: Environment) -> dict[KeyPath, Setting]:
     """Return the settings from files and defaults. A list is one setting, because sources replace it as a whole."""
-    has_own_models = any(not each.__module__.startswith("app_framework.") for each in environment.models)
+    own_models = [model for model in environment.models if not model.__module__.startswith("app_framework.")]
     found: dict[KeyPath, Setting] = {}
-    for key, setting in environment.effective(defaults=has_own_models).items():
+    for key, setting in environment._list_effective(own_models).items():
         if setting.origin.path is not None or setting.source.startswith("default"):
             path = segments(key)
             lists = (path[:at] for at, step in enumerate(path) if step.isdigit())

@@ -11,7 +11,7 @@ from fastapi import APIRouter
 from sqlalchemy import text
 from sqlalchemy.orm import Session
 
-from app_framework import Application, Autowired, ConfigProperties
+from app_framework import Application, Autowired, ConfigProperties, component, on_condition
 from app_framework.boot import ConfigPath
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.database import Database
@@ -188,3 +188,17 @@ def test_nodes_share_one_copy_of_sqlite_and_have_their_own_analytic_files(
     distribution.restart(a)
     assert a.client.delete("/orders").json() == ["rum", "tea"]
     assert read_files(project) == before
+
+
+def test_each_start_assembles_the_application_once(project: Path, distribution: DistributionTestHelper) -> None:
+    evaluations = []
+
+    @component(on_condition(lambda _: evaluations.append(1) or True, late=False))
+    class Counted: ...
+
+    counted = Application("shop", sources=[Counted])
+    Path("application.yml").write_text("sql.url: sqlite:///data/shop.db")
+    with ContextRunner.of(counted).only("sql").run():
+        assert len(evaluations) == 1
+    distribution.cluster(counted, nodes=1)
+    assert len(evaluations) == 2
