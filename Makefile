@@ -46,13 +46,14 @@ JAVASCRIPT := .make/javascript/.tools-$(shell cksum < tests/javascript/package-l
 # is a plugin of pytest, and httpx imports rich.
 NOT_FOR_PEERS := faker markdown-it-py mdurl polyfactory rich rich-click
 FROM_CONDA_FORGE = micromamba create --quiet --yes --prefix "$(CURDIR)/$@" --channel conda-forge --override-channels
-# pip would compile on one core, and also large folders of which little or nothing is imported. Some files do not compile.
-INSTALL = $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile --require-hashes --only-binary :all:
-COMPILE = $(BIN)/python -W ignore -m compileall -qq -j 0 -x '/(tests|plotly|hive_metastore)/' $(ENV)/lib || true
+# It uses uv, or pip where uv does not work. Nothing is compiled, because half of the modules are never imported.
+INSTALL = $(BIN)/python scripts/install.py
+LOCKED := --require-hashes --only-binary :all:
+UV := .make/uv/bin/uv
 DOWNLOAD = $(BIN)/python -m pip download --quiet --disable-pip-version-check --only-binary :all: --dest $(@D)
 
 .DEFAULT_GOAL := help
-.PHONY: help demo run test test-slow test-processes test-durability test-all test-installed test-windows coverage check check-javascript acceptance $(ACCEPTANCE) soak peers bench docs lock release clean
+.PHONY: help demo run test test-slow test-processes test-durability test-all test-installed test-windows test-budget coverage check check-javascript acceptance $(ACCEPTANCE) soak peers bench docs lock release clean
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-21s %s\n", $$1, $$2 }' Makefile
@@ -77,14 +78,21 @@ test-durability: $(READY) ## kill real nodes and restore their disks, and look f
 	@$(BIN)/python -m pytest -m durability -n 3 --maxschedchunk 1 $(DEADLINE) $(ARGS)
 
 test-all: $(READY) ## run the tests of test, test-slow, test-processes and test-durability together
-	@$(BIN)/python -m pytest -m "($(USUAL)) or durability" -n 3 --dist loadfile $(RESUMED) $(DEADLINE) $(ARGS)
+	@$(BIN)/python -m pytest -m "($(USUAL)) or durability" -n 3 --dist loadfile --slowest-files 25 $(RESUMED) $(DEADLINE) $(ARGS)
 
-test-installed: $(READY) .make/uv/bin/uv ## test each starter alone, installed from wheels; needs a package index
+test-installed: $(READY) $(UV) ## test each starter alone, installed from wheels; needs a package index
 	@$(BIN)/python -m pytest -m "installed and not acceptance" tests/starters $(DEADLINE) $(ARGS)
 
-test-windows: $(READY) release .make/uv/bin/uv ## run a developer's tour with Windows' CPython under Wine
+test-windows: $(READY) release $(UV) ## run a developer's tour with Windows' CPython under Wine
 	@tests/platforms/install-windows .make/windows dist
 	@$(BIN)/python -m tests.platforms.under_wine .make/windows $(ARGS)
+
+test-budget: $(READY) ## propose the tests that should leave the default suite; ARGS=--write marks them
+	@rm -rf .make/test-budget
+	@$(BIN)/python -m pytest -m "$(USUAL) and not slow and not $(PROCESSES)" -n 3 --dist each --divide-files $(BRIEF) \
+		-p tests.budget.recorder --record-lines .make/test-budget
+	@$(BIN)/python -m tests.budget.propose .make/test-budget $(ARGS)
+	@$(if $(findstring --write,$(ARGS)),$(BIN)/ruff check --quiet --select I --fix tests && $(BIN)/ruff format --quiet tests)
 
 coverage: $(READY) ## run the tests of test, test-slow and test-processes, and show the branches that none takes
 	@$(BIN)/coverage erase
@@ -142,22 +150,25 @@ docs: $(READY) ## write the generated pages again, and build the manual as a sit
 	@$(BIN)/python -m docs.sphinx.build_site docs/site
 	@echo "Open file://$(CURDIR)/docs/site/index.html"
 
-lock: .make/uv/bin/uv ## resolve requirements.lock again (newer versions: make lock ARGS=--upgrade)
-	@.make/uv/bin/uv pip compile pyproject.toml --extra dev --universal --python-version 3.11 \
+lock: $(UV) ## resolve requirements.lock again (newer versions: make lock ARGS=--upgrade)
+	@$(UV) pip compile pyproject.toml --extra dev --universal --python-version 3.11 \
 		--generate-hashes --no-emit-index-url --no-emit-find-links --no-header --no-annotate \
 		--quiet --output-file requirements.lock $(ARGS)
-	@printf 'editables\nhatchling\n' | .make/uv/bin/uv pip compile pyproject.toml - --extra server --universal \
+	@printf 'editables\nhatchling\n' | $(UV) pip compile pyproject.toml - --extra server --universal \
 		--python-version 3.11 --constraint requirements.lock \
 		--generate-hashes --no-emit-index-url --no-emit-find-links --no-header --no-annotate \
 		--quiet --output-file requirements-demo.lock $(ARGS)
-	@echo hatchling | .make/uv/bin/uv pip compile - --universal --python-version 3.11 --constraint requirements.lock \
+	@echo hatchling | $(UV) pip compile - --universal --python-version 3.11 --constraint requirements.lock \
 		--generate-hashes --no-emit-index-url --no-emit-find-links --no-header --no-annotate \
 		--quiet --output-file requirements-build.lock $(ARGS)
-	@.make/uv/bin/uv pip compile pyproject.toml --extra bench --universal --python-version 3.11 \
+	@echo uv==0.14.0 | $(UV) pip compile - --universal --python-version 3.11 \
+		--generate-hashes --no-emit-index-url --no-emit-find-links --no-header --no-annotate \
+		--quiet --output-file requirements-installer.lock
+	@$(UV) pip compile pyproject.toml --extra bench --universal --python-version 3.11 \
 		--constraint requirements.lock $(addprefix --no-emit-package ,$(NOT_FOR_PEERS)) \
 		--generate-hashes --no-emit-index-url --no-emit-find-links --no-header --no-annotate \
 		--quiet --output-file benchmarks/requirements.lock $(ARGS)
-	@.make/uv/bin/uv pip compile pyproject.toml tests/starters/libraries.in --extra web --extra sql \
+	@$(UV) pip compile pyproject.toml tests/starters/libraries.in --extra web --extra sql \
 		--universal --python-version 3.11 --no-emit-index-url --no-emit-find-links --no-header --no-annotate \
 		--quiet --output-file tests/starters/libraries.lock $(ARGS)
 	@! grep -nE 'https?://|file:' requirements*.lock benchmarks/requirements.lock tests/starters/libraries.lock
@@ -174,30 +185,26 @@ clean: ## remove everything that the other targets made
 
 # If the starter with pytest's plugin were editable, pytest would rewrite and compile the whole framework once more.
 $(READY): $(LIBRARIES)
-	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation \
-		-e . -e starters/server ./starters/test
+	@$(INSTALL) --no-deps --no-build-isolation -e . -e starters/server ./starters/test
 	@rm -f $(ENV)/.ready-*
 	@touch $@
 
 $(subst .ready-,.demo-,$(READY)): $(VENV)
 	@echo "installing the libraries of requirements-demo.lock that $(ENV) lacks" >&2
 	@rm -f $(ENV)/.demo-* $(ENV)/.libraries-* $(ENV)/.ready-*
-	@$(INSTALL) -r requirements-demo.lock
-	@$(COMPILE)
-	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation -e . -e starters/server
+	@$(INSTALL) $(LOCKED) -r requirements-demo.lock
+	@$(INSTALL) --no-deps --no-build-isolation -e . -e starters/server
 	@touch $@
 
 $(LIBRARIES): $(VENV)
 	@echo "installing the libraries of requirements.lock that $(ENV) lacks" >&2
 	@rm -f $(ENV)/.libraries-*
-	@$(INSTALL) -r requirements.lock
-	@$(COMPILE)
+	@$(INSTALL) $(LOCKED) -r requirements.lock
 	@touch $@
 
 $(BUILDER): $(VENV)
 	@rm -f $(ENV)/.builder-*
-	@$(BIN)/python -m pip install --quiet --disable-pip-version-check \
-		--require-hashes --only-binary :all: -r requirements-build.lock
+	@$(INSTALL) $(LOCKED) -r requirements-build.lock
 	@touch $@
 
 $(VENV):
@@ -212,8 +219,7 @@ $(VENV):
 $(PEERS): $(READY)
 	@echo "installing what the engine is compared with (once)" >&2
 	@rm -f $(ENV)/.peers-*
-	@if $(INSTALL) --no-deps -r benchmarks/requirements.lock; then touch $@; else echo "it could not be installed" >&2; fi
-	@$(COMPILE)
+	@if $(INSTALL) $(LOCKED) --no-deps -r benchmarks/requirements.lock; then touch $@; else echo "it could not be installed" >&2; fi
 
 # The client of its engine reads its own libraries after those of .venv.
 .make/spark: | $(READY)
@@ -262,6 +268,5 @@ $(JAVASCRIPT):
 	@cd $(@D) && npm ci --include=dev --loglevel=error
 	@touch $@
 
-.make/uv/bin/uv:
-	@$(PYTHON) -m venv .make/uv
-	@.make/uv/bin/python -m pip install --quiet --disable-pip-version-check "uv==0.14.0"
+$(UV): | $(VENV)
+	@$(INSTALL) --only-uv

@@ -34,6 +34,7 @@ from tests.brief_report import BriefReport
 from tests.divided_files import DividedFiles
 from tests.open_connections import OpenConnections
 from tests.passed_tests import PassedTests
+from tests.slowest_files import SlowestFiles
 
 if TYPE_CHECKING:
     from app_framework.database.engine.engine_pool import EnginePool
@@ -84,6 +85,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--rewrites", choices=("auto", "always", "never"), default="auto", help=text)
     parser.addoption("--brief", action="store_true", help="print only the progress and the result")
     parser.addoption("--divide-files", action="store_true", help="with --dist each, give each file to one worker")
+    parser.addoption("--slowest-files", type=int, metavar="N", help="name the N files whose tests took longest")
     parser.addoption("--resume", type=Path, help="a file of passed tests, which this run leaves out and extends")
 
 
@@ -100,6 +102,8 @@ def pytest_configure(config: pytest.Config) -> None:
         config.pluginmanager.register(BriefReport(config))
     if config.getoption("--divide-files") and hasattr(config, "workerinput"):
         config.pluginmanager.register(DividedFiles(config))
+    if count := config.getoption("--slowest-files"):
+        config.pluginmanager.register(SlowestFiles(count))
     if passed := config.getoption("--resume"):
         config.pluginmanager.register(PassedTests(passed.resolve(), is_worker=hasattr(config, "workerinput")))
     if config.getoption("--hypothesis-profile") != "soak":
@@ -131,6 +135,12 @@ def pytest_collection() -> Generator[None, object, object]:
         atexit.register(gc.unfreeze)
         gc.set_threshold(50_000)
         gc.enable()
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    """Tests over the budget are slow ones. They have their own mark, because CI also runs them on the newest Python."""
+    if item.get_closest_marker("over_budget") and not item.get_closest_marker("slow"):
+        item.add_marker(pytest.mark.slow)
 
 
 @pytest.fixture(scope="session", autouse=True)

@@ -31,8 +31,9 @@ BENCH_LOCK = (ROOT / "benchmarks" / "requirements.lock").read_text(encoding="utf
 BENCH_LOCKED = locked(BENCH_LOCK)
 
 
-@pytest.mark.parametrize("lock", [LOCK, BENCH_LOCK], ids=["requirements.lock", "benchmarks/requirements.lock"])
-def test_every_line_pins_one_version_with_its_hashes(lock: str) -> None:
+@pytest.mark.parametrize("file", ["requirements.lock", "requirements-installer.lock", "benchmarks/requirements.lock"])
+def test_every_line_pins_one_version_with_its_hashes(file: str) -> None:
+    lock = (ROOT / file).read_text(encoding="utf-8")
     assert [
         entry[:60]
         for entry in entries(lock)
