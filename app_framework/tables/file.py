@@ -141,7 +141,7 @@ class TableFile:
             for number, record in kept.items():
                 if (state := states.get(number)) is None or not state.is_whole:  # half a copy is no state to go on from
                     state, rows = PartitionState(), self.rows(number)
-                    rows.keep(rows.after(0, -1))
+                    rows.quarantine(rows.after(0, -1))
                     rows.clear()
                 self.save(number, state.restored(record))
         self.is_restored = False
@@ -211,9 +211,9 @@ class TableFile:
 
     def rows(self, number: int) -> PartitionRows:
         """Return the rows of a partition, for the replica that writes them."""
-        return PartitionRows(self._writer, number, self.log, self._keep)
+        return PartitionRows(self._writer, number, self.log, self._quarantine)
 
-    def _keep(self, rows: Iterable[Row]) -> None:
+    def _quarantine(self, rows: Iterable[Row]) -> None:
         """Keep entries for people, because others replace them."""
         table = self.path.stem.rpartition("-")[0]
         entries = [
@@ -321,12 +321,12 @@ class PartitionRows:
     """The rows of one partition; see `app_framework.tables.partition.Rows`."""
 
     def __init__(
-        self, connection: sqlite3.Connection, number: int, log: ChangeLog, keep: Callable[[Iterable[Row]], None]
+        self, connection: sqlite3.Connection, number: int, log: ChangeLog, quarantine: Callable[[Iterable[Row]], None]
     ) -> None:
         self._connection = connection
         self._number = number
         self._log = log
-        self.keep = keep
+        self.quarantine = quarantine
         """Keeps rows for people, because others with their keys replace them."""
 
     def get(self, key: str) -> Row | None:
@@ -374,7 +374,7 @@ class PartitionRows:
             "DELETE FROM rows WHERE partition=? AND key=?", [(self._number, key) for key in keys]
         )
 
-    def drop_traces(self, until: int) -> int:
+    def drop_tombstones(self, until: int) -> int:
         """Remove the traces of removed rows with numbers up to this one. Return the largest of them; 0 for none."""
         until_there = (self._number, until)
         (last,) = self._connection.execute(

@@ -228,7 +228,7 @@ class KeyedTables(WaitingStorage):
     @property
     def _is_idle(self) -> bool:
         """Whether all tables rest. Those without owners never do."""
-        return self._owned.is_resting and all(self._owned.is_open(each) for each in self.records.values())
+        return self._owned.is_quiescent and all(self._owned.is_open(each) for each in self.records.values())
 
     async def _announce(self) -> None:
         await self._nodes.announce(self._owned.files(), is_idle=self._is_idle)

@@ -148,9 +148,9 @@ class OwnedTables(ForwardingEngine):
         return [each.file.id for each in self._replicas.values() if not (self._is_leaving or each.is_full)]
 
     @property
-    def is_resting(self) -> bool:
+    def is_quiescent(self) -> bool:
         """Whether all partitions on this node rest."""
-        return all(each.is_resting for each in self._replicas.values())
+        return all(each.is_quiescent for each in self._replicas.values())
 
     def measure(self) -> Sizes:
         """Return the entries and bytes that this node has of each table."""

@@ -1,10 +1,10 @@
-"""One replica of a partition of a keyed table: who may answer, and how replicas stay equal.
+"""One replica of a partition of a keyed table: who may serve requests, and how replicas stay equal.
 
 A table has a fixed number of partitions, and each key belongs to one. The consensus store has a record for each
 partition: its epoch and its active replicas. The first active replica is the owner. Only the owner accepts writes and
-answers reads. It numbers the changes, and a write is acknowledged when every active replica has it.
+serves reads. It numbers the changes, and a write is acknowledged when every active replica has it.
 
-A partition that nobody uses rests: its owner lets the lease end, and its followers stop pulling. Meanwhile, they know
+An unused partition is quiescent: its owner lets the lease end, and its followers stop pulling. Meanwhile, they know
 from the announcements of their nodes that the others are alive. The next request renews the lease in one round trip.
 
 A replica gives up rows only in `_discard`, after the owner has compared their logs; see `history`. For that, no two
@@ -25,26 +25,27 @@ from typing import Any, NamedTuple, Protocol
 
 from app_framework.tables.copy_window import CopyWindow
 from app_framework.tables.history import Epochs, Fate, ReplicaId, Restart, fate_after, restarts_after
-from app_framework.tables.partition_messages import Back, Merge, Offer, Page, Pull, ReplicaMessage, Rest, Wake
+from app_framework.tables.partition_messages import Back, Merge, Offer, Page, Pull, Quiesce, ReplicaMessage, Wake
+from app_framework.tables.progress import FollowerProgress, PullState
 
 LEASE_S = 1.0
-"""An owner answers reads only while every active replica has confirmed it within this time."""
+"""An owner serves reads only while every active replica has confirmed it within this time."""
 SILENCE_S = 2.5
 """An owner removes an active replica that has not pulled for this time."""
 PULL_AGAIN_S = 0.6
-"""The time after which a follower repeats a request. It is doubled once, because an overloaded owner may need
+"""The time after which a follower retries a request. It is doubled once, because an overloaded owner may need
 longer."""
 NEW_OWNER_WAITS_S = 1.2
 """A new owner gives the other replicas this time for their first pull, because the former owner is probably dead."""
 REQUEST_TIMEOUT_S = 4.0
-REST_AFTER_S = 3.0
-"""The time without a request after which a partition rests."""
-REST_S = 600.0
-"""The longest rest. Then followers pull once, in case that they have missed something."""
+QUIESCE_AFTER_S = 3.0
+"""The time without a request after which a partition quiesces."""
+QUIESCENCE_S = 600.0
+"""The longest quiescence. Then followers pull once, in case they have missed something."""
 ANNOUNCED_S = 1.5
-"""The longest time between two announcements of a node whose replicas may rest."""
-TRACES_KEPT_S = 300.0
-"""The time for which traces of removed rows are kept. A replica that was away for less need not copy everything."""
+"""The longest time between two announcements of a node whose replicas may quiesce."""
+TOMBSTONE_RETENTION_S = 300.0
+"""The time for which tombstones are retained. A replica that was away for less need not copy everything."""
 PAGE_ROWS = 1_000
 """The number of rows in one message."""
 PAGE_BYTES_MAX = 1 << 20
@@ -76,7 +77,7 @@ class PartitionRecord:
 
     @property
     def owner(self) -> ReplicaId:
-        """The replica that accepts writes and answers reads."""
+        """The replica that accepts writes and serves reads."""
         return self.active[0]
 
     @property
@@ -96,12 +97,14 @@ class PartitionRecord:
         """Return the next record after a forgotten one. Its replicas stay active, as the owner's file may be gone."""
         # They have every write only if the owner was alone and has not leapt since, which it does before it writes.
         is_unchanged = len(self.active) == 1 and forgotten.epoch <= self.epoch + 1
-        later = (each for each in forgotten.active if is_unchanged and each[0] != self.owner[0])
-        return self.leap(after=forgotten.epoch, active=(*self.active, *later))
+        active = self.active
+        if is_unchanged:
+            active += tuple(replica for replica in forgotten.active if replica[0] != self.owner[0])
+        return self.leap(after=forgotten.epoch, active=active)
 
     def as_json(self) -> list[Any]:
         """Return the record as a list for JSON."""
-        return [self.revision, self.epoch, [list(each) for each in self.active], list(self.nodes)]
+        return [self.revision, self.epoch, [list(replica) for replica in self.active], list(self.nodes)]
 
     @classmethod
     def from_json(cls, parts: Sequence[Any]) -> PartitionRecord:
@@ -116,7 +119,7 @@ class Row(NamedTuple):
     Args:
         key: its key.
         sequence: the number of its last change.
-        value: its value as text; None for the trace of a removed row.
+        value: its value as text; None for a tombstone.
     """
 
     key: str
@@ -128,7 +131,7 @@ class RowStore(Protocol):
     """The stored rows of one replica of a partition."""
 
     def get(self, key: str) -> Row | None:
-        """Return a row, or the trace of a removed one."""
+        """Return a row, or its tombstone."""
 
     def put(self, rows: Iterable[Row]) -> None:
         """Write rows with their numbers."""
@@ -146,17 +149,17 @@ class RowStore(Protocol):
         """Return the largest number of a row; 0 without rows."""
 
     def drop(self, keys: Iterable[str]) -> None:
-        """Remove rows without a trace."""
+        """Remove rows without leaving tombstones."""
 
-    def drop_traces(self, until: int) -> int:
-        """Remove the traces of removed rows with numbers up to this one. Return the largest of them; 0 for none."""
+    def drop_tombstones(self, until: int) -> int:
+        """Remove the tombstones with numbers up to this one. Return the largest of them; 0 for none."""
 
     def clear(self) -> None:
         """Remove everything."""
 
     @property
-    def keep(self) -> Callable[[Iterable[Row]], None]:
-        """Keeps rows for people, because others with their keys replace them."""
+    def quarantine(self) -> Callable[[Iterable[Row]], None]:
+        """Saves rows for an operator, because others with their keys replace them."""
 
 
 @dataclass(slots=True)
@@ -171,7 +174,7 @@ class PartitionState:
         copying: the last key of a copy that is under way; None if the copy is complete.
         copied_at: epoch and end of the owner's log when the copy began.
         is_whole: whether the rows are a state that an owner had.
-        forgotten: traces of removed rows up to this number are gone.
+        forgotten: the tombstones up to this number are gone.
         admitted: the replica that this owner is adding to the active ones, and already waits for.
         restarts: the places of the log after which acknowledged changes may be missing.
         acknowledged: changes up to this number were acknowledged. It lags, so that writes do not pay for it.
@@ -248,7 +251,7 @@ class PartitionState:
             stored["is_whole"],
             stored["forgotten"],
             tuple((node, file) for node, file in stored["admitted"]),
-            tuple(Restart(*each) for each in stored.get("restarts", ())),
+            tuple(Restart(*fields) for fields in stored.get("restarts", ())),
             stored.get("acknowledged", 0),
             stored.get("is_older", False),
         )
@@ -279,7 +282,7 @@ class PartitionChanges:
         begins_again: whether the position is unknown, so that these are the first rows of a new copy.
         position: the position after these changes.
         is_whole: whether the partition once had this state. Otherwise, more rows follow.
-        rows: the changed rows, and the traces of removed ones.
+        rows: the changed rows and the tombstones.
     """
 
     begins_again: bool
@@ -292,7 +295,7 @@ class PartitionChanges:
 
 
 class ClientReply(NamedTuple):
-    """The answer to a client.
+    """The response to a client.
 
     Args:
         request: the id of the request.
@@ -335,7 +338,7 @@ largest number among the rows that the result depends on. It raises nothing: an 
 
 
 @dataclass(slots=True)
-class _Waiting:
+class _PendingRequest:
     """A request that waits for other replicas."""
 
     sequence: int
@@ -343,6 +346,23 @@ class _Waiting:
     since_s: float
     result: Any
     is_write: bool
+
+
+class _CommitSample(NamedTuple):
+    """An earlier result of `PartitionReplica.committed`."""
+
+    time_s: float
+    committed: int
+
+
+class _Log(NamedTuple):
+    """The log of a follower, as far as it is needed to compare it with another one."""
+
+    epochs: Epochs
+    end: int
+
+
+_UNKNOWN_FOLLOWER = FollowerProgress()
 
 
 class PartitionReplica:
@@ -359,11 +379,18 @@ class PartitionReplica:
         is_ahead: whether the consensus store has returned to an earlier state. Then the owner may lack changes of this
             replica that were acknowledged.
         announced_s: returns the time at which the node of another replica last announced it. Without announcements,
-            only a partition with one replica rests.
+            only a partition with one replica quiesces.
         window: limits the pages for replicas that copy. All partitions of a table share it.
 
     Attributes:
         used_s: the time of the last request or new record.
+        quiescent_until_s: the time until which `tick` has nothing to do, as long as the other replicas are announced.
+        serves_after_s: the time at which the leases of earlier owners have ended.
+        is_owner: whether this replica is the owner, as far as it knows.
+        is_leaving: whether its node stops, so that others take over.
+        is_current: whether it has followed an owner since its start, or has noted the restart in its log.
+        met: the replicas with which it has exchanged changes since its start. An owner does not write before it has met
+            the other active ones, and itself: by beginning an epoch, or by following an owner that has done so.
     """
 
     def __init__(
@@ -379,70 +406,48 @@ class PartitionReplica:
         announced_s: Callable[[ReplicaId], float] = lambda replica: -math.inf,
         window: CopyWindow | None = None,
     ) -> None:
-        self._window = window or CopyWindow()
-        self.is_ahead = is_ahead
-        self.used_s = now_s
-        self._announced_s = announced_s
-        self.rests_until_s = -math.inf
-        """The time until which `tick` has nothing to do, as long as the other replicas are announced."""
-        self._may_rest: set[ReplicaId] = set()
-        """The followers whose last pull said that they can rest."""
-        self._resting: set[ReplicaId] = set()
-        """The followers whose last pull was answered with a rest. It stays parked."""
-        self._woken_s = -math.inf
-        self._numbers_after = numbers_after
         self.me = me
         self.rows = rows
         self.state = state
+        self.used_s = now_s
+        self.quiescent_until_s = -math.inf
         self.serves_after_s = now_s + LEASE_S
-        self._committed_then: deque[tuple[float, int]] = deque()
-        """Earlier results of `committed`, each with its time."""
-        self._tidied = 0
-        self._stored: dict[ReplicaId, int] = {}
-        """For each follower, the number up to which it has everything."""
-        self._confirmed_s: dict[ReplicaId, float] = {}
-        """For each follower, the time at which this owner sent the newest page that the follower has confirmed."""
-        self._sent_s: dict[ReplicaId, float] = {}
-        """For each follower, the time at which this owner sent its last page."""
-        self._received_s = now_s - 10
-        """The time at which this follower received its last page. The owner's lease ends at most one lease later."""
-        self._heard_s = dict.fromkeys(state.record.active if state.record else (), now_s + starting_s)
-        self._needs_traces: dict[ReplicaId, int] = {}
-        self._parked: dict[ReplicaId, Pull] = {}
-        """For each follower, the pull that waits for its answer."""
-        self._waiting: list[_Waiting] = []
-        self.met = {me} if state.record is None else set[ReplicaId]()
-        """The replicas with which this one has exchanged changes since its start. An owner does not write before it has
-        met the other active ones, and itself: by beginning an epoch, or by following an owner that has done so."""
-        self._request = secrets.randbits(40)
-        self._repeats = 0
-        """The number of requests before the last one that asked for the same. A late page for one of them counts."""
-        self._requested_s = now_s - 10
-        self._answered_within_s = PULL_AGAIN_S
-        self._repair: tuple[str, ...] = ()
-        self._back_to: int | None = None
-        self._echo_s = -10.0
-        self.is_owner = self.is_leaving = False
-        """Whether this replica is the owner, as far as it knows; whether its node stops, so that others take over."""
-        self._others: set[ReplicaId] = set()
-        self._follow_record()
+        self.is_ahead = is_ahead
+        self.is_owner = False
+        self.is_leaving = False
         self.is_current = False
-        """Whether this replica has followed an owner since its start, or has noted the restart in its log."""
+        self.met = {me} if state.record is None else set[ReplicaId]()
+        self._window = window or CopyWindow()
+        self._announced_s = announced_s
+        self._numbers_after = numbers_after
         self._acknowledged = state.acknowledged
+        self._others: set[ReplicaId] = set()  # see `_required`
+        self._pending: list[_PendingRequest] = []
+
+        # As a follower.
+        self._pulling = PullState(requested_s=now_s - 10, received_s=now_s - 10, timeout_s=PULL_AGAIN_S)
+
+        # As the owner.
+        active = state.record.active if state.record else ()
+        self._followers = {replica: FollowerProgress(contact_s=now_s + starting_s) for replica in active}
+        self._parked: dict[ReplicaId, Pull] = {}  # the pulls that wait for a response, in the order of their arrival
+        self._woken_s = -math.inf
         self._proposed_epochs: deque[int] = deque(maxlen=64)
-        self._diverged: dict[ReplicaId, tuple[Epochs, int]] = {}
-        """The logs of the followers whose changes this owner has yet to merge."""
-        self._merged: dict[ReplicaId, tuple[Epochs, int]] = {}
-        """The logs that it has merged."""
-        self._awaited: set[str] = set()
-        """The nodes that may have what the older copy of this owner lacks. It waits for them while all are starting."""
-        restored_at = {each.after for each in state.restarts if each.is_older}
+        self._commit_samples: deque[_CommitSample] = deque()
+        self._purged_to = 0  # the number up to which tombstones were removed in this epoch
+        self._diverged: dict[ReplicaId, _Log] = {}  # the logs of the followers whose changes have yet to be merged
+        self._merged: dict[ReplicaId, _Log] = {}
+        self._awaited: set[str] = set()  # the nodes that may have what the older copy of this owner lacks
+
+        self._follow_record()
+        restored_at = {restart.after for restart in state.restarts if restart.is_older}
         if self.is_owner and state.record and state.epochs and state.epochs[-1][1] in restored_at:
             self._awaited = {*state.record.nodes} - {me[0]}
-            self.serves_after_s += starting_s if self._awaited else 0.0
+            if self._awaited:  # they may be starting, too
+                self.serves_after_s += starting_s
 
     def _follow_record(self) -> None:
-        """Take over who is the owner, and who must have a write. Both are needed often and change seldom."""
+        """Cache who is the owner, and who must have a write. Both are needed often and change seldom."""
         record = self.state.record
         self.is_owner = record is not None and record.owner == self.me
         self._others = self._required() if record is not None else set()
@@ -451,6 +456,16 @@ class PartitionReplica:
         """Return the other replicas that must have a write before it is acknowledged."""
         assert self.state.record is not None
         return {*self.state.record.active, *self.state.admitted} - {self.me}
+
+    def _progress_of(self, follower: ReplicaId) -> FollowerProgress:
+        """Return the progress of a follower for reading. Change only what `_track` returns."""
+        return self._followers.get(follower, _UNKNOWN_FOLLOWER)
+
+    def _track(self, follower: ReplicaId) -> FollowerProgress:
+        """Return the progress of a follower for changing it."""
+        if follower not in self._followers:
+            self._followers[follower] = FollowerProgress()
+        return self._followers[follower]
 
     @property
     def has_met(self) -> bool:
@@ -461,80 +476,85 @@ class PartitionReplica:
         """Return the number up to which every active replica has everything."""
         if not self._others:
             return self.state.end
-        return min(self.state.end, *(self._stored.get(other, 0) for other in self._others))
+        return min(self.state.end, *(self._progress_of(other).stored or 0 for other in self._others))
 
     def lease_until_s(self) -> float:
-        """Return until when this owner may answer reads without asking anybody."""
+        """Return until when this owner may serve reads without contacting the other replicas."""
         if not self.is_owner:
             return 0.0
         if not self._others:
             return math.inf
-        return min(self._confirmed_s.get(other, -10.0) + LEASE_S for other in self._others)
+        return min(self._progress_of(other).confirmed_s for other in self._others) + LEASE_S
 
     # -- events --------------------------------------------------------------------------------------------------------
 
     def receive_record(self, record: PartitionRecord, now_s: float) -> list[Effect]:
-        """Take over a new record of the consensus store."""
+        """Adopt a new record of the consensus store."""
         state = self.state
-        effects = list[Effect]()
-        if state.record is not None and record.order <= state.record.order:
-            return effects
-        was_owner = self.is_owner
-        former = state.record.owner if state.record is not None else None
-        others = self._others
-        is_heard = now_s - self._received_s <= LEASE_S or (now_s < self.rests_until_s and self.rests(now_s))
-        self.used_s, self.rests_until_s = now_s, -math.inf
-        is_confirmed = record.epoch == state.epoch and now_s - self._received_s < SILENCE_S
-        state.record = record
-        state.admitted = ()
-        state.acknowledged = self._acknowledged
-        self._follow_record()
-        # A replica that is not active any more may have removed its rows. If it has them, its next pull tells so.
-        self._stored = {other: end for other, end in self._stored.items() if other in self._others}
+        former = state.record
+        if former is not None and record.order <= former.order:
+            return []
+        # If only the next owner can have this owner's writes, too, its first page shows whether it has them.
+        is_handover = self.is_owner and self._others == {record.owner} and {*record.active} == {self.me, record.owner}
+        silence_s = now_s - self._pulling.received_s
+        was_owner_alive = silence_s <= LEASE_S or (now_s < self.quiescent_until_s and self.is_quiescent(now_s))
+        is_log_compared = record.epoch == state.epoch and silence_s < SILENCE_S
+
+        self._store_record(record, now_s)
+        effects: list[Effect] = []
         if record.epoch > state.epoch:
-            if record.epoch == 1:
-                self.serves_after_s = now_s  # nobody has owned this partition before
-            state.epoch = record.epoch
-            self._stored = {}
-            self._confirmed_s = {}
-            self._sent_s = {}
-            self._needs_traces = {}
-            self._parked = {}
-            self._resting.clear()
-            self._committed_then.clear()
-            self._tidied = 0
-            self._heard_s = dict.fromkeys(record.active, now_s - SILENCE_S + NEW_OWNER_WAITS_S)
-            if former is not None and not is_heard:
-                self._heard_s[former] = now_s - SILENCE_S  # it was silent for some time, so nobody waits for it
+            self._enter_epoch(record, now_s)
+            if former is not None and not was_owner_alive:
+                self._track(former.owner).contact_s = now_s - SILENCE_S  # nobody waits for it
             if self.is_owner:
                 effects += self._begin_epoch()
         if not self.is_owner:
-            # If only the next owner can have the writes, too, its first page tells whether it has them.
-            is_told = was_owner and others == {record.owner} and {*record.active} == {self.me, record.owner}
-            effects += self._give_up(lambda each: not (is_told and each.is_write))
-        if self._has_moved and is_confirmed and not self._is_empty:
-            self._discard(-1)  # the owner has just compared the logs. Otherwise, the next pull lets it do so.
-        if not self.is_owner:
-            return effects + self._pull(now_s)
-        return effects + self._settle(now_s)
+            effects += self._fail_pending(lambda pending: not (is_handover and pending.is_write))
+        if self._has_moved and is_log_compared and not self._is_empty:
+            self._discard(-1)  # otherwise, the next pull lets the owner compare the logs
+        if self.is_owner:
+            return effects + self._settle(now_s)
+        return effects + self._pull(now_s)
+
+    def _store_record(self, record: PartitionRecord, now_s: float) -> None:
+        self.used_s = now_s
+        self.quiescent_until_s = -math.inf
+        self.state.record = record
+        self.state.admitted = ()
+        self.state.acknowledged = self._acknowledged
+        self._follow_record()
+        # A replica that is not active any more may have removed its rows. If it has them, its next pull says so.
+        for follower, progress in self._followers.items():
+            if follower not in self._others:
+                progress.stored = None
+
+    def _enter_epoch(self, record: PartitionRecord, now_s: float) -> None:
+        """Forget the progress of all followers, which only counts in the epoch in which they reported it."""
+        if record.epoch == 1:
+            self.serves_after_s = now_s  # nobody has owned this partition before
+        self.state.epoch = record.epoch
+        contact_s = now_s - SILENCE_S + NEW_OWNER_WAITS_S
+        self._followers = {replica: FollowerProgress(contact_s=contact_s) for replica in record.active}
+        self._parked = {}
+        self._commit_samples.clear()
+        self._purged_to = 0
 
     def _begin_epoch(self) -> list[Effect]:
         """Continue the log as its owner. The other replicas follow it from now on."""
         state = self.state
-        self._repair = ()
-        self._back_to = None
+        self._pulling.clear_rollback()
         self._diverged = {}
         self._merged = {}
         if state.epoch in self._proposed_epochs:  # otherwise, a lost state of this disk may have used the epoch
             self.met.add(self.me)
-        used = [each for each in state.epochs if each[1] < state.end]  # the others have no changes
-        state.epochs = [*used, (state.epoch, state.end)][-EPOCHS_MAX:]
+        with_changes = [(epoch, start) for epoch, start in state.epochs if start < state.end]
+        state.epochs = [*with_changes, (state.epoch, state.end)][-EPOCHS_MAX:]
         if not self.is_current and state.epoch > 1:
-            earlier = (each for each in state.restarts if each.after != state.end or each.is_older)
+            earlier = (restart for restart in state.restarts if restart.after != state.end or restart.is_older)
             state.restarts = (*earlier, Restart(state.end, is_older=False, id=secrets.randbits(40)))[-EPOCHS_MAX:]
         self.is_current = True
-        if state.epoch > 1:  # the previous owner may answer reads until the lease that this replica gave it has ended
-            self.serves_after_s = max(self.serves_after_s, self._received_s + LEASE_S)
+        if state.epoch > 1:  # the previous owner may serve reads until the lease that this replica gave it has ended
+            self.serves_after_s = max(self.serves_after_s, self._pulling.received_s + LEASE_S)
         return [] if state.is_whole else [ReplaceFile()]
 
     @property
@@ -547,11 +567,11 @@ class PartitionReplica:
     def _is_empty(self) -> bool:
         return not self.state.is_whole and self.state.copying == ""
 
-    def _give_up(self, is_over: Callable[[_Waiting], bool]) -> list[Effect]:
-        """Answer requests that this replica cannot finish."""
-        over = [each for each in self._waiting if is_over(each)]
-        self._waiting = [each for each in self._waiting if not is_over(each)]
-        return [ClientReply(each.request, "unknown" if each.is_write else "refused") for each in over]
+    def _fail_pending(self, should_fail: Callable[[_PendingRequest], bool] = lambda pending: True) -> list[Effect]:
+        """Respond to requests that this replica cannot finish; by default, to all."""
+        failed = [pending for pending in self._pending if should_fail(pending)]
+        self._pending = [pending for pending in self._pending if not should_fail(pending)]
+        return [ClientReply(pending.request, "unknown" if pending.is_write else "refused") for pending in failed]
 
     def _discard(self, after: int, save_after: int | None = None) -> None:
         """Give up changes, as the owner has decided after comparing the logs.
@@ -561,10 +581,12 @@ class PartitionReplica:
             save_after: the number after which they may have been acknowledged, although the owner lacks them.
         """
         state = self.state
+        pulling = self._pulling
         if save_after is not None:
-            self.rows.keep(self.rows.after(save_after, -1))
+            self.rows.quarantine(self.rows.after(save_after, -1))
         if after >= 0:
-            self._back_to, self._repair = after, tuple(row.key for row in self.rows.after(after, -1))
+            pulling.rollback_keys = tuple(row.key for row in self.rows.after(after, -1))
+            pulling.rollback_to = after
             return
         self.rows.clear()
         state.end = 0
@@ -573,11 +595,11 @@ class PartitionReplica:
         state.copying = ""
         state.restarts = ()
         state.is_older = False
-        state.forgotten = state.acknowledged = self._acknowledged = 0
-        self._repair = ()
-        self._back_to = None
-        self._repeats = 0
-        self._request += 1  # the answer to an earlier request would continue rows that are gone
+        state.forgotten = 0
+        state.acknowledged = self._acknowledged = 0
+        pulling.clear_rollback()
+        pulling.retries = 0
+        pulling.request += 1  # the response to an earlier request would continue rows that are gone
 
     def execute(self, request: int, work: Work, now_s: float) -> list[Effect]:
         """Do the work of a client's request. The reply follows when every active replica has what it depends on."""
@@ -588,11 +610,11 @@ class PartitionReplica:
         if rows:
             self.rows.put(rows)
             self.state.end = depends_on = rows[-1].sequence
-        depends_on = min(depends_on, self.state.end)  # a repeated request depends on everything that is there
+        depends_on = min(depends_on, self.state.end)  # a retried request depends on everything that is there
         if not self._parked and not self._others:
             self._acknowledged = self.state.end
             return [ClientReply(request, "ok", result)]
-        self._waiting.append(_Waiting(depends_on, request, now_s, result, bool(rows)))
+        self._pending.append(_PendingRequest(depends_on, request, now_s, result, is_write=bool(rows)))
         return self._settle(now_s)
 
     def read_changes(self, request: int, after: FeedPosition, now_s: float) -> list[Effect]:
@@ -601,124 +623,164 @@ class PartitionReplica:
         if not self.is_owner or now_s < self.serves_after_s:
             return [ClientReply(request, "refused")]
         self.used_s = now_s
-        begins_again = after.sequence > 0 and (
-            after.sequence > state.end
-            or max(after.sequence, after.complete_to) < state.forgotten
-            or _epoch_at(state.epochs, after.sequence)[0] != after.epoch
-        )
+        begins_again = after.sequence > 0 and not self._can_continue(after)
         if begins_again or not after.sequence:
             after = FeedPosition(complete_to=state.end)
         rows, is_whole = _take_page(self.rows.after(after.sequence, PAGE_ROWS + 1))
         end = state.end if is_whole else rows[-1].sequence
         position = FeedPosition(_epoch_at(state.epochs, end)[0], end, max(end, after.complete_to))
         result = PartitionChanges(begins_again, position, is_whole, rows)
-        self._waiting.append(_Waiting(state.end, request, now_s, result, is_write=False))
+        self._pending.append(_PendingRequest(state.end, request, now_s, result, is_write=False))
         return self._settle(now_s)
 
+    def _can_continue(self, position: FeedPosition) -> bool:
+        """Return whether a position is in this log, and all tombstones after it are still there."""
+        state = self.state
+        is_in_log = position.sequence <= state.end and _epoch_at(state.epochs, position.sequence)[0] == position.epoch
+        return is_in_log and max(position.sequence, position.complete_to) >= state.forgotten
+
     def renew_lease(self, request: int, now_s: float) -> list[Effect]:
-        """Get one lease, and go on resting afterwards. The reply follows when this owner has it."""
+        """Get one lease, and stay quiescent afterwards. The reply follows when this owner has it."""
         if not self.is_owner:
             return [ClientReply(request, "refused")]
-        self._waiting.append(_Waiting(0, request, now_s, None, is_write=False))
+        self._pending.append(_PendingRequest(0, request, now_s, None, is_write=False))
         return self._settle(now_s)
 
     def leave(self, now_s: float) -> list[Effect]:
         """Let the other replicas go on without this one. As the owner, it accepts no writes from now on."""
-        self.is_leaving, self.rests_until_s = True, -math.inf
+        self.is_leaving = True
+        self.quiescent_until_s = -math.inf
         self.state.acknowledged = self._acknowledged
         return [] if self.is_owner else self._pull(now_s)
 
-    def rests(self, now_s: float) -> bool:
+    def is_quiescent(self, now_s: float) -> bool:
         """Return whether `tick` may be left out now."""
         record = self.state.record
-        if record is None or self.rests_until_s == math.inf:
+        if record is None or self.quiescent_until_s == math.inf:
             return True
-        if now_s >= self.rests_until_s or self.is_leaving:
+        if now_s >= self.quiescent_until_s or self.is_leaving:
             return False
-        return all(self._is_announced(each, now_s) for each in (self._others if self.is_owner else (record.owner,)))
+        if self.is_owner:
+            return all(self._is_announced(other, now_s) for other in self._others)
+        return self._is_announced(record.owner, now_s)
 
     def _is_announced(self, other: ReplicaId, now_s: float) -> bool:
         return now_s - self._announced_s(other) <= ANNOUNCED_S
 
     def tick(self, now_s: float) -> list[Effect]:
-        """Do what is due: pull again, give up old requests, add and remove active replicas, forget old traces."""
+        """Do what is due: pull again, fail old requests, add and remove active replicas, purge old tombstones."""
         state = self.state
         if state.record is None:
             return []
-        effects = self._give_up(lambda each: now_s - each.since_s > REQUEST_TIMEOUT_S)
+        effects = self._fail_pending(lambda pending: now_s - pending.since_s > REQUEST_TIMEOUT_S)
         if not self.is_owner:
-            if now_s - self._requested_s < self._answered_within_s or self.rests(now_s):
-                return effects
-            self._answered_within_s = 2 * PULL_AGAIN_S
-            return effects + self._pull(now_s, is_repeated=True)
+            return effects + self._retry_pull(now_s)
         effects += self._change_active(state.record, now_s)
-        needed = [number for other, number in self._needs_traces.items() if now_s - self._heard(other) < SILENCE_S]
-        until = min([self._committed_before(now_s), *needed])
-        if until > self._tidied:
-            self._tidied = until
-            state.forgotten = max(state.forgotten, self.rows.drop_traces(until))
-        effects += self._wake_followers(now_s) + self._settle(now_s)
-        rest_s = REST_S if self._tidied >= state.end else TRACES_KEPT_S / 8
-        self.rests_until_s = _end_of_rest(now_s, rest_s) if self._is_quiet(now_s) else -math.inf
+        self._purge_tombstones(now_s)
+        effects += self._wake_followers(now_s)
+        effects += self._settle(now_s)
+        if self._is_idle(now_s):
+            # Tombstones are only purged in a tick.
+            duration_s = QUIESCENCE_S if self._purged_to >= state.end else TOMBSTONE_RETENTION_S / 8
+            self.quiescent_until_s = _end_of_quiescence(now_s, duration_s)
+        else:
+            self.quiescent_until_s = -math.inf
         return effects
 
+    def _purge_tombstones(self, now_s: float) -> None:
+        """Remove the tombstones that are older than their retention, and that no live follower needs."""
+        until = self._committed_before_retention(now_s)
+        for follower, progress in self._followers.items():
+            if progress.needs_tombstones_after is not None and self._silence_s(follower, now_s) < SILENCE_S:
+                until = min(until, progress.needs_tombstones_after)
+        if until > self._purged_to:
+            self._purged_to = until
+            self.state.forgotten = max(self.state.forgotten, self.rows.drop_tombstones(until))
+
+    def _committed_before_retention(self, now_s: float) -> int:
+        """Return what `committed` returned at least `TOMBSTONE_RETENTION_S` ago; 0 if this owner is younger."""
+        samples = self._commit_samples
+        if not samples or now_s - samples[-1].time_s >= TOMBSTONE_RETENTION_S / 8:
+            samples.append(_CommitSample(now_s, self.committed()))
+        while len(samples) > 1 and now_s - samples[1].time_s >= TOMBSTONE_RETENTION_S:
+            samples.popleft()
+        oldest = samples[0]
+        return oldest.committed if now_s - oldest.time_s >= TOMBSTONE_RETENTION_S else 0
+
     def _wake_followers(self, now_s: float) -> list[Effect]:
-        """Ask active followers for a pull that is overdue. They may rest, if a page was lost or this owner is new."""
+        """Request overdue pulls. Active followers may be quiescent, if a page was lost or this owner is new."""
         if now_s - self._woken_s < PULL_AGAIN_S:
             return []
-        absent = (each for each in self._others - self._parked.keys() if self._is_announced(each, now_s))
-        late = [each for each in absent if now_s - self._sent_s.get(each, -10.0) > PULL_AGAIN_S]
-        if late:
+        overdue = [
+            follower
+            for follower in self._others - self._parked.keys()
+            if self._is_announced(follower, now_s) and now_s - self._progress_of(follower).sent_s > PULL_AGAIN_S
+        ]
+        if overdue:
             self._woken_s = now_s
-        return [Send(node, Wake(self.me, self.state.epoch)) for node, _ in sorted(late)]
+        return [Send(node, Wake(self.me, self.state.epoch)) for node, _ in sorted(overdue)]
 
-    def _is_quiet(self, now_s: float) -> bool:
-        """Return whether this owner has no requests, and all of its followers rest."""
-        if now_s - self.used_s < REST_AFTER_S or self._waiting or self.state.admitted:
+    def _is_idle(self, now_s: float) -> bool:
+        """Return whether this owner has no requests, its active followers are quiescent, and no other one copies."""
+        if now_s - self.used_s < QUIESCE_AFTER_S or self._pending or self.state.admitted or not self.has_met:
             return False
-        copying = (other for other, heard_s in self._heard_s.items() if now_s - heard_s < SILENCE_S)
-        return self._resting >= self._others >= {*copying} - {self.me} and self.has_met
-
-    def _committed_before(self, now_s: float) -> int:
-        """Return the number up to which every active replica had everything when the oldest kept traces were made."""
-        then = self._committed_then
-        kept_s = TRACES_KEPT_S
-        if not then or now_s - then[-1][0] >= kept_s / 8:
-            then.append((now_s, self.committed()))
-        while len(then) > 1 and now_s - then[1][0] >= kept_s:
-            then.popleft()
-        return then[0][1] if now_s - then[0][0] >= kept_s else 0
+        is_copying = any(
+            now_s - progress.contact_s < SILENCE_S
+            for follower, progress in self._followers.items()
+            if follower != self.me and follower not in self._others
+        )
+        return not is_copying and all(self._progress_of(other).is_quiescent for other in self._others)
 
     def _change_active(self, record: PartitionRecord, now_s: float) -> list[Effect]:
         """Remove active replicas that are silent, or add one that has everything."""
-        state = self.state
-        silent = {other for other in record.active[1:] if now_s - self._heard(other) > SILENCE_S}
-        if state.admitted or self.is_leaving:  # nodes that stop together all stay active
-            silent.clear()
-        if silent or (self.me not in self.met and self._others <= self.met):
-            remaining = tuple(each for each in record.active if each not in silent)
-            proposed = (record.change if {self.me, *silent} <= self.met else record.leap)(active=remaining)
+        silent: set[ReplicaId] = set()
+        if not self.state.admitted and not self.is_leaving:  # nodes that stop together all stay active
+            silent = {other for other in record.active[1:] if self._silence_s(other, now_s) > SILENCE_S}
+        needs_own_epoch = self.me not in self.met and self._others <= self.met
+        if silent or needs_own_epoch:
+            remaining = tuple(replica for replica in record.active if replica not in silent)
+            if {self.me, *silent} <= self.met:
+                proposed = record.change(active=remaining)
+            else:
+                proposed = record.leap(active=remaining)
             self._proposed_epochs.append(proposed.epoch)
             return [Propose(proposed)]
         if self._awaited and now_s < self.serves_after_s:
             return []
-        complete = max(self.committed(), state.epochs[-1][1] if state.epochs else 0)
-        ready = [
-            other
-            for other, number in self._stored.items()
-            if other not in record.active and other[0] in record.nodes and number >= complete
-            if now_s - self._heard(other) < SILENCE_S
-        ]
-        if not ready and not state.admitted:
-            return []
-        # Stored before it is requested: after a crash, this owner still waits for the replica that may be active now.
-        state.admitted = state.admitted or (ready[0],)
+        return self._admit_follower(record, now_s)
+
+    def _admit_follower(self, record: PartitionRecord, now_s: float) -> list[Effect]:
+        """Propose a follower that has caught up as an active replica, or repeat that proposal."""
+        state = self.state
+        if not state.admitted:
+            follower = self._find_caught_up(record, now_s)
+            if follower is None:
+                return []
+            # Stored before it is proposed: after a crash, this owner still waits for a replica that may be active now.
+            state.admitted = (follower,)
         self._follow_record()
         return [Propose(record.change(active=record.active + state.admitted))]
 
-    def _heard(self, other: ReplicaId) -> float:
-        heard_s = self._heard_s.get(other, -10.0)
-        return max(heard_s, self._announced_s(other)) if other in self._resting else heard_s
+    def _find_caught_up(self, record: PartitionRecord, now_s: float) -> ReplicaId | None:
+        """Return a live follower that should be active, and has every write that may have been acknowledged."""
+        epoch_start = self.state.epochs[-1][1] if self.state.epochs else 0
+        needed = max(self.committed(), epoch_start)
+        for follower, progress in self._followers.items():
+            is_wanted = follower not in record.active and follower[0] in record.nodes
+            has_everything = progress.stored is not None and progress.stored >= needed
+            if is_wanted and has_everything and self._silence_s(follower, now_s) < SILENCE_S:
+                return follower
+        return None
+
+    def _last_contact_s(self, follower: ReplicaId) -> float:
+        """Return when a follower was last known to be alive. While it is quiescent, its announcements count."""
+        progress = self._progress_of(follower)
+        if progress.is_quiescent:
+            return max(progress.contact_s, self._announced_s(follower))
+        return progress.contact_s
+
+    def _silence_s(self, follower: ReplicaId, now_s: float) -> float:
+        return now_s - self._last_contact_s(follower)
 
     def receive(self, message: ReplicaMessage, now_s: float) -> list[Effect]:
         """Handle a message of another replica."""
@@ -733,14 +795,14 @@ class PartitionReplica:
                 return self._receive_merge(message, now_s)
             case Offer():
                 return self._receive_offer(message, now_s)
-            case Rest():
-                return self._receive_rest(message, now_s)
+            case Quiesce():
+                return self._receive_quiesce(message, now_s)
             case Wake():
                 return self._receive_wake(message, now_s)
 
     def is_confirmed_by(self, message: ReplicaMessage) -> bool:
-        """Return whether a message only tells that a follower has everything. Handling it changes no file."""
-        if isinstance(message, Rest | Wake):
+        """Return whether a message only confirms that a follower has everything. Handling it changes no file."""
+        if isinstance(message, Quiesce | Wake):
             return True
         if not isinstance(message, Pull) or not self.is_owner or message.epoch != self.state.epoch:
             return False
@@ -749,101 +811,125 @@ class PartitionReplica:
 
     # -- followers -----------------------------------------------------------------------------------------------------
 
-    def _pull(self, now_s: float, *, is_repeated: bool = False) -> list[Effect]:
-        """Request the owner's changes. The request confirms everything up to `end`."""
-        state = self.state
-        assert state.record is not None
-        self.rests_until_s = -math.inf
-        if self._has_moved and self._is_empty:
-            self.rests_until_s = math.inf if not self._waiting else -math.inf  # the partition is on other nodes
+    def _retry_pull(self, now_s: float) -> list[Effect]:
+        """Send the last pull again, if its response is overdue."""
+        pulling = self._pulling
+        if now_s - pulling.requested_s < pulling.timeout_s or self.is_quiescent(now_s):
             return []
-        self._request += 1
-        self._repeats = self._repeats + 1 if is_repeated else 0
-        self._requested_s = now_s
-        end = state.end if self._back_to is None else min(state.end, self._back_to)
-        complete_epoch, complete_to = (_epoch_at(state.epochs, end)[0], end) if state.is_whole else state.copied_at
-        pull = Pull(
+        pulling.timeout_s = 2 * PULL_AGAIN_S
+        return self._pull(now_s, is_retry=True)
+
+    def _pull(self, now_s: float, *, is_retry: bool = False) -> list[Effect]:
+        """Request the owner's changes. The request confirms everything up to `end`."""
+        assert self.state.record is not None
+        self.quiescent_until_s = -math.inf
+        if self._has_moved and self._is_empty:  # the partition is on other nodes
+            if not self._pending:
+                self.quiescent_until_s = math.inf
+            return []
+        pulling = self._pulling
+        pulling.request += 1
+        pulling.retries = pulling.retries + 1 if is_retry else 0
+        pulling.requested_s = now_s
+        owner_node = self.state.record.owner[0]
+        if owner_node == self.me[0]:  # the owner is an earlier file of this node
+            return []
+        return [Send(owner_node, self._create_pull(self.state.record))]
+
+    def _create_pull(self, record: PartitionRecord) -> Pull:
+        state = self.state
+        pulling = self._pulling
+        if pulling.rollback_to is None:
+            end = state.end
+            top = max(end, self.rows.top())
+        else:
+            end = top = min(state.end, pulling.rollback_to)
+        if state.is_whole:
+            complete_epoch = _epoch_at(state.epochs, end)[0]
+            complete_to = end
+        else:
+            complete_epoch, complete_to = state.copied_at
+        return Pull(
             follower=self.me,
             epoch=state.epoch,
-            request=self._request,
+            request=pulling.request,
             epochs=state.epochs,
             end=end,
-            top=max(end, self.rows.top()) if self._back_to is None else end,
+            top=top,
             copying=state.copying,
             is_whole=state.is_whole,
             complete_epoch=complete_epoch,
             complete_to=complete_to,
-            revision=-1 if state.is_older else state.record.revision,
+            revision=-1 if state.is_older else record.revision,
             is_ahead=self.is_ahead,
             is_leaving=self.is_leaving,
-            may_rest=not self._waiting and not self.is_leaving,
+            may_quiesce=not self._pending and not self.is_leaving,
             acknowledged=max(self._acknowledged, state.forgotten),
             last_restart=state.restarts[-1].id if state.restarts else 0,
-            repair=self._repair,
-            echo_s=self._echo_s,
+            repair=pulling.rollback_keys,
+            echo_s=pulling.echo_s,
         )
-        owner = state.record.owner[0]
-        return [Send(owner, pull)] if owner != self.me[0] else []
 
-    def _is_awaited(self, answer: Back | Merge | Rest) -> bool:
-        """Return whether the present owner answers the last pull of this follower."""
-        return answer.request == self._request and answer.epoch == self.state.epoch and not self.is_owner
+    def _is_awaited(self, response: Back | Merge | Quiesce) -> bool:
+        """Return whether a message is the present owner's response to the last pull of this follower."""
+        return response.request == self._pulling.request and response.epoch == self.state.epoch and not self.is_owner
 
-    def _receive_rest(self, rest: Rest, now_s: float) -> list[Effect]:
+    def _receive_quiesce(self, quiesce: Quiesce, now_s: float) -> list[Effect]:
         """Stop pulling."""
-        if self._is_awaited(rest):
-            self.rests_until_s = _end_of_rest(now_s, REST_S)
-            self._answered_within_s = PULL_AGAIN_S
+        if self._is_awaited(quiesce):
+            self.quiescent_until_s = _end_of_quiescence(now_s, QUIESCENCE_S)
+            self._pulling.timeout_s = PULL_AGAIN_S
         return []
 
     def _receive_wake(self, wake: Wake, now_s: float) -> list[Effect]:
-        """Pull again, if this follower rests."""
-        is_resting = now_s < self.rests_until_s and not self.is_owner and self.state.record is not None
-        if not is_resting or wake.epoch != self.state.epoch or wake.owner[0] == self.me[0]:
+        """Pull again, if this follower is quiescent."""
+        is_quiescent = now_s < self.quiescent_until_s and not self.is_owner and self.state.record is not None
+        if not is_quiescent or wake.epoch != self.state.epoch or wake.owner[0] == self.me[0]:
             return []
         return self._pull(now_s)
 
     def _receive_back(self, back: Back, now_s: float) -> list[Effect]:
-        """Prepare to take back the changes that the owner does not have."""
+        """Prepare to roll back the changes that the owner does not have."""
         if not self._is_awaited(back):
             return []
         self._discard(back.same, back.save_after)
         return self._pull(now_s)
 
     def _receive_merge(self, merge: Merge, now_s: float) -> list[Effect]:
-        """Offer the next rows to the owner. At the end, give up the changes that it has taken over."""
+        """Offer the next rows to the owner. At the end, give up the changes that it has merged."""
         state = self.state
-        same = merge.same
         if not self._is_awaited(merge) or state.record is None:
             return []
-        self.rows.keep(row for key in merge.lost if (row := self.rows.get(key)) is not None)
+        self.rows.quarantine(row for key in merge.lost if (row := self.rows.get(key)) is not None)
         if merge.after is None:
-            self._discard(same if self.me in state.record.active else -1)  # an active one may become the owner
+            self._discard(merge.same if self.me in state.record.active else -1)  # an active one may become the owner
             return self._pull(now_s)
-        self._requested_s = now_s + SILENCE_S  # a repeated request would begin again
-        self._repeats = 0
+        self._pulling.requested_s = now_s + SILENCE_S  # a retry would begin the merge again
+        self._pulling.retries = 0
         rows, is_last = _take_page(self.rows.page(merge.after, PAGE_ROWS + 1))
         offer = Offer(
             follower=self.me,
             request=merge.request,
             epoch=merge.epoch,
-            same=same,
+            same=merge.same,
             after=merge.after,
             until=None if is_last else rows[-1].key,
             top=max(state.end, self.rows.top()),
-            rows=[(key, sequence, value if sequence > same else None) for key, sequence, value in rows],
+            rows=[(key, sequence, value if sequence > merge.same else None) for key, sequence, value in rows],
         )
-        return [Send(state.record.owner[0], offer), *self._give_up(lambda each: True)]
+        return [Send(state.record.owner[0], offer), *self._fail_pending()]
 
     def _receive_page(self, page: Page, now_s: float) -> list[Effect]:
-        """Take over a page of the owner."""
+        """Apply a page of the owner, and pull the next one."""
         state = self.state
-        # Rows may take longer than the pause between requests.
-        oldest = self._request - (self._repeats if page.rows else 0)
-        if not oldest <= page.request <= self._request or page.epoch != state.epoch or self.is_owner:
+        pulling = self._pulling
+        oldest_request = pulling.request
+        if page.rows:  # they may take longer than the timeout of a pull
+            oldest_request -= pulling.retries
+        if not oldest_request <= page.request <= pulling.request or page.epoch != state.epoch or self.is_owner:
             return []
-        self._received_s = now_s
-        self._answered_within_s = PULL_AGAIN_S
+        pulling.received_s = now_s
+        pulling.timeout_s = PULL_AGAIN_S
         if state.record is not None:
             self.met.add(state.record.owner)
         if page.has_own_epoch:
@@ -858,233 +944,285 @@ class PartitionReplica:
     def _apply_page(self, page: Page) -> None:
         """Store the rows of a page, and move to its place in the owner's log."""
         state = self.state
-        if self._back_to is not None:
-            state.forgotten = min(state.forgotten, self._back_to)
-            state.acknowledged = self._acknowledged = min(self._acknowledged, self._back_to)
-        self.rows.drop(self._repair)
+        pulling = self._pulling
+        if pulling.rollback_to is not None:
+            state.forgotten = min(state.forgotten, pulling.rollback_to)
+            state.acknowledged = self._acknowledged = min(self._acknowledged, pulling.rollback_to)
+        self.rows.drop(pulling.rollback_keys)
         self.rows.put(Row(*row) for row in page.rows)
-        if state.copying == "":
-            state.copied_at = (page.epoch, page.log_end)
-        elif state.copying is None and state.is_whole and not page.is_whole:
-            state.copied_at = (_epoch_at(state.epochs, state.end)[0], state.end)
-        if self._back_to is not None and state.copied_at[1] > self._back_to:
-            state.copied_at = (page.epoch, self._back_to)
-        if state.copying is None:
-            state.end = page.end
-        else:
-            state.end = state.copied_at[1] if page.copying is None else 0
-        state.copying = page.copying
-        state.is_whole = page.is_whole
-        self._echo_s = page.sent_s
+        self._advance_position(page)
+        pulling.clear_rollback()
+        pulling.echo_s = page.sent_s
         self.is_ahead = False
         self.is_current = True
         self._acknowledged = max(self._acknowledged, min(page.acknowledged, state.end))
         state.restarts = tuple(page.restarts)
-        self._repair = ()
-        self._back_to = None
         state.epochs = [(number, start) for number, start in page.epochs]
         state.forgotten = max(state.forgotten, page.forgotten)
         if page.is_whole:
-            self.rows.drop_traces(page.forgotten)
+            self.rows.drop_tombstones(page.forgotten)
+
+    def _advance_position(self, page: Page) -> None:
+        """Record how much of the owner's log this follower has after a page, and since when it is incomplete."""
+        state = self.state
+        rollback_to = self._pulling.rollback_to
+        if state.copying == "":  # the first page of a copy
+            state.copied_at = (page.epoch, page.log_end)
+        elif state.copying is None and state.is_whole and not page.is_whole:  # the first of several pages of changes
+            state.copied_at = (_epoch_at(state.epochs, state.end)[0], state.end)
+        if rollback_to is not None and state.copied_at[1] > rollback_to:
+            state.copied_at = (page.epoch, rollback_to)
+
+        if state.copying is None:
+            state.end = page.end
+        elif page.copying is None:  # the copy is complete, and the changes since its beginning follow
+            state.end = state.copied_at[1]
+        else:
+            state.end = 0
+        state.copying = page.copying
+        state.is_whole = page.is_whole
 
     def _finish_writes(self) -> list[Effect]:
-        """Answer the writes of a former owner: the next one has those that this replica need not take back."""
+        """Respond to the writes of a former owner: the next one has those that this replica need not roll back."""
         if self.state.copying is not None or not self.state.is_whole:
-            return self._give_up(lambda each: True)
-        end = self.state.end if self._back_to is None else self._back_to
-        writes, self._waiting = self._waiting, []
-        return [ClientReply(each.request, "ok" if each.sequence <= end else "refused", each.result) for each in writes]
+            return self._fail_pending()
+        rollback_to = self._pulling.rollback_to
+        end = self.state.end if rollback_to is None else rollback_to
+        writes = self._pending
+        self._pending = []
+        return [
+            ClientReply(write.request, "ok" if write.sequence <= end else "refused", write.result) for write in writes
+        ]
 
     # -- the owner -----------------------------------------------------------------------------------------------------
 
     def _receive_pull(self, pull: Pull, now_s: float) -> list[Effect]:
-        """Note what a follower has, and let it wait for the next changes."""
+        """Compare a follower's log with this one. If this one continues it, park the pull until there are changes."""
         state = self.state
-        other = pull.follower
+        follower = pull.follower
         if pull.epoch > state.epoch:
             return [FetchRecord()]
         if not self.is_owner or pull.epoch != state.epoch:
             return []
-        self._resting.discard(other)
-        if pull.may_rest:
-            self._may_rest.add(other)
-        else:
-            self._may_rest.discard(other)
-        # The follower knows from this owner where the epoch began.
-        began = next((start for epoch, start in pull.epochs if epoch == pull.epoch), None)
-        if began is not None and (pull.top > state.end or began != dict(state.epochs).get(pull.epoch, began)):
+        progress = self._track(follower)
+        progress.is_quiescent = False
+        progress.may_quiesce = pull.may_quiesce
+        if self._has_lost_own_changes(pull):
             return [ReplaceFile()]
+
         same = _common_end(pull.epochs, pull.top, state.epochs, state.end)
         save_after = None
-        if same < pull.top:
-            self.rests_until_s = -math.inf
+        if same < pull.top:  # the follower has changes that this owner lacks
+            self.quiescent_until_s = -math.inf
             fate = self._decide_fate(pull, same)
             if self.me not in self.met or (fate == "merge" and pull.is_whole):
                 return self._begin_merge(pull, same, now_s)
             if fate != "drop":
                 save_after = same
-        self._note_follower(pull, now_s)
-        if self._needs_traces[other] < state.forgotten:
-            same = -1  # it has missed removals that are forgotten, so it copies everything again
+        self._record_contact(pull, now_s)
+        progress.needs_tombstones_after = self._find_complete_end(pull)
+        if progress.needs_tombstones_after < state.forgotten:
+            same = -1  # it has missed removals whose tombstones are gone, so it copies everything again
         if same < pull.top:
-            return [Send(other[0], Back(pull.request, state.epoch, same, save_after))]
-        self.met.add(other)
+            return [Send(follower[0], Back(pull.request, state.epoch, same, save_after))]
+
+        self.met.add(follower)
         assert state.record is not None
-        if pull.is_whole and (other in self._others or pull.revision >= state.record.revision):
-            self._stored[other] = pull.end
-            # Another time is that of another owner, whose clock differs.
-            if pull.echo_s == self._sent_s.get(other):
-                self._confirmed_s[other] = pull.echo_s
-        self._parked[other] = pull
+        if pull.is_whole and (follower in self._others or pull.revision >= state.record.revision):
+            if progress.stored is None:  # followers are admitted in the order in which they became whole
+                self._followers[follower] = self._followers.pop(follower)
+            progress.stored = pull.end
+            if pull.echo_s == progress.sent_s:  # any other time is from another owner, whose clock differs
+                progress.confirmed_s = pull.echo_s
+        self._parked[follower] = pull
         return self._settle(now_s)
+
+    def _has_lost_own_changes(self, pull: Pull) -> bool:
+        """Return whether a follower has got something from this owner, in this epoch, that the owner's file lacks."""
+        their_start = next((start for epoch, start in pull.epochs if epoch == pull.epoch), None)
+        if their_start is None:
+            return False
+        our_start = dict(self.state.epochs).get(pull.epoch, their_start)
+        return pull.top > self.state.end or their_start != our_start
 
     def _decide_fate(self, pull: Pull, same: int) -> Fate:
         """Return what becomes of a follower's changes after `same`, which this owner lacks."""
-        merged = (log for each, log in self._merged.items() if each != pull.follower)
-        if any(_common_end(pull.epochs, pull.top, *log) == pull.top for log in merged):
-            return "drop"  # another follower has brought the same changes
+        for follower, log in self._merged.items():
+            if follower != pull.follower and _common_end(pull.epochs, pull.top, log.epochs, log.end) == pull.top:
+                return "drop"  # another follower has brought the same changes
         acknowledged = pull.top if pull.is_ahead else pull.acknowledged
         restarts = restarts_after(pull.last_restart, self.state.restarts)
         return fate_after(same, self.state.epochs, restarts, acknowledged)
 
     def _begin_merge(self, pull: Pull, same: int, now_s: float) -> list[Effect]:
         """Request the changes of a follower after `same`, as soon as it is its turn."""
-        other = pull.follower
-        self._heard_s[other], self._diverged[other] = now_s, (pull.epochs, pull.top)
-        self.met.add(other)
-        if not self._may_merge(other, now_s):
+        follower = pull.follower
+        self._track(follower).contact_s = now_s
+        self._diverged[follower] = _Log(pull.epochs, pull.top)
+        self.met.add(follower)
+        if not self._may_merge(follower, now_s):
             return []
-        return [Send(other[0], Merge(pull.request, pull.epoch, same))]
+        return [Send(follower[0], Merge(pull.request, pull.epoch, same))]
 
-    def _note_follower(self, pull: Pull, now_s: float) -> None:
-        """Note that a follower is there and has nothing to merge, and which traces of removed rows it needs."""
-        other = pull.follower
-        self._diverged.pop(other, None)
-        if other[0] in self._awaited:
-            self._awaited.remove(other[0])
+    def _record_contact(self, pull: Pull, now_s: float) -> None:
+        """Record that a follower is alive and has nothing to merge."""
+        follower = pull.follower
+        node = follower[0]
+        self._diverged.pop(follower, None)
+        if node in self._awaited:
+            self._awaited.remove(node)
             if not self._awaited:
                 self.serves_after_s = min(self.serves_after_s, now_s + LEASE_S)
-        if pull.copying == "":
-            self._needs_traces[other] = self.state.end
-        else:
-            later = (start for epoch, start in self.state.epochs if epoch > pull.complete_epoch)
-            self._needs_traces[other] = min([pull.complete_to, *later])
         # A replica that leaves counts as silent. It still confirms changes until it is not active any more.
-        self._heard_s[other] = now_s - SILENCE_S if pull.is_leaving else now_s
-        if other not in self._others:
+        self._track(follower).contact_s = now_s - SILENCE_S if pull.is_leaving else now_s
+        if follower not in self._others:
             for former in self._others:
-                if former[0] == other[0]:  # its node is back with another file, so nobody waits for this one
-                    self._heard_s[former] = min(self._heard(former), now_s)
+                if former[0] == node:  # its node is back with another file, so nobody waits for this one
+                    self._track(former).contact_s = min(self._last_contact_s(former), now_s)
+
+    def _find_complete_end(self, pull: Pull) -> int:
+        """Return the number in this log up to which a follower misses no removal."""
+        if pull.copying == "":  # it has no rows yet
+            return self.state.end
+        later_starts = (start for epoch, start in self.state.epochs if epoch > pull.complete_epoch)
+        return min([pull.complete_to, *later_starts])
 
     def _may_merge(self, follower: ReplicaId, now_s: float) -> bool:
         """Return whether it is the turn of a follower. The longest log comes first, because it has the last values."""
-        is_waiting = now_s < self.serves_after_s and self._awaited - {node for node, _ in self._diverged}
-        if self.me not in self.met or is_waiting:
+        missing_nodes = self._awaited - {node for node, _ in self._diverged}
+        if self.me not in self.met or (missing_nodes and now_s < self.serves_after_s):
             return False
-        present = (each for each in self._diverged if now_s - self._heard(each) < 2 * SILENCE_S)
-        return follower == max(present, key=lambda each: (self._diverged[each][1], each))
+        alive = (replica for replica in self._diverged if self._silence_s(replica, now_s) < 2 * SILENCE_S)
+        return follower == max(alive, key=lambda replica: (self._diverged[replica].end, replica))
 
     def _receive_offer(self, offer: Offer, now_s: float) -> list[Effect]:
-        """Take over what a follower has changed after `same`, except for keys that were also changed here."""
+        """Merge one page of a follower's rows, and request the next one."""
         state = self.state
-        other = offer.follower
-        same = offer.same
-        if not self.is_owner or offer.epoch != state.epoch or other not in self._diverged:
+        follower = offer.follower
+        if not self.is_owner or offer.epoch != state.epoch or follower not in self._diverged:
             return []
-        self._heard_s[other] = now_s
-        page, is_last = _take_page(self.rows.page(offer.after, PAGE_ROWS + 1))
-        ends = ([offer.until] if offer.until is not None else []) + ([] if is_last else [page[-1].key])
-        end = min(ends, default=None)
-        ours = {row.key: row for row in page if end is None or row.key <= end}
-        theirs = {row.key: row for row in (Row(*each) for each in offer.rows) if end is None or row.key <= end}
+        self._track(follower).contact_s = now_s
+        own_rows, is_last = _take_page(self.rows.page(offer.after, PAGE_ROWS + 1))
+        # Both sides have read one page. They can be compared up to the end of the shorter one.
+        own_until = None if is_last else own_rows[-1].key
+        until = min((key for key in (offer.until, own_until) if key is not None), default=None)
+        ours = _index_rows(own_rows, until)
+        theirs = _index_rows(map(Row._make, offer.rows), until)
         state.end = max(state.end, offer.top)  # clients may know these numbers
-        taken = list[Row]()
-        lost = list[str]()
+        conflicts = self._merge_rows(ours, theirs, offer.same)
+        state.acknowledged = self._acknowledged = state.end  # the follower gives them up, so no failover may undo them
+        if until is None:
+            self._merged[follower] = self._diverged[follower]
+        merge = Merge(offer.request, offer.epoch, offer.same, until, conflicts)
+        return [Send(follower[0], merge), *self._settle(now_s)]
+
+    def _merge_rows(self, ours: Mapping[str, Row], theirs: Mapping[str, Row], same: int) -> list[str]:
+        """Write what only a follower has changed after `same`. Return the keys that both have changed differently."""
+        state = self.state
+        merged: list[Row] = []
+        conflicts: list[str] = []
         for key in sorted({*ours, *theirs}):
-            our = ours.get(key)
-            their = theirs.get(key)
-            value = their.value if their is not None else None  # a removal that the follower has forgotten
-            differs = value != (our.value if our is not None else None)
-            if their.sequence <= same if their is not None else not differs:
+            our_row = ours.get(key)
+            their_row = theirs.get(key)
+            our_value = our_row.value if our_row is not None else None
+            if their_row is None:  # if it had the row, it has removed it and purged the tombstone
+                their_value = None
+                has_changed = our_value is not None
+            else:
+                their_value = their_row.value
+                has_changed = their_row.sequence > same
+            if not has_changed:
                 continue
             # Also the removal of a key that is not here, because a third replica may still bring the key.
-            if our is None or our.sequence <= same:
+            if our_row is None or our_row.sequence <= same:
                 state.end = max(state.end, self._numbers_after) + 1
-                taken.append(Row(key, state.end, value))
-            elif their is not None and differs:
-                lost.append(key)
-        self.rows.put(taken)
-        state.acknowledged = self._acknowledged = state.end  # the follower gives them up, so no failover may undo them
-        if end is None:
-            self._merged[other] = self._diverged[other]
-        return [Send(other[0], Merge(offer.request, offer.epoch, same, end, lost)), *self._settle(now_s)]
+                merged.append(Row(key, state.end, their_value))
+            elif their_row is not None and their_value != our_value:
+                conflicts.append(key)
+        self.rows.put(merged)
+        return conflicts
 
     def _settle(self, now_s: float) -> list[Effect]:
-        """Answer what every active replica has, and send changes to the followers that wait for them."""
-        done = self.committed()
-        fresh = self.lease_until_s() >= now_s
-        self._acknowledged = max(self._acknowledged, done)
-        effects: list[Effect] = []
-        waiting = []
-        for each in self._waiting:
-            if each.sequence <= done and (each.is_write or fresh):
-                effects.append(ClientReply(each.request, "ok", each.result))
-            else:
-                waiting.append(each)
-        self._waiting = waiting
-        is_unused = not waiting and now_s - self.used_s >= REST_AFTER_S
-        for follower, pull in tuple(self._parked.items()):
-            position = pull.end, pull.copying
-            if follower not in self._others and not self._window.admits(follower, id(self), position, now_s):
-                continue
-            # One that is not active may lack the present record, and confirms nothing until it has it.
-            last_s = self._confirmed_s if follower in self._others else self._sent_s
-            is_old = now_s - last_s.get(follower, -10.0) > LEASE_S / 3
-            if pull.end < self.state.end or pull.copying is not None or pull.repair:
-                effects.append(self._answer(follower, now_s))
-            elif is_unused and self._can_rest(follower, now_s):
-                if follower not in self._resting:
-                    self._resting.add(follower)
-                    effects.append(Send(follower[0], Rest(pull.request, self.state.epoch)))
-            elif is_old:
-                effects.append(self._answer(follower, now_s))
-        if now_s < self.rests_until_s and not self._is_quiet(now_s):
-            self.rests_until_s = -math.inf
+        """Respond to the requests that every active replica has confirmed, and to the pulls that need a response."""
+        effects = self._acknowledge_pending(now_s)
+        is_unused = not self._pending and now_s - self.used_s >= QUIESCE_AFTER_S
+        for pull in tuple(self._parked.values()):
+            if response := self._respond_to_pull(pull, now_s, is_unused=is_unused):
+                effects.append(response)
+        if now_s < self.quiescent_until_s and not self._is_idle(now_s):
+            self.quiescent_until_s = -math.inf
         return effects
 
-    def _can_rest(self, follower: ReplicaId, now_s: float) -> bool:
-        is_complete = follower in self._others and self._stored.get(follower) == self.state.end
-        return is_complete and follower in self._may_rest and self._is_announced(follower, now_s)
+    def _acknowledge_pending(self, now_s: float) -> list[Effect]:
+        """Respond to the requests whose changes every active replica has. A read also needs the lease."""
+        committed = self.committed()
+        has_lease = self.lease_until_s() >= now_s
+        self._acknowledged = max(self._acknowledged, committed)
+        replies: list[Effect] = []
+        remaining = []
+        for pending in self._pending:
+            if pending.sequence <= committed and (pending.is_write or has_lease):
+                replies.append(ClientReply(pending.request, "ok", pending.result))
+            else:
+                remaining.append(pending)
+        self._pending = remaining
+        return replies
 
-    def _answer(self, follower: ReplicaId, now_s: float) -> Send:
+    def _respond_to_pull(self, pull: Pull, now_s: float, *, is_unused: bool) -> Send | None:
+        """Return changes, the permission to quiesce, or an empty page that renews the lease; None if nothing is due."""
+        follower = pull.follower
+        is_active = follower in self._others
+        if not is_active and not self._window.admits(follower, id(self), (pull.end, pull.copying), now_s):
+            return None
+        if pull.end < self.state.end or pull.copying is not None or pull.repair:
+            return self._send_page(follower, now_s)
+        progress = self._track(follower)
+        if is_unused and self._can_quiesce(follower, now_s):
+            if progress.is_quiescent:
+                return None
+            progress.is_quiescent = True
+            return Send(follower[0], Quiesce(pull.request, self.state.epoch))
+        # One that is not active may lack the present record, and confirms nothing until it has it.
+        last_page_s = progress.confirmed_s if is_active else progress.sent_s
+        if now_s - last_page_s > LEASE_S / 3:
+            return self._send_page(follower, now_s)
+        return None
+
+    def _can_quiesce(self, follower: ReplicaId, now_s: float) -> bool:
+        progress = self._progress_of(follower)
+        has_everything = follower in self._others and progress.stored == self.state.end
+        return has_everything and progress.may_quiesce and self._is_announced(follower, now_s)
+
+    def _send_page(self, follower: ReplicaId, now_s: float) -> Send:
+        """Respond to the parked pull of a follower with the next rows that it lacks."""
         state = self.state
         pull = self._parked.pop(follower)
-        end = pull.end
-        copying = pull.copying
-        if follower in self._resting:
-            self._heard_s[follower] = self._heard(follower)
-            self._resting.discard(follower)
-        if copying is not None:  # a first copy goes by key, which is quicker to write
-            rows, is_last = _take_page(self.rows.page(copying, PAGE_ROWS + 1))
-            copying = None if is_last else rows[-1].key
-            last = 0
+        progress = self._track(follower)
+        progress.contact_s = self._last_contact_s(follower)
+        progress.is_quiescent = False
+        progress.sent_s = now_s
+        copying = None
+        if pull.copying is not None:  # a first copy goes by key, which is quicker to write
+            rows, is_last = _take_page(self.rows.page(pull.copying, PAGE_ROWS + 1))
+            if not is_last:
+                copying = rows[-1].key
+            end = 0
             is_whole = False
         elif follower in self._others:  # it gets everything in one page, so that it never has half a transaction
-            rows = [*self.rows.after(end, -1)]
-            last = state.end
+            rows = [*self.rows.after(pull.end, -1)]
+            end = state.end
             is_whole = True
         else:
-            rows, is_whole = _take_page(self.rows.after(end, PAGE_ROWS + 1))
-            last = state.end if is_whole else rows[-1].sequence
+            rows, is_whole = _take_page(self.rows.after(pull.end, PAGE_ROWS + 1))
+            end = state.end if is_whole else rows[-1].sequence
         rows += [row for key in pull.repair if (row := self.rows.get(key)) is not None]
         if follower not in self._others:
             self._window.add(follower, id(self), (pull.end, pull.copying), sum(map(_size_of, rows)), now_s)
-        self._sent_s[follower] = now_s
         page = Page(
             request=pull.request,
             epoch=state.epoch,
             rows=rows,
-            end=last,
+            end=end,
             copying=copying,
             is_whole=is_whole,
             log_end=state.end,
@@ -1109,20 +1247,23 @@ def next_record(
 
     Args:
         record: the present record.
-        alive: returns whether a node answers and has this file.
-        met: returns whether it has answered since the leader started.
+        alive: returns whether a node is up and has this file.
+        met: returns whether it has been up since the leader started.
     """
     owner = record.owner
     active = record.active
     if not alive(owner):
-        heirs = [each for each in active[1:] if alive(each)]
-        if heirs:
-            rest = tuple(each for each in active if each != heirs[0])
-            active = (heirs[0], *rest)
-            return record.change(epoch=record.epoch + 1, active=active) if met(owner) else record.leap(active=active)
-    kept = tuple(each for each in active if each[0] in record.nodes)
-    if len(kept) == len(record.nodes) < len(active) and alive(kept[0]):
-        return record.change(epoch=record.epoch + (kept[0] != owner), active=kept)
+        candidates = [replica for replica in active[1:] if alive(replica)]
+        if candidates:
+            successor = candidates[0]
+            active = (successor, *(replica for replica in active if replica != successor))
+            if met(owner):
+                return record.change(epoch=record.epoch + 1, active=active)
+            return record.leap(active=active)
+    wanted = tuple(replica for replica in active if replica[0] in record.nodes)
+    if len(wanted) == len(record.nodes) < len(active) and alive(wanted[0]):
+        epoch = record.epoch if wanted[0] == owner else record.epoch + 1
+        return record.change(epoch=epoch, active=wanted)
     return None
 
 
@@ -1137,11 +1278,13 @@ def without_older_copy(record: PartitionRecord, node: str, file: str) -> Partiti
         node: the node.
         file: the new id of its file.
     """
-    others = tuple(each for each in record.active if each[0] != node)
+    others = tuple(replica for replica in record.active if replica[0] != node)
     if others == record.active:
         return record
     active = others or ((node, file),)
-    return (record.change if active[0] == record.owner else record.leap)(active=active)
+    if active[0] == record.owner:
+        return record.change(active=active)
+    return record.leap(active=active)
 
 
 def _take_page(rows: Iterable[Row]) -> tuple[list[Row], bool]:
@@ -1156,16 +1299,22 @@ def _take_page(rows: Iterable[Row]) -> tuple[list[Row], bool]:
     return page, True
 
 
+def _index_rows(rows: Iterable[Row], until: str | None) -> dict[str, Row]:
+    """Return rows by their keys, up to a key; all for None."""
+    return {row.key: row for row in rows if until is None or row.key <= until}
+
+
 def _size_of(row: Row) -> int:
     return len(row.key) + len(row.value or "")
 
 
-def _end_of_rest(now_s: float, rest_s: float) -> float:
-    """Return the end of a rest. It is the same for all partitions, so that they share transactions and messages."""
-    return (now_s // rest_s + 1) * rest_s
+def _end_of_quiescence(now_s: float, duration_s: float) -> float:
+    """Return a time that is the same for all partitions, so that they share transactions and messages then."""
+    return (now_s // duration_s + 1) * duration_s
 
 
 def _epoch_at(epochs: Iterable[Sequence[int]], sequence: int) -> tuple[int, int]:
+    """Return the epoch of a change, and the number after which that epoch began."""
     return max(((epoch, start) for epoch, start in epochs if start < sequence), default=(0, 0))
 
 

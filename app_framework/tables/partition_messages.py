@@ -25,7 +25,7 @@ class Pull(NamedTuple):
 
     follower: ReplicaId
     epoch: int  # the highest one that the follower has seen
-    request: int  # the number that the answer repeats
+    request: int  # the number that the response repeats
     epochs: Epochs  # those of its log
     end: int  # the number up to which it has every change
     top: int  # the largest number of its rows. A copy may have newer rows than `end`.
@@ -37,7 +37,7 @@ class Pull(NamedTuple):
     revision: int  # that of the newest record that it knows; -1 from an older copy, which must not be admitted
     is_ahead: bool  # whether it may have acknowledged changes that the consensus store has forgotten
     is_leaving: bool  # whether its node stops
-    may_rest: bool
+    may_quiesce: bool
     acknowledged: int  # the number up to which it knows that changes were acknowledged
     last_restart: int  # the id of the last restart that it knows; 0 for none
     repair: Sequence[str]  # the keys whose changes it takes back, so that it needs the owner's rows
@@ -45,7 +45,7 @@ class Pull(NamedTuple):
 
 
 class Page(NamedTuple):
-    """The owner's answer to a pull: changes, a part of a copy, or nothing but a sign of life."""
+    """The owner's response to a pull: changes, a part of a copy, or nothing but a sign of life."""
 
     request: int
     epoch: int
@@ -55,7 +55,7 @@ class Page(NamedTuple):
     is_whole: bool  # whether the follower's rows are a state of the owner afterwards
     log_end: int  # the number of the owner's last change
     epochs: Epochs  # those of the owner's log
-    forgotten: int  # traces of removed rows up to this number are gone
+    forgotten: int  # the tombstones up to this number are gone
     sent_s: float  # the time on the owner's clock
     acknowledged: int  # the number up to which changes were acknowledged
     restarts: Sequence[Restart]
@@ -82,7 +82,7 @@ class Merge(NamedTuple):
 
 
 class Offer(NamedTuple):
-    """A follower's answer to `Merge`."""
+    """A follower's response to `Merge`."""
 
     follower: ReplicaId
     request: int
@@ -94,25 +94,25 @@ class Offer(NamedTuple):
     rows: Sequence[SentRow]  # those up to `same` come without their values
 
 
-class Rest(NamedTuple):
-    """The owner's permission to stop pulling. It answers the last pull when it has changes, or needs a lease."""
+class Quiesce(NamedTuple):
+    """The owner's permission to stop pulling. It responds to the last pull when it has changes, or needs a lease."""
 
     request: int
     epoch: int
 
 
 class Wake(NamedTuple):
-    """The owner's request for a pull, because it has none of a follower that may rest."""
+    """The owner's request for a pull, because it has none of a follower that may be quiescent."""
 
     owner: ReplicaId
     epoch: int
 
 
-ReplicaMessage = Pull | Page | Back | Merge | Offer | Rest | Wake
+ReplicaMessage = Pull | Page | Back | Merge | Offer | Quiesce | Wake
 Addressed = tuple[int, ReplicaMessage]
 """The number of a partition, and a message for its replica."""
 
-_KINDS = {Pull: "pull", Page: "page", Back: "back", Merge: "merge", Offer: "offer", Rest: "rest", Wake: "wake"}
+_KINDS = {Pull: "pull", Page: "page", Back: "back", Merge: "merge", Offer: "offer", Quiesce: "rest", Wake: "wake"}
 _NESTED = slice(Pull._fields.index("complete_epoch"), Pull._fields.index("repair"))
 
 
@@ -151,7 +151,7 @@ def read_message(parts: Sequence[Any]) -> ReplicaMessage:
         case ["offer", (node, file), *fields]:
             return Offer((node, file), *fields)
         case ["rest", *fields]:
-            return Rest(*fields)
+            return Quiesce(*fields)
         case ["wake", (node, file), epoch]:
             return Wake((node, file), epoch)
     raise ValueError(f"replicas send no message of the kind {parts[0]!r}")
@@ -159,4 +159,4 @@ def read_message(parts: Sequence[Any]) -> ReplicaMessage:
 
 def _flip(number: int, message: ReplicaMessage) -> int:
     """Convert the number of a partition to its form on the wire, or back. It is negative for two kinds."""
-    return ~number if isinstance(message, Rest | Wake) else number
+    return ~number if isinstance(message, Quiesce | Wake) else number

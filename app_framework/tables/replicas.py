@@ -193,7 +193,7 @@ class TableReplicas(StoredPartitions):
         announced_s: see `PartitionReplica`.
 
     Attributes:
-        is_resting: whether all partitions rest.
+        is_quiescent: whether all partitions rest.
         is_full: whether the disk accepts no changes. Meanwhile, other nodes go on without this one.
     """
 
@@ -222,7 +222,7 @@ class TableReplicas(StoredPartitions):
         self._propose = propose
         self._fetch = fetch
         self._replace = replace
-        self.is_resting = False
+        self.is_quiescent = False
         self._records: Sequence[PartitionRecord] = ()
         self._peers: Collection[ReplicaId] = ()
         """The other active replicas of all partitions."""
@@ -349,15 +349,15 @@ class TableReplicas(StoredPartitions):
                 await asyncio.sleep(TICK_S)
             else:
                 await self._rest(
-                    min((each.rests_until_s for each in self.partitions if each.state.record), default=now_s)
+                    min((each.quiescent_until_s for each in self.partitions if each.state.record), default=now_s)
                 )
 
     def _due_partitions(self, now_s: float) -> list[int]:
         """Return the partitions that do not rest. One transaction is also due while the file has work left."""
         if self._are_announced(now_s) and not self.is_full:
-            due = [n for n, each in enumerate(self.partitions) if each.rests_until_s <= now_s and each.state.record]
+            due = [n for n, each in enumerate(self.partitions) if each.quiescent_until_s <= now_s and each.state.record]
         else:
-            due = [number for number, each in enumerate(self.partitions) if not each.rests(now_s)]
+            due = [number for number, each in enumerate(self.partitions) if not each.is_quiescent(now_s)]
         return due or [0] * self.file.is_untidy
 
     def _are_announced(self, now_s: float) -> bool:
@@ -375,13 +375,13 @@ class TableReplicas(StoredPartitions):
                 self._stirred.set()
 
         self._stirred.clear()
-        self.is_resting = True
+        self.is_quiescent = True
         timer = self._loop.call_later(WATCH_S, watch)
         try:
             await self._stirred.wait()
         finally:
             timer.cancel()
-            self.is_resting = False
+            self.is_quiescent = False
 
     def _leave_if(self, is_full: bool) -> None:
         self.is_full = is_full

@@ -41,9 +41,9 @@ from app_framework.tables.replicas import StoredPartitions
 QUIET_S, END_S = 45.0, 80.0
 PAGE_ROWS = 3
 """Small pages, so that copies are interrupted in the middle."""
-TRACES_KEPT_S = 1.0
+TOMBSTONE_RETENTION_S = 1.0
 RECENT_MAX = 7
-REST_S = 7.0
+QUIESCENCE_S = 7.0
 
 
 class TableSimulation:
@@ -64,7 +64,7 @@ class TableSimulation:
         self.folder, self.nodes, self.now = folder, nodes, 0.0
         self.queue: list[tuple[float, float, tuple]] = []
         self.files = 0
-        self.rest_after_s = (0.05, 0.4, partition.REST_AFTER_S)[seed % 3]
+        self.quiesce_after_s = (0.05, 0.4, partition.QUIESCE_AFTER_S)[seed % 3]
         """Mostly short, so that the partition rests between the requests and during faults."""
         self.clocks = random.Random(-seed)
         self.offset_s = {node: self.clocks.uniform(0, 100) for node in nodes}
@@ -123,8 +123,8 @@ class TableSimulation:
                 self.at(self.now + 0.01 + self.random.expovariate(10), "record", node, self.record)
 
     def run(self) -> Counter[str]:
-        rests = {"REST_AFTER_S": self.rest_after_s, "REST_S": REST_S}
-        with mock.patch.multiple(partition, PAGE_ROWS=PAGE_ROWS, TRACES_KEPT_S=TRACES_KEPT_S, **rests):
+        rests = {"QUIESCE_AFTER_S": self.quiesce_after_s, "QUIESCENCE_S": QUIESCENCE_S}
+        with mock.patch.multiple(partition, PAGE_ROWS=PAGE_ROWS, TOMBSTONE_RETENTION_S=TOMBSTONE_RETENTION_S, **rests):
             return self.play()
 
     def play(self) -> Counter[str]:
@@ -209,7 +209,7 @@ class TableSimulation:
 
     def on_tick(self, node: str) -> None:
         if node in self.up - self.paused:
-            if not self.replicas[node].partitions[0].rests(self.time(node)):
+            if not self.replicas[node].partitions[0].is_quiescent(self.time(node)):
                 self.deliver(node, "tick")
             for other in self.up - self.paused:
                 if self.linked(node, other):

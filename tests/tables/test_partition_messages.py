@@ -13,8 +13,8 @@ from app_framework.tables.partition_messages import (
     Offer,
     Page,
     Pull,
+    Quiesce,
     ReplicaMessage,
-    Rest,
     Wake,
     read_messages,
     write_messages,
@@ -35,7 +35,7 @@ SENT_BY_THE_PREVIOUS_RELEASE: dict[str, ReplicaMessage] = {
         revision=12,
         is_ahead=True,
         is_leaving=False,
-        may_rest=True,
+        may_quiesce=True,
         acknowledged=17,
         last_restart=523,
         repair=["r"],
@@ -62,7 +62,7 @@ SENT_BY_THE_PREVIOUS_RELEASE: dict[str, ReplicaMessage] = {
     '[[3, ["offer", ["b", "f2"], 811, 9, 20, "k11", "k14", 28, []]]]': Offer(
         follower=("b", "f2"), request=811, epoch=9, same=20, after="k11", until="k14", top=28, rows=[]
     ),
-    '[[-4, ["rest", 811, 9]]]': Rest(request=811, epoch=9),
+    '[[-4, ["rest", 811, 9]]]': Quiesce(request=811, epoch=9),
     '[[-4, ["wake", ["a", "f1"], 9]]]': Wake(owner=("a", "f1"), epoch=9),
 }
 

@@ -320,7 +320,7 @@ class FollowsFormerOwners(PartitionReplica):
     def receive(self, message: ReplicaMessage, now_s: float) -> list[Effect]:
         message = message._replace(epoch=self.state.epoch)
         if isinstance(message, Page):
-            message = message._replace(request=self._request)  # the answer to an earlier request counts, too
+            message = message._replace(request=self._pulling.request)  # the response to an earlier request counts, too
         return super().receive(message, now_s)
 
 
@@ -352,7 +352,9 @@ class IsRemovedByTheSupervisor(PartitionReplica):
 
 class AdmitsAnyReplica(PartitionReplica):
     def tick(self, now_s: float) -> list[Effect]:
-        self._stored = dict.fromkeys(self._stored, self.state.end)
+        for progress in self._followers.values():
+            if progress.stored is not None:
+                progress.stored = self.state.end
         return super().tick(now_s)
 
 
@@ -377,7 +379,7 @@ class SendsHalfATransaction(PartitionReplica):
 class ForgetsRemovalsAtOnce(PartitionReplica):
     def tick(self, now_s: float) -> list[Effect]:
         if self.is_owner:
-            self.rows.drop_traces(self.state.end)
+            self.rows.drop_tombstones(self.state.end)
         return super().tick(now_s)
 
 
@@ -412,11 +414,10 @@ class HasNoLease(PartitionReplica):
 
 class TakesAnyTimeForItsOwn(PartitionReplica):
     def receive(self, message: ReplicaMessage, now_s: float) -> list[Effect]:
-        before = dict(self._confirmed_s)
-        if isinstance(message, Pull):
-            before[message.follower] = message.echo_s
         effects = super().receive(message, now_s)
-        self._confirmed_s = {other: max(time, self._confirmed_s.get(other, time)) for other, time in before.items()}
+        if isinstance(message, Pull):
+            progress = self._track(message.follower)
+            progress.confirmed_s = max(progress.confirmed_s, message.echo_s)
         return effects
 
 
@@ -447,7 +448,7 @@ RULES: list[tuple[Story, type[PartitionReplica]]] = [
 
 @pytest.fixture(autouse=True)
 def small_pages() -> Iterator[None]:
-    with mock.patch.multiple(partition, PAGE_ROWS=PAGE_ROWS, TRACES_KEPT_S=0):
+    with mock.patch.multiple(partition, PAGE_ROWS=PAGE_ROWS, TOMBSTONE_RETENTION_S=0):
         yield
 
 

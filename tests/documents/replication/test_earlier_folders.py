@@ -136,7 +136,7 @@ def test_both_sides_keep_their_changes_if_the_first_of_two_nodes_has_an_earlier_
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, pause_s: float
 ) -> None:
     """It has the consensus store, too, and goes on alone. What both have changed is kept in a file."""
-    monkeypatch.setattr(partition, "TRACES_KEPT_S", 15.0)
+    monkeypatch.setattr(partition, "TOMBSTONE_RETENTION_S", 15.0)
 
     async def main() -> None:
         path = tmp_path / "a" / "store.db"
