@@ -62,7 +62,7 @@ Replicas = int | Literal["majority"]
 CONFLICTS_AT_ONCE = 500
 UNUSED_CONTENT_EVERY_S = 3_600.0
 """The time between two searches for content of attachments that no document has any more."""
-TRACES_KEPT_MS = 10 * 60 * 1000
+TOMBSTONE_RETENTION_MS = 10 * 60 * 1000
 """The time for which the trace of a deleted document stays at least."""
 OBJECTION_S = 2.0
 """The time in which another replica can notice after a start that a file is an older copy of itself."""
@@ -383,9 +383,9 @@ class DocumentDatabase:
         (seen, known), theirs = self.file.knowledge, pull.restarts
         if theirs is not None and (theirs.forks(known, seen, own=self.file.log) or self._must_supersede(theirs)):
             await self.in_transaction(lambda: self.file.learn_restarts(theirs))
-        if pull.node and (tells := theirs is not None) != (pull.node in self.file.telling_nodes):
+        if pull.node and (tells := theirs is not None) != (pull.node in self.file.restart_relays):
             with suppress(DatabaseWriteError):  # the disk is full; the next pull tells it again
-                await self.in_transaction(lambda: self.file.note_telling(pull.node, tells=tells))
+                await self.in_transaction(lambda: self.file.note_restart_relay(pull.node, relays=tells))
 
     def _must_supersede(self, theirs: Restarts | None) -> bool:
         """Return whether a wrong clock makes another replica take a lost state of this file for the present one."""
@@ -437,7 +437,7 @@ class DocumentDatabase:
         if self.file.is_restored:
             raise RestoredFileError(str(self.file.path))
         others = {each.node for each in self.record.members if each.exists} - {self.node}
-        if self._has_met_all() or not others.issubset(self.file.telling_nodes):
+        if self._has_met_all() or not others.issubset(self.file.restart_relays):
             await self.in_transaction(self.file.confirm)
         else:
             await self.in_transaction(lambda: self.file.note_restart(self._now_ms()))
@@ -524,7 +524,7 @@ class DocumentDatabase:
         known = [*self.others(), *self.readers()]
         needed = [seen for seen in known if seen is not None]
         if self.is_member and len(needed) == len(known) and self.file.has_deletions:
-            before_ms = now_ms - TRACES_KEPT_MS
+            before_ms = now_ms - TOMBSTONE_RETENTION_MS
             await self._queue.run(lambda: self.file.purge(needed, before_ms=before_ms))
         while await self._queue.run(lambda: release_space(self.file.writer)):
             pass

@@ -53,7 +53,7 @@ class ReplicaSimulation:
         """Run everything, and return what went wrong."""
         steps = [self.append, self.create, self.delete, self.delete, self.forget, self.rest, self.lose_disk]
         steps += 4 * [self.receive] + 4 * [self.apply]
-        with self.seeded(), mock.patch("app_framework.documents.database.TRACES_KEPT_MS", 0):
+        with self.seeded(), mock.patch("app_framework.documents.database.TOMBSTONE_RETENTION_MS", 0):
             try:
                 for replica in self.replicas.databases:
                     self.replicas.wait(replica.use_settings(SETTINGS))

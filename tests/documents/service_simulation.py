@@ -203,7 +203,7 @@ class ServiceSimulation:
         with (
             _seeded(self.random),
             mock.patch("os.fsync"),  # processes crash, but no machine loses what it has written
-            mock.patch("app_framework.documents.database.TRACES_KEPT_MS", 2_000),
+            mock.patch("app_framework.documents.database.TOMBSTONE_RETENTION_MS", 2_000),
             mock.patch.object(DocumentDatabase, "apply", self._late(DocumentDatabase.apply)),
         ):
             try:

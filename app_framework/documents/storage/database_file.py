@@ -72,8 +72,8 @@ SINGLE, CONFLICTED, DELETED = 0, 1, 2
 """Values of the column `state`: the row has the only version, or `versions` has several. With `DELETED`, these agree
 that the document is deleted, or the strategy has chosen that."""
 
-LOSERS_KEPT = 100
-"""The number of versions of a document that lost a conflict and are kept if its collection keeps no revisions."""
+LOSERS_MAX = 100
+"""The number of versions of a document that lost a conflict and are retained if its collection retains no revisions."""
 
 IDLE_MAX = 2
 """The number of connections for snapshots that stay open, because opening one takes longer than a short read."""
@@ -193,7 +193,7 @@ class StoredDocument:
 
 @dataclass(frozen=True, slots=True)
 class Revision:
-    """A version that is kept although newer ones exist."""
+    """A version that is retained although newer ones exist."""
 
     key: str  # the id of the document
     version: Version  # the content
@@ -251,7 +251,7 @@ class Page:
         return (self.restarts or NO_RESTARTS).tell_reader({**cursors, self.log: self.end})
 
 
-def _keep_no_revisions(collection: str) -> int:
+def _retain_no_revisions(collection: str) -> int:
     return 0
 
 
@@ -293,7 +293,7 @@ class DatabaseFile:
         self.soundness = Soundness(path, check_content)
         self.strategies: Strategies = _resolve_by_hand
         """Returns the strategy for the conflicts of a collection. Call `resolve_again` after a change."""
-        self.revisions_kept: Callable[[str], int] = _keep_no_revisions
+        self.revisions_kept: Callable[[str], int] = _retain_no_revisions
         """Returns how many revisions of a document a collection keeps; 0 for versions that lost a conflict only."""
         self._synchronous = _synchronous(is_durable)
         try:
@@ -321,7 +321,7 @@ class DatabaseFile:
         self.may_skip: Callable[[], bool] = lambda: True
         """Returns whether the next numbers may be left out. While another replica may know lost changes of this file,
         it would seem that the file knows them, too."""
-        self._must_skip = True
+        self._must_skip = True  # the file may be an older copy, whose next numbers were used already
         self._mark = FileMark(path, is_durable=is_durable)
         self._must_mark = True
         self.is_restored = not self._mark.accepts(self._meta["mark"])
@@ -332,7 +332,7 @@ class DatabaseFile:
         self._vectors = VectorSeries(self.seen, self.log)
         self._file_id = f"-{self.log.partition('-')[2]}"
         self._counts: Counter[str] = Counter()
-        self._cleaned = 0
+        self._cleaned_to = 0
         self._idle: list[sqlite3.Connection] = []
         self.is_closed = False
 
@@ -425,10 +425,9 @@ class DatabaseFile:
         try:
             self._writer.execute("BEGIN IMMEDIATE")
             if is_marking:
-                text = new_text()
-                self._mark.write([self._meta["mark"], text])
-                self._set_meta("mark", text)
-            if is_skipping := self._must_skip and self.may_skip():
+                self._begin_new_mark()
+            is_skipping = self._must_skip and self.may_skip()
+            if is_skipping:
                 self.gaps, self.end = self.gaps.skip(self.end, time.time_ns() // 1_000)
             yield
             self._save_state()
@@ -444,11 +443,18 @@ class DatabaseFile:
             raise
         self.known = self.seen.advance(self.log, self.end)
         self.knowledge = self.known, Restarts.parse(self._meta["restarts"])
-        self._must_skip &= not is_skipping
+        if is_skipping:
+            self._must_skip = False
         if is_marking:
             with suppress(OSError):  # everything is written already; the next transaction renews the mark again
                 self._mark.write([self._meta["mark"]])
                 self._must_mark = False
+
+    def _begin_new_mark(self) -> None:
+        """Store a new mark. Until the commit, the old one is accepted too, because either may survive a crash."""
+        text = new_text()
+        self._mark.write([self._meta["mark"], text])
+        self._set_meta("mark", text)
 
     def renew_mark(self) -> None:
         """Change the mark with the next transaction, so that copies which were made before count as older ones."""
@@ -471,27 +477,30 @@ class DatabaseFile:
         self.confirm()
 
     def learn_restarts(self, restarts: Restarts) -> None:
-        """Take over restarts, and rename the changes that they show to be lost. Call it inside a transaction."""
+        """Adopt restarts, and rename the changes that they show to be lost. Call it inside a transaction."""
         known = Restarts.parse(self._meta["restarts"])
         for fork in restarts.forks(known, self.seen, own=self.log):
             _rename_changes(self._writer, fork.log, fork.after, fork.lost_log)
             self._writer.execute("UPDATE cursors SET sequence=min(sequence, ?) WHERE log=?", (fork.after, fork.log))
             self.seen = fork.rename(self.seen)
-            base, _, base_seen = self._meta["base"].partition(" ")
-            self._set_meta("base", f"{base} {fork.rename(ChangeVector.parse(base_seen))}")
+            base_end, base_seen = _parse_base(self._meta["base"])
+            self._set_meta("base", f"{base_end} {fork.rename(base_seen)}")
             self._set_meta("purged", str(fork.rename(ChangeVector.parse(self._meta["purged"]))))
         if self.unconfirmed is None:  # otherwise, the numbers of the other replica show that this is an older copy
             known = known.supersede(restarts, own=self.log)
         self._set_meta("restarts", str(known.merge(restarts)))
 
     @property
-    def telling_nodes(self) -> list[str]:
+    def restart_relays(self) -> list[str]:
         """The nodes that pass restarts on. Changes that came through any other one would look like lost ones."""
         return str(self._meta["telling"]).splitlines()
 
-    def note_telling(self, node: str, *, tells: bool) -> None:
-        """Add a node to `telling_nodes`, or remove it. Call it inside a transaction."""
-        self._set_meta("telling", "\n".join([each for each in self.telling_nodes if each != node] + [node] * tells))
+    def note_restart_relay(self, node: str, *, relays: bool) -> None:
+        """Add a node to `restart_relays`, or remove it. Call it inside a transaction."""
+        nodes = [other for other in self.restart_relays if other != node]
+        if relays:
+            nodes.append(node)
+        self._set_meta("telling", "\n".join(nodes))
 
     def set_aside(self) -> None:
         """Treat this file as an older copy from now on, also after the next start."""
@@ -557,32 +566,37 @@ class DatabaseFile:
             change = replace(change, key=self._unused_key(change.key))
         key = change.key
         present = batch.find(key)
-        vector, collection, state, exists, metadata = present
-        is_there = exists or state == CONFLICTED
-        _check_expected(change, vector if is_there else "")
+        old_vector, old_collection, state, has_body, old_metadata = present
+        exists = has_body or state == CONFLICTED
+        _check_expected(change, old_vector if exists else "")
+
         body: str | None
         if change.attachment is not None:
             body = self._present_body(key)
-        elif change.body is None and not is_there:
-            return ChangeVector.parse(vector)
+        elif change.body is None and not exists:  # nothing to delete
+            return ChangeVector.parse(old_vector)
+        elif change.is_patch:
+            body = self._patch_body(change)
         else:
-            body = self._patched(change) if change.is_patch else change.body
-        is_plain = not metadata and change.attachment is None and state == SINGLE
-        metadata = change.metadata if is_plain else self._new_metadata(change, metadata, state)
+            body = change.body
+        metadata = change.metadata
+        if old_metadata or change.attachment is not None or state != SINGLE:
+            metadata = self._new_metadata(change, old_metadata, state)
+        collection = change.collection or old_collection
+
         if state != SINGLE:
-            self._keep_losers(key)
+            self._archive_losers(key)
         self.end += 1
-        new_vector = self._next_vector(vector)
-        text = str(new_vector)
-        new_collection = change.collection or collection
-        batch.put((key, self.end, text, now_ms, new_collection, body, metadata), is_new=present is _ABSENT)
-        self._count(collection if exists else "", new_collection if body is not None else "")
-        if kept := self.revisions_kept(new_collection):
+        vector = self._next_vector(old_vector)
+        vector_text = str(vector)
+        batch.put((key, self.end, vector_text, now_ms, collection, body, metadata), is_new=present is _ABSENT)
+        self._move_count(old_collection if has_body else "", collection if body is not None else "")
+        if retained := self.revisions_kept(collection):
             origin = entry_text(self.log, self.end)
-            content = (key, text, origin, now_ms, new_collection, body, metadata, "written")
-            self._writer.execute(_INSERT_REVISION, (self.end, *content))
-            self._remove_old_revisions(key, kept)  # also of a new document: a deleted one may have had its id
-        return new_vector
+            revision = (self.end, key, vector_text, origin, now_ms, collection, body, metadata, "written")
+            self._writer.execute(_INSERT_REVISION, revision)
+            self._remove_old_revisions(key, retained)  # also of a new document: a deleted one may have had its id
+        return vector
 
     def _next_vector(self, present: str) -> ChangeVector:
         """Return the vector of the change that this file makes now.
@@ -601,12 +615,12 @@ class DatabaseFile:
 
     def _unused_key(self, prefix: str) -> str:
         """Return the key for a new document, see `new_key`. Numbers whose key exists are left out."""
-        while self._writer.execute(
-            "SELECT 1 FROM documents WHERE partition=? AND key=?",
-            (PARTITION, new_key(prefix, self.log, self.end + 1)),
-        ).fetchone():
+        while True:
+            key = new_key(prefix, self.log, self.end + 1)
+            rows = self._writer.execute("SELECT 1 FROM documents WHERE partition=? AND key=?", (PARTITION, key))
+            if rows.fetchone() is None:
+                return key
             self.end += 1
-        return new_key(prefix, self.log, self.end + 1)
 
     def _present_body(self, key: str) -> str:
         found = self._writer.execute(
@@ -621,19 +635,21 @@ class DatabaseFile:
         if change.attachment is None and change.body is None:
             return ""
         attachments = dict(attachments_of(present))
-        if state == CONFLICTED:
-            for version in sorted(self.versions_of(self._writer, change.key), key=lambda each: each.modified_ms):
+        if state == CONFLICTED:  # the newest version with an attachment of a name wins
+            versions = self.versions_of(self._writer, change.key)
+            for version in sorted(versions, key=lambda version: version.modified_ms):
                 attachments.update(attachments_of(version.metadata))
-        own = change.metadata
+        metadata = change.metadata
         if change.is_patch or change.attachment is not None:
-            own = write(parse(present or "{}") | parse(change.metadata or "{}"))
+            metadata = write(parse(present or "{}") | parse(change.metadata or "{}"))
         if change.attachment is not None:
             name, attachment = change.attachment
             attachments.pop(name, None)
-            attachments |= {name: attachment} if attachment is not None else {}
-        return with_attachments(own, attachments)
+            if attachment is not None:
+                attachments[name] = attachment
+        return with_attachments(metadata, attachments)
 
-    def _patched(self, change: Change) -> str:
+    def _patch_body(self, change: Change) -> str:
         found = self._writer.execute(
             "SELECT json_patch(body, ?), length(CAST(body AS BLOB)) FROM documents WHERE partition=? AND key=?",
             (change.body, PARTITION, change.key),
@@ -647,7 +663,7 @@ class DatabaseFile:
         return body
 
     def apply(self, page: Page) -> int:
-        """Take over the changes of another replica. Returns the number of documents that have changed here.
+        """Apply the changes of another replica. Returns the number of documents that have changed here.
 
         Call it inside a transaction: either the whole page counts, or nothing of it.
         """
@@ -657,27 +673,24 @@ class DatabaseFile:
                 return 0  # it has numbers with another meaning. The next pull lets its source rename them.
         changed = 0
         known = self.seen.advance(self.log, self.end)
-        for items in _parts(page.items):
+        for items in _split_items(page.items):
             batch = _WriteBatch(self._writer, [item.key for item in items if isinstance(item, ChangedDocument)])
             for item in items:
                 if isinstance(item, Revision):
-                    self._take_revision(item)
-                elif self._replace(item, known, batch):
+                    self._apply_revision(item)
+                elif self._fast_forward(item, known, batch):
                     changed += 1
                 else:
-                    batch.leave(item.key)
-                    mine = self.versions_of(self._writer, item.key)
-                    result = merge(mine, item.versions, known, page.seen)
-                    if result.is_change or result.is_news:
-                        changed += result.is_change
-                        self._put_merge(item.key, mine, result)
+                    batch.release(item.key)
+                    if self._merge_document(item, known, page.seen):
+                        changed += 1
             batch.flush()
         self._writer.execute("INSERT OR REPLACE INTO cursors VALUES(?, ?)", (page.log, page.end))
         self.seen = self.seen.merge(page.seen)
         return changed
 
-    def _replace(self, item: ChangedDocument, known: ChangeVector, batch: _WriteBatch) -> bool:
-        """Take over a version that simply follows the present one. Returns False for everything that needs `merge`."""
+    def _fast_forward(self, item: ChangedDocument, known: ChangeVector, batch: _WriteBatch) -> bool:
+        """Apply a version that simply follows the present one. Returns False for everything that needs `merge`."""
         if len(item.versions) != 1 or known.covers(item.versions[0].vector):
             return False
         version = item.versions[0]
@@ -689,47 +702,54 @@ class DatabaseFile:
         self.end += 1
         content = (version.modified_ms, version.collection, version.body, version.metadata)
         batch.put((item.key, self.end, str(version.vector), *content), is_new=present is _ABSENT)
-        self._count(collection if exists else "", version.collection if version.body is not None else "")
+        self._move_count(collection if exists else "", version.collection if version.body is not None else "")
         return True
 
-    def _put_merge(self, key: str, mine: Versions, result: Merge) -> None:
-        """Store the versions on which two replicas agree."""
-        if not result.is_change:  # only the other replica has to change
-            self.end += 1
-            self._writer.execute(
-                "UPDATE documents SET sequence=?, is_news=1 WHERE partition=? AND key=?", (self.end, PARTITION, key)
-            )
-            self._writer.execute("INSERT INTO log VALUES(?, ?, ?)", (PARTITION, self.end, key))
-            return
-        before = self._resolved(mine)
+    def _merge_document(self, item: ChangedDocument, known: ChangeVector, known_there: ChangeVector) -> bool:
+        """Merge the versions of another replica with those here, and return whether the document has changed."""
+        ours = self.versions_of(self._writer, item.key)
+        result = merge(ours, item.versions, known, known_there)
+        if result.is_change:
+            self._put_merge(item.key, ours, result)
+        elif result.is_news:  # only the other replica has to change
+            self._log_again(item.key)
+        return result.is_change
+
+    def _log_again(self, key: str) -> None:
+        """Put an unchanged document at the end of the log, so that followers get it once more."""
+        self.end += 1
+        self._writer.execute(
+            "UPDATE documents SET sequence=?, is_news=1 WHERE partition=? AND key=?", (self.end, PARTITION, key)
+        )
+        self._writer.execute("INSERT INTO log VALUES(?, ?, ?)", (PARTITION, self.end, key))
+
+    def _put_merge(self, key: str, ours: Versions, result: Merge) -> None:
+        """Replace the versions of a document by those on which two replicas agree."""
+        before = self._visible_version(ours)
+        old_collection = before.collection if before else ""
         self._writer.execute("DELETE FROM versions WHERE partition=? AND key=?", (PARTITION, key))
         self.end += 1
-        if not result.versions:  # it was deleted, and every replica has forgotten that
-            gone = Version(EMPTY, None, 0, before.collection if before else "")
-            self._put_row(key, gone, SINGLE, is_news=result.is_news)
+        if not result.versions:  # it was deleted, and every replica has purged its tombstone
+            self._put_row(key, Version(EMPTY, None, 0, old_collection), SINGLE, is_news=result.is_news)
         elif len(result.versions) == 1:
             self._put_row(key, result.versions[0], SINGLE, is_news=result.is_news)
         else:
             self._put_conflict(key, result.versions, is_news=result.is_news)
-        after = self._resolved(result.versions)
-        self._count(before.collection if before else "", after.collection if after else "")
+        after = self._visible_version(result.versions)
+        self._move_count(old_collection, after.collection if after else "")
 
-    def _resolved(self, versions: Versions) -> Version | None:
+    def _visible_version(self, versions: Versions) -> Version | None:
         """Return the version that readers see; None if they see none."""
         found = resolve(versions, self.strategies).version if versions else None
         return found if found is not None and found.body is not None else None
 
     def _put_conflict(self, key: str, versions: Versions, *, is_news: bool) -> None:
-        self._writer.executemany(
-            "INSERT INTO versions VALUES(?, ?, ?, ?, ?, ?, ?)",
-            [
-                (PARTITION, key, str(each.vector), each.modified_ms, each.collection, each.body, each.metadata)
-                for each in versions
-            ],
-        )
-        found = resolve(versions, self.strategies)
-        shown = found.version or Version(found.vector, None, versions[-1].modified_ms, collection_of(versions))
-        self._put_row(key, shown, _state_of(found), is_news=is_news)
+        for version in versions:
+            content = (version.modified_ms, version.collection, version.body, version.metadata)
+            row = (PARTITION, key, str(version.vector), *content)
+            self._writer.execute("INSERT INTO versions VALUES(?, ?, ?, ?, ?, ?, ?)", row)
+        resolution = resolve(versions, self.strategies)
+        self._put_row(key, _row_of_conflict(resolution, versions), _state_of(resolution), is_news=is_news)
 
     def _put_row(self, key: str, version: Version, state: int, *, is_news: bool) -> None:
         vector = str(version.vector)
@@ -738,14 +758,14 @@ class DatabaseFile:
         self._writer.execute(_UPSERT, (PARTITION, key, self.end, *row))
         self._writer.execute("INSERT INTO log VALUES(?, ?, ?)", (PARTITION, self.end, key))
 
-    def _keep_losers(self, key: str) -> None:
-        """Keep the versions of a conflict as revisions, because a write replaces them."""
+    def _archive_losers(self, key: str) -> None:
+        """Store the versions of a conflict as revisions, because a write replaces them."""
         for version in self.versions_of(self._writer, key):
             self.end += 1
             self._put_revision(Revision(key, version, EMPTY.advance(self.log, self.end), "conflicted"), self.end)
         self._writer.execute("DELETE FROM versions WHERE partition=? AND key=?", (PARTITION, key))
 
-    def _take_revision(self, revision: Revision) -> None:
+    def _apply_revision(self, revision: Revision) -> None:
         if not self.seen.covers(revision.origin):
             self.end += 1
             self._put_revision(revision, self.end)
@@ -760,16 +780,17 @@ class DatabaseFile:
             "WHERE excluded.reason = 'conflicted' AND reason = 'written'",
             (sequence, revision.key, str(version.vector), origin, *content, version.metadata, revision.reason),
         )
-        self._remove_old_revisions(revision.key, self.revisions_kept(version.collection) or LOSERS_KEPT)
+        self._remove_old_revisions(revision.key, self.revisions_kept(version.collection) or LOSERS_MAX)
 
-    def _remove_old_revisions(self, key: str, kept: int) -> None:
+    def _remove_old_revisions(self, key: str, retained: int) -> None:
         self._writer.execute(
             "DELETE FROM revisions WHERE sequence IN (SELECT sequence FROM revisions WHERE key=? "
             "ORDER BY modified DESC, vector DESC LIMIT -1 OFFSET ?)",
-            (key, kept),
+            (key, retained),
         )
 
-    def _count(self, before: str, after: str) -> None:
+    def _move_count(self, before: str, after: str) -> None:
+        """Count a document in another collection. The name is empty where readers do not see the document."""
         if before != after:
             if before:
                 self._counts[before] -= 1
@@ -809,35 +830,35 @@ class DatabaseFile:
     @property
     @_diagnosed
     def has_deletions(self) -> bool:
-        """Whether the file has traces of deleted documents."""
+        """Whether the file has tombstones of deleted documents."""
         return self._reader.execute("SELECT 1 FROM documents WHERE body IS NULL AND state=0").fetchone() is not None
 
     def purge(self, others: Sequence[ChangeVector], *, before_ms: int) -> int:
-        """Remove the traces of deleted documents that every other replica knows. Call it inside a transaction.
+        """Remove the tombstones that every other replica knows. Call it inside a transaction.
 
         Args:
             others: for each other replica of the database, every change that it knows.
-            before_ms: the time before which the documents were deleted. Younger traces stay, for replicas that the
+            before_ms: the time before which the documents were deleted. Younger tombstones stay, for replicas that the
                 record has just got and this one does not know yet.
 
         Returns:
-            The number of removed traces.
+            The number of removed tombstones.
         """
-        rows = self._writer.execute(
+        tombstones = self._writer.execute(
             "SELECT key, vector, sequence FROM documents WHERE body IS NULL AND state=? AND modified<? "
             "ORDER BY sequence LIMIT ?",
             (SINGLE, before_ms, LOG_ROWS_AT_ONCE),
         ).fetchall()
         purged = ChangeVector.parse(self._meta["purged"])
-        gone = []
-        for key, vector, sequence in rows:
-            trace = ChangeVector.parse(vector).advance(self.log, sequence)
-            if all(seen.covers(trace) for seen in others):
-                gone.append((PARTITION, key))
-                purged = purged.merge(trace)
-        self._writer.executemany("DELETE FROM documents WHERE partition=? AND key=?", gone)
+        removed = []
+        for key, vector, sequence in tombstones:
+            deletion = ChangeVector.parse(vector).advance(self.log, sequence)
+            if all(seen.covers(deletion) for seen in others):
+                removed.append((PARTITION, key))
+                purged = purged.merge(deletion)
+        self._writer.executemany("DELETE FROM documents WHERE partition=? AND key=?", removed)
         self._set_meta("purged", str(purged))
-        return len(gone)
+        return len(removed)
 
     def check_disk(self) -> None:
         """Write something, to see whether the disk accepts changes again. Call it inside a transaction.
@@ -859,17 +880,17 @@ class DatabaseFile:
         last = self._writer.execute(
             "SELECT max(sequence) FROM (SELECT sequence FROM log WHERE partition=? AND sequence>? "
             "ORDER BY sequence LIMIT ?)",
-            (PARTITION, self._cleaned, LOG_ROWS_AT_ONCE),
+            (PARTITION, self._cleaned_to, LOG_ROWS_AT_ONCE),
         ).fetchone()[0]
         if last is None:
-            self._cleaned = 0
+            self._cleaned_to = 0
             return False
         self._writer.execute(
             "DELETE FROM log WHERE partition=? AND sequence>? AND sequence<=? AND NOT EXISTS "
             "(SELECT 1 FROM documents d WHERE d.partition=log.partition AND d.key=log.key AND d.sequence=log.sequence)",
-            (PARTITION, self._cleaned, last),
+            (PARTITION, self._cleaned_to, last),
         )
-        self._cleaned = last
+        self._cleaned_to = last
         return True
 
     def resolve_again(self, keys: Sequence[str]) -> int:
@@ -883,16 +904,17 @@ class DatabaseFile:
             versions = self.versions_of(self._writer, key)
             if len(versions) < 2:
                 continue
-            found = resolve(versions, self.strategies)
-            shown = found.version or Version(found.vector, None, versions[-1].modified_ms, collection_of(versions))
-            before = self._writer.execute(
+            resolution = resolve(versions, self.strategies)
+            visible = _row_of_conflict(resolution, versions)
+            state = _state_of(resolution)
+            old_body, old_collection, old_state = self._writer.execute(
                 "SELECT body, collection, state FROM documents WHERE partition=? AND key=?", (PARTITION, key)
             ).fetchone()
-            if (before[0], before[2]) != (shown.body, _state_of(found)):
+            if visible.body != old_body or state != old_state:
                 changed += 1
                 self.end += 1
-                self._put_row(key, shown, _state_of(found), is_news=True)  # tables that follow the documents need it
-                self._count(before[1] if before[0] else "", shown.collection if shown.body else "")
+                self._put_row(key, visible, state, is_news=True)  # tables that follow the documents need it
+                self._move_count(old_collection if old_body else "", visible.collection if visible.body else "")
         return changed
 
     # -- reading -------------------------------------------------------------------------------------------------------
@@ -909,19 +931,24 @@ class DatabaseFile:
         row = reader.execute(_READ, (PARTITION, key)).fetchone()
         if row is None:
             return None
-        if row[6] == CONFLICTED:
+        sequence, vector, modified, collection, body, metadata, state = row
+        if state == CONFLICTED:
             versions = self.versions_of(reader, key)
-            if len(versions) > 1:  # else it was resolved between the two statements
-                return StoredDocument(key, row[0], versions, resolve(versions, self.strategies))
-            return self.read(key, connection)
-        version = _version(row[1:6])
-        return StoredDocument(key, row[0], (version,), Resolution(version, version.vector)) if row[4] else None
+            if len(versions) < 2:  # it was resolved between the two statements
+                return self.read(key, connection)
+            return StoredDocument(key, sequence, versions, resolve(versions, self.strategies))
+        version = _read_version((vector, modified, collection, body, metadata))
+        if not body:
+            return None
+        return StoredDocument(key, sequence, (version,), Resolution(version, version.vector))
 
     @_diagnosed
     def vector_of(self, key: str) -> ChangeVector:
         """Return what a new version of a document has to cover. A deleted one still has a vector."""
-        row = self._reader.execute("SELECT vector FROM documents WHERE partition=? AND key=?", (PARTITION, key))
-        return ChangeVector.parse((row.fetchone() or ("",))[0])
+        row = self._reader.execute(
+            "SELECT vector FROM documents WHERE partition=? AND key=?", (PARTITION, key)
+        ).fetchone()
+        return ChangeVector.parse(row[0] if row else "")
 
     def changes_after(self, number: int) -> int:
         """Return how many changes the log of this file has after a number."""
@@ -946,8 +973,8 @@ class DatabaseFile:
             seen: every change that the follower knows.
 
         Raises:
-            OutdatedReplicaError: the follower lacks a deletion whose trace is gone here, or it knows changes that this
-                file has lost. It has to copy everything.
+            OutdatedReplicaError: the follower lacks a deletion whose tombstone is gone here, or it knows changes that
+                this file has lost. It has to copy everything.
         """
         with self.snapshot() as connection:
             yield self.changes_in(connection, cursors, seen)
@@ -957,47 +984,56 @@ class DatabaseFile:
         meta = dict(connection.execute("SELECT name, value FROM meta"))
         if not self.can_continue(seen, meta):
             raise OutdatedReplicaError
-        after = cursors.get(self.log, 0)
         end = int(meta["end"])
-        base, _, base_seen = meta["base"].partition(" ")
-        if after < int(base) and seen.covers(ChangeVector.parse(base_seen)):
-            after = int(base)  # this file began as a copy, and the follower knows everything in it
         known = ChangeVector.parse(meta["seen"]).advance(self.log, end)
-        ours = Restarts.parse(meta.get("restarts", ""))
-        theirs = Restarts.of_reader(cursors)
-        # Replicas rename lost changes themselves. Another reader would skip the new ones that have the same numbers.
-        read_here = self.log if cursors.get(self.log, 0) >= seen[self.log] else ""
-        if theirs is not None and (ours.forks(theirs, seen, own=read_here) or theirs.forks(ours, known, own=self.log)):
+        restarts = Restarts.parse(meta.get("restarts", ""))
+        if self._has_reader_forked(cursors, seen, restarts, known):
             raise OutdatedReplicaError
-        return Page(self.log, end, known, self._items(connection, after, seen), ours)
+        after = cursors.get(self.log, 0)
+        base_end, base_seen = _parse_base(meta["base"])
+        if after < base_end and seen.covers(base_seen):
+            after = base_end  # this file began as a copy, and the follower knows everything in it
+        return Page(self.log, end, known, self._read_items(connection, after, seen), restarts)
+
+    def _has_reader_forked(
+        self, cursors: Mapping[str, int], seen: ChangeVector, restarts: Restarts, known: ChangeVector
+    ) -> bool:
+        """Return whether a reader and this file know different changes under the same numbers.
+
+        Replicas rename lost changes themselves. Any other reader would skip the new ones.
+        """
+        reader_restarts = Restarts.of_reader(cursors)
+        if reader_restarts is None:
+            return False
+        read_here = self.log if cursors.get(self.log, 0) >= seen[self.log] else ""
+        if restarts.forks(reader_restarts, seen, own=read_here):
+            return True
+        return bool(reader_restarts.forks(restarts, known, own=self.log))
 
     @staticmethod
     def restarts_in(connection: sqlite3.Connection) -> Restarts:
         """Return the restarts that a snapshot knows."""
-        return Restarts.parse(
-            (connection.execute("SELECT value FROM meta WHERE name='restarts'").fetchone() or [""])[0]
-        )
+        row = connection.execute("SELECT value FROM meta WHERE name='restarts'").fetchone()
+        return Restarts.parse(row[0] if row else "")
 
     def can_continue(self, seen: ChangeVector, meta: Mapping[str, str]) -> bool:
         """Return whether a reader can continue after the changes that it knows, given `meta` of a snapshot.
 
-        Otherwise, deletions after them are forgotten, or some were made in a later state of this file, which was
-        replaced by an older copy.
+        Otherwise, tombstones after them are purged, or some changes were made in a later state of this file,
+        which was replaced by an older copy.
         """
         number = seen[self.log]
         is_lost = number > int(meta["end"]) or NumberGaps.parse(meta.get("gaps", "")).has(number)
-        return not len(seen) or (seen.covers(ChangeVector.parse(meta["purged"])) and not is_lost)
+        is_new_reader = len(seen) == 0
+        return is_new_reader or (seen.covers(ChangeVector.parse(meta["purged"])) and not is_lost)
 
-    def _items(self, connection: sqlite3.Connection, after: int, seen: ChangeVector) -> Iterator[Item]:
+    def _read_items(self, connection: sqlite3.Connection, after: int, seen: ChangeVector) -> Iterator[Item]:
         for key, *columns, state, is_news in connection.execute(_CHANGES, (PARTITION, after)):
             if is_news or not seen.covers(ChangeVector.parse(columns[0])):
-                if state != SINGLE:
-                    yield ChangedDocument(key, self.versions_of(connection, key))
-                else:
-                    yield ChangedDocument(key, (_version(columns),) if columns[0] else ())
+                yield ChangedDocument(key, self._versions_of_row(connection, key, columns, state))
         for key, vector, origin, *columns, reason in connection.execute(_NEW_REVISIONS, (after,)):
             if not seen.covers(ChangeVector.parse(origin)):
-                yield Revision(key, _version((vector, *columns)), ChangeVector.parse(origin), reason)
+                yield Revision(key, _read_version((vector, *columns)), ChangeVector.parse(origin), reason)
 
     @_diagnosed
     def revisions(
@@ -1022,9 +1058,12 @@ class DatabaseFile:
         """
         found: list[Revision] = []
         rows = (connection or self._reader).execute(_REVISIONS_OF, (key, write([*map(str, without)]), limit, offset))
-        for key_, vector, origin, *columns, reason in rows:
-            found.append(Revision(key_, _version((vector, *columns)), ChangeVector.parse(origin), reason))
-            if (chars_max := chars_max - len(found[-1].version.body or "")) <= 0:
+        chars = 0
+        for stored_key, vector, origin, *columns, reason in rows:
+            version = _read_version((vector, *columns))
+            found.append(Revision(stored_key, version, ChangeVector.parse(origin), reason))
+            chars += len(version.body or "")
+            if chars >= chars_max:
                 break
         return found
 
@@ -1087,14 +1126,15 @@ class DatabaseFile:
         ).fetchone()
         if row is None or not row[0]:
             return ()
-        if row[5] == SINGLE:
-            return (_version(row[:5]),)
+        *columns, state = row
+        if state == SINGLE:
+            return (_read_version(columns),)
         rows = connection.execute(
             "SELECT vector, modified, collection, body, metadata FROM versions WHERE partition=? AND key=? "
             "ORDER BY vector",
             (PARTITION, key),
         )
-        return tuple(_version(each) for each in rows)
+        return tuple(map(_read_version, rows))
 
     def versions_in(self, connection: sqlite3.Connection, rows: Iterable[int]) -> Iterator[tuple[str, Versions]]:
         """Yield the id and the versions of many documents, see `versions_of`.
@@ -1104,12 +1144,18 @@ class DatabaseFile:
             rows: the column `id` of each document.
         """
         remaining = iter(rows)
-        while some := list(islice(remaining, ITEMS_AT_ONCE)):
-            for key, *columns, state in connection.execute(_VERSIONS_OF, (json.dumps(some),)):
-                if state == SINGLE:
-                    yield key, (_version(columns),) if columns[0] else ()
-                else:
-                    yield key, self.versions_of(connection, key)
+        while ids := list(islice(remaining, ITEMS_AT_ONCE)):
+            for key, *columns, state in connection.execute(_VERSIONS_OF, (json.dumps(ids),)):
+                yield key, self._versions_of_row(connection, key, columns, state)
+
+    def _versions_of_row(
+        self, connection: sqlite3.Connection, key: str, columns: Sequence[object], state: int
+    ) -> Versions:
+        """Return `versions_of` for a row that was read already. Only a conflict needs further statements."""
+        if state != SINGLE:
+            return self.versions_of(connection, key)
+        vector = columns[0]
+        return (_read_version(columns),) if vector else ()
 
     @_diagnosed
     def connect(self) -> sqlite3.Connection:
@@ -1177,8 +1223,8 @@ class _WriteBatch:
             self._changed.append((PARTITION, *row, SINGLE, False))
         self._log.append((PARTITION, sequence, key))
 
-    def leave(self, key: str) -> None:
-        """Write the rows, and read a document again if it comes once more, because somebody else writes it now."""
+    def release(self, key: str) -> None:
+        """Write the rows, and read a document again if it comes once more, because the caller writes it directly."""
         self._written.add(key)
         self.flush()
 
@@ -1193,7 +1239,7 @@ class _WriteBatch:
             self._log.clear()
 
 
-def _parts(items: Iterable[Item]) -> Iterator[list[Item]]:
+def _split_items(items: Iterable[Item]) -> Iterator[list[Item]]:
     """Yield the items of a page in parts that fit into memory."""
     part: list[Item] = []
     chars = 0
@@ -1255,6 +1301,17 @@ def _rename_changes(connection: sqlite3.Connection, former: str, known: int, log
             connection.execute(f"UPDATE {table} SET {column} = renamed({column}) WHERE {column} != renamed({column})")  # noqa: S608 (constants)
 
 
+def _parse_base(text: str) -> tuple[int, ChangeVector]:
+    """Return the last number and the known changes of the copy with which a file began; 0 and none for a new file."""
+    end, _, seen = text.partition(" ")
+    return int(end), ChangeVector.parse(seen)
+
+
+def _row_of_conflict(conflict: Resolution, versions: Versions) -> Version:
+    """Return the content of the row for several versions: the winner, or no body while the conflict is open."""
+    return conflict.version or Version(conflict.vector, None, versions[-1].modified_ms, collection_of(versions))
+
+
 def _state_of(conflict: Resolution) -> int:
     """Return the state of a document with several versions."""
     return DELETED if conflict.version is not None and conflict.version.body is None else CONFLICTED
@@ -1265,7 +1322,7 @@ def _synchronous(is_durable: bool) -> str:
     return "FULL" if is_durable else "OFF"
 
 
-def _version(columns: Sequence[object]) -> Version:
+def _read_version(columns: Sequence[object]) -> Version:
     vector, modified, collection, body, metadata = columns
     return Version(
         ChangeVector.parse(str(vector)),

@@ -57,7 +57,7 @@ async def prepare(folder, *, is_restored=True):
         await nodes.databases["a"].create("Shop", nodes=["a", "b", "c"])
         await put(nodes, ["first/1"])
         await nodes.until(
-            lambda: all(len(each["Shop"].file.telling_nodes) == 2 for each in nodes.databases.values()), 60
+            lambda: all(len(each["Shop"].file.restart_relays) == 2 for each in nodes.databases.values()), 60
         )
         await stop_all(nodes)
         restore = await snapshot(nodes, "ab")

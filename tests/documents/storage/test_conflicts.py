@@ -17,7 +17,7 @@ from app_framework.documents.errors import DatabaseSettingsError
 from app_framework.documents.model.query import DocumentQuery
 from app_framework.documents.settings import ConflictResolver, DocumentDatabaseSettings
 from app_framework.documents.storage.conflicts import merged
-from app_framework.documents.storage.database_file import LOSERS_KEPT, Change
+from app_framework.documents.storage.database_file import LOSERS_MAX, Change
 from app_framework.documents.storage.document import change_of
 from app_framework.documents.tasks.subscription import ReadDocuments
 from app_framework.documents.tasks.subscription_reader import read_batch
@@ -111,16 +111,16 @@ def test_the_last_versions_that_lost_stay_readable_without_a_setting_for_revisio
 ) -> None:
     """And the files do not grow with every further conflict."""
     nodes = pair(stack, tmp_path, {"default": "latest"})
-    conflicts = LOSERS_KEPT // 2 + 5
+    conflicts = LOSERS_MAX // 2 + 5
     for number in range(conflicts):
         nodes.write(nodes.a, "carts/1", {"a": number}, 2 * number)
         nodes.write(nodes.b, "carts/1", {"b": number}, 2 * number + 1)
         nodes.exchange()
     nodes.write(nodes.a, "carts/1", {"a": "last"}, 2 * conflicts)
     nodes.exchange()
-    expected = [{name: number} for number in reversed(range(conflicts)) for name in "ba"][:LOSERS_KEPT]
+    expected = [{name: number} for number in reversed(range(conflicts)) for name in "ba"][:LOSERS_MAX]
     for node in (nodes.a, nodes.b):
-        revisions = node.file.revisions("carts/1", limit=10 * LOSERS_KEPT)
+        revisions = node.file.revisions("carts/1", limit=10 * LOSERS_MAX)
         assert [json.loads(each.version.body or "null") for each in revisions] == expected
         assert {each.reason for each in revisions} == {"conflicted"}
 
