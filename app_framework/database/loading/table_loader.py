@@ -12,6 +12,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from app_framework._internal.clock import Clock
@@ -107,7 +108,7 @@ class TableLoader:
         self.loaded_rows: dict[str, int] = {}  # by table, in a new database
         self._engine = engine
         self._cursor = cursor
-        self._fresh = fresh
+        self._is_new = fresh
         self._keep = keep
         self._savepoint = Savepoint(cursor)
         self._dropped = 0, ""  # the newest version that cannot be kept, and the reason
@@ -118,7 +119,7 @@ class TableLoader:
         self._receipts = Receipts(cursor, postponed)
         self._receipts.prepare()
         self._parts = StoredParts(cursor, self._receipts, is_new=fresh)
-        self._present = frozenset() if fresh else tables_of(cursor)
+        self._stored = frozenset() if fresh else tables_of(cursor)
         self._origins = RowOrigins(cursor, self._receipts)
         self._written = frozenset() if fresh else self._origins.list_written()
         self._mirrors = {} if fresh else self._origins.list_mirrors()
@@ -139,40 +140,22 @@ class TableLoader:
     def load(self, tables: Sequence[Table]) -> dict[str, TableSchema]:
         """Load every table whose source requires it, and return all existing tables."""
         loaded: dict[str, TableSchema] = {}
-        if self._present:
-            self._origins.record_earlier_loads(self._present)
-        for table in self._named(tables):
+        if self._stored:
+            self._origins.record_earlier_loads(self._stored)
+        for table in self._check_names(tables):
             if table._is_pending:
                 if self._becomes_mirror(table):
                     self._discard_for_source(table)
-                continue
-            before = len(self.problems)
-            try:
-                self._load_table(table)
-            except DatabaseError as error:
-                self._refuse_load(table, error)
-            if len(self.problems) == before and table.name in self._present and table.name not in self._reloaded:
-                self._migrate(table)
-            if len(self.problems) == before:
+            elif self._load_or_migrate(table):
                 self._record_mirror(table)
-                columns = _columns(self._cursor, table.name)
-                self._check_columns(table, columns)
-                loaded[table.name] = TableSchema(
-                    table.name,
-                    columns,
-                    tuple(table.key),
-                    table.settings,
-                    self._parts.find(table, columns),
-                    _unsupported=table._unsupported,
-                    _copy=self._parts.find_copy(table),
-                )
+                loaded[table.name] = self._read_schema(table)
         self._loaded = frozenset(loaded)
         return loaded
 
     def settle_undeclared(self, tables: Sequence[Table]) -> list[str]:
         """Drop the stored tables that the model lacks and that are given up. Return a warning for each written one."""
         warnings = []
-        for name in sorted(self._present - {table.name for table in tables}):
+        for name in sorted(self._stored - {table.name for table in tables}):
             values = self.values.describe_master(name) | self.values.describe_branches(name)
             if any(map(self.values.is_given_up, (name, *values))):
                 cause = ModelProblem(("database", "tables"), "TABLE_DIFFERS", f"table {name!r} is no longer declared")
@@ -192,11 +175,11 @@ class TableLoader:
     @property
     def unchanged(self) -> frozenset[str]:
         """The tables that still have the rows of the last run."""
-        return self._present - self._reloaded - self._converted
+        return self._stored - self._reloaded - self._converted
 
     def held(self) -> frozenset[str]:
         """Return the tables that can be queried. A failed load has rolled back the tables loaded before it."""
-        return self._loaded if self._fresh and not self.problems else tables_of(self._cursor)
+        return self._loaded if self._is_new and not self.problems else tables_of(self._cursor)
 
     def check_history(self, history: HistoryCheck) -> list[ModelProblem]:
         """Return the problems of branches, and give up the versions that violate a key or a reference."""
@@ -216,7 +199,7 @@ class TableLoader:
             self._save_versions()
             self._ledger.drop_versions(last)
             self.reports.append(f"the versions up to {last} are no longer kept, because {reason}")
-        if not self._fresh:
+        if not self._is_new:
             self._ledger.confirm_loads()
         return self._ledger.kept()
 
@@ -225,50 +208,77 @@ class TableLoader:
         return self._ledger.branches()
 
     def _save_versions(self) -> None:
-        if not self._fresh:
+        if not self._is_new:
             self._savepoint.save_versions()
 
     def _drop_versions(self, last: int, reason: str) -> None:
         self._dropped = max(self._dropped, (last, reason))
 
-    def _named(self, tables: Iterable[Table]) -> list[Table]:
+    def _check_names(self, tables: Iterable[Table]) -> list[Table]:
         """Return the tables with valid names, which must differ in more than case."""
         named: dict[str, Table] = {}
         for table in tables:
             name = table.name.casefold()
             if name in named:
                 text = f"{table.name!r} and {named[name].name!r} are the same name, because case does not count."
-                self._add(table.path, "DUPLICATE_TABLE", text, of_key=True)
+                self._add_problem(table.path, "DUPLICATE_TABLE", text, of_key=True)
             elif name == META or not name or name.startswith(PREFIX) or set(name) & set('."(),\n'):
-                self._add(table.path, "INVALID_NAME", f"a table cannot be called {table.name!r}.", of_key=True)
+                self._add_problem(table.path, "INVALID_NAME", f"a table cannot be called {table.name!r}.", of_key=True)
             else:
                 named[name] = table
         return list(named.values())
 
+    def _load_or_migrate(self, table: Table) -> bool:
+        """Make a stored table agree with its declaration, and return whether that caused no problems."""
+        earlier_problems = len(self.problems)
+        try:
+            self._load_table(table)
+        except DatabaseError as error:
+            self._refuse_load(table, error)
+        keeps_rows = table.name in self._stored and table.name not in self._reloaded
+        if keeps_rows and len(self.problems) == earlier_problems:
+            self._migrate(table)
+        return len(self.problems) == earlier_problems
+
+    def _read_schema(self, table: Table) -> TableSchema:
+        columns = _read_columns(self._cursor, table.name)
+        self._check_columns(table, columns)
+        return TableSchema(
+            table.name,
+            columns,
+            tuple(table.key),
+            table.settings,
+            self._parts.find(table, columns),
+            _unsupported=table._unsupported,
+            _copy=self._parts.find_copy(table),
+        )
+
     def _load_table(self, table: Table) -> None:
-        types = self._types(table)
+        types = self._parse_types(table)
         if types is None:
             return
-        if table.name in self._present and self._parts.has_moved(table):
-            self._start_over(table, table.name, "placement", "PLACEMENT_DROPS_DATA")
-        elif table.name not in self._present and not self._fresh:
-            if stored := next((name for name in self._present if name.lower() == table.name.lower()), None):
-                self._start_over(table, stored, "spelling", "TABLE_DIFFERS")
+        if table.name in self._stored:
+            if self._parts.has_moved(table):
+                self._drop_for_reload(table, table.name, "placement", "PLACEMENT_DROPS_DATA")
+            else:
+                self._parts.note_log(table)
+        elif not self._is_new:
+            if other_spelling := next((name for name in self._stored if name.lower() == table.name.lower()), None):
+                self._drop_for_reload(table, other_spelling, "spelling", "TABLE_DIFFERS")
             self._savepoint.note_new_table(table.name)
-        elif table.name in self._present:
-            self._parts.note_log(table)
+
         if table.source is None:
-            self._create_empty(table, types)
-            return
-        if problems := check_source(table, types.values()):
+            self._prepare_without_source(table, types)
+        elif problems := check_source(table, types.values()):
             self.problems += problems
         else:
             self._reload(table, table.source, types)
 
-    def _start_over(self, table: Table, stored: str, changed: str, code: str) -> None:
+    def _drop_for_reload(self, table: Table, stored: str, changed: str, code: str) -> None:
         """Remove a stored table, so that it is loaded like a new one."""
         is_replaceable = _asks_for_reloads(table) or self._parts.has_original(table, stored)
-        values = ({} if is_replaceable else self.values.describe_master(stored)) | self.values.describe_branches(stored)
+        in_master = {} if is_replaceable else self.values.describe_master(stored)
+        values = in_master | self.values.describe_branches(stored)
         cause = f"the {changed} of table {stored!r} has changed, so it must be loaded again"
         self.values.discard(values, ModelProblem(table.path, code, cause, of_key=True))
         self._drop(stored, f"table {stored} is loaded again, because its {changed} has changed")
@@ -279,35 +289,37 @@ class TableLoader:
         self._savepoint.save_rows(name, is_dropped=True)
         self._receipts.forget(name)
         self._ledger.forget_load(name)
-        self._present -= {name}
+        self._stored -= {name}
         self.reports.append(report)
 
     def _discard_for_source(self, table: Table) -> None:
         """Report the written rows that a source is about to replace."""
         cause = ModelProblem((*table.path, "source"), "TABLE_DIFFERS", f"table {table.name!r} gets a source")
-        cure = "To keep them, start without it, export them with a drillthrough, and add them to the source."
-        self.values.discard(self.values.describe_master(table.name), cause, cure)
+        hint = "To keep them, start without it, export them with a drillthrough, and add them to the source."
+        self.values.discard(self.values.describe_master(table.name), cause, hint)
 
     def _becomes_mirror(self, table: Table) -> bool:
         """Return whether a stored table has other rows than those of the kind of source that it mirrors from now on."""
+        if not table._mirrored or table.name not in self._stored:
+            return False
         # Earlier releases have recorded only the positions of mirrors.
-        kind, _ = self._positions.get(table.name, ("", 0))
-        is_same = self._mirrors.get(table.name, kind) == table._mirrored and table.name not in self._written
-        return bool(table._mirrored) and table.name in self._present and not is_same
+        kind_of_position, _ = self._positions.get(table.name, ("", 0))
+        recorded_kind = self._mirrors.get(table.name, kind_of_position)
+        return recorded_kind != table._mirrored or table.name in self._written
 
     def _record_mirror(self, table: Table) -> None:
         """Record whether only a source changes a table. Lake tables need no record, since each copy has a position."""
-        is_kept = table.name in self._present - self._reloaded and table.name in self._mirrors
+        was_mirror = table.name in self._stored - self._reloaded and table.name in self._mirrors
         if table._mirrored and table.source is None:
-            if not is_kept:
+            if not was_mirror:
                 self._origins.begin_mirror(table.name, table._mirrored)
-        elif is_kept:
+        elif was_mirror:
             self._savepoint.save_records(table.name)
             self._origins.end_mirror(table.name, self._ledger.version())
 
     def _migrate(self, table: Table) -> None:
         """Give the declared columns to a table that keeps its rows."""
-        if not (types := self._types(table)):
+        if not (types := self._parse_types(table)):
             return
         migration = ColumnMigration(self._cursor, table, types, self.values, has_commits=table.name in self._written)
         if problems := migration.check():
@@ -318,7 +330,7 @@ class TableLoader:
             changes = migration.apply()
         except DatabaseError as error:
             text = f"the columns of table {table.name!r} cannot be changed: {error.reason.splitlines()[0].rstrip('.')}."
-            self._add((*table.path, "columns"), "TABLE_DIFFERS", f"{text} The table is unchanged.", of_key=True)
+            self._add_problem((*table.path, "columns"), "TABLE_DIFFERS", f"{text} The table is unchanged.", of_key=True)
             self._restart_transaction()
             return
         if migration.lossy:
@@ -329,37 +341,45 @@ class TableLoader:
             self._receipts.forget_followed_fields(table.name)
             self.reports.append(f"table {table.name}: {', '.join(changes)}")
 
-    def _types(self, table: Table) -> dict[str, DataType] | None:
+    def _parse_types(self, table: Table) -> dict[str, DataType] | None:
         """Return the declared types, None if one of them does not exist."""
         types: dict[str, DataType] = {}
         for column, text in table.columns.items():
             try:
                 types[column] = DataType.parse(text)
             except UnknownTypeError as error:
-                self._add((*table.path, "columns", column), "UNKNOWN_TYPE", f"{error}.", error.near, word=error.text)
+                self._add_problem(
+                    (*table.path, "columns", column), "UNKNOWN_TYPE", f"{error}.", error.near, word=error.text
+                )
                 continue
             if types[column].family == "zoned" and types[column] != UTC_TIMES:
                 reason = "a column keeps times in UTC. Queries can have a `time-zone`."
-                self._add((*table.path, "columns", column), "UNKNOWN_TYPE", reason, ("timestamptz",), word=text)
+                self._add_problem((*table.path, "columns", column), "UNKNOWN_TYPE", reason, ("timestamptz",), word=text)
         if len(types) < len(table.columns):
             return None
-        return types | {PART: DataType.parse("smallint")} if types and table.parts and not table.source else types
+        if types and table.parts and not table.source:
+            types[PART] = DataType.parse("smallint")
+        return types
+
+    def _prepare_without_source(self, table: Table, types: Mapping[str, DataType]) -> None:
+        """Create a table without files. Empty a stored one if its rows do not fit what it copies from now on."""
+        if table.name not in self._stored:
+            self._create_empty(table, types)
+            return
+        stored_types = _read_types(self._cursor, table.name)
+        if self._becomes_mirror(table):
+            self._discard_for_source(table)
+            self._truncate(table, types or stored_types)
+        elif table.is_copy and types and [*stored_types.items()] != [*types.items()]:
+            self._truncate(table, types)
 
     def _create_empty(self, table: Table, types: Mapping[str, DataType]) -> None:
-        if table.name in self._present:
-            held = {name: column.type for name, column in _columns(self._cursor, table.name).items()}
-            if self._becomes_mirror(table):
-                self._discard_for_source(table)
-                self._begin_anew(table, types or held)
-            elif table.is_copy and types and [*held.items()] != [*types.items()]:
-                self._begin_anew(table, types)
-            return
         if not types and table.is_copy:
             text = f"the columns of table {table.name!r} are not known, because its database does not answer."
-            self._add((*table.path, "source", "sql"), "SOURCE_UNREADABLE", text)
+            self._add_problem((*table.path, "source", "sql"), "SOURCE_UNREADABLE", text)
             return
         if not types:
-            self._add(
+            self._add_problem(
                 table.path,
                 "SOURCE_REQUIRED",
                 f"table {table.name!r} has neither a source nor columns."
@@ -373,33 +393,41 @@ class TableLoader:
         self.changed = True
         self.empty.add(table.name)
 
-    def _begin_anew(self, table: Table, types: Mapping[str, DataType]) -> None:
+    def _truncate(self, table: Table, types: Mapping[str, DataType]) -> None:
         """Empty a table that is about to be copied. A failed start undoes that, together with the copy."""
         columns = ", ".join(f"CAST(NULL AS {kind.sql}) AS {quote(name)}" for name, kind in types.items())
-        self._replace(table, f"(SELECT {columns} LIMIT 0)", even_if_equal=True)
+        self._replace_rows(table, f"(SELECT {columns} LIMIT 0)", even_if_equal=True)
         self._ledger.forget_load(table.name)
         self._parts.record(table)
 
     def _reload(self, table: Table, source: Source, types: Mapping[str, DataType]) -> None:
         """Load a table if it is new, or if its source requires it."""
-        last = self._ledger.load(table.name) if table.name in self._present else None
-        is_due = table.name not in self._present or source.reload != "never" or (last and not last.is_confirmed)
-        if self._becomes_mirror(table) or (not is_due and last is None and self.values.is_given_up(table.name)):
+        is_stored = table.name in self._stored
+        last = self._ledger.load(table.name) if is_stored else None
+        is_due = not is_stored or source.reload != "never" or (last is not None and not last.is_confirmed)
+        predates_source = not is_due and last is None
+        if self._becomes_mirror(table) or (predates_source and self.values.is_given_up(table.name)):
             self._discard_for_source(table)
             last = None
             is_due = True
-        elif not is_due and last is None:
+        elif predates_source:
             text = "table %s keeps the rows that it had before it got a source. Start once with %s to replace them"
             _logger.warning(text, table.name, _write_reload_option(table))
         if (source.is_remote or source.catalog is not None) and not is_due:
+            return  # a warning about changed files is not worth a request over the network
+        if source.format not in LAKES:
+            self._reload_files(table, source, types, last, is_due=is_due)
             return
-        if source.format in LAKES:
-            try:
-                self._reload_lake(table, source, types, last, is_due=bool(is_due))
-            except FileRefusedError as error:
-                if is_due:
-                    self._refuse_file(table, source, error)
-            return
+        try:
+            self._reload_lake(table, source, types, last, is_due=is_due)
+        except FileRefusedError as error:
+            if is_due:
+                self._refuse_file(table, source, error)
+
+    def _reload_files(
+        self, table: Table, source: Source, types: Mapping[str, DataType], last: LoadRecord | None, *, is_due: bool
+    ) -> None:
+        """Load the files of a source, unless the table keeps its rows or has these already."""
         try:
             files = source.found()
         except FileRefusedError as error:
@@ -409,27 +437,46 @@ class TableLoader:
             if is_due:
                 self.problems.append(missing_file(table, source, error))
             return
-        now = LoadRecord(fingerprint(files, source, table.settings))
-        is_same = last is not None and last.is_confirmed and last.files == now.files
+        record = LoadRecord(fingerprint(files, source, table.settings))
+        is_same = last is not None and last.is_confirmed and last.files == record.files
         if not is_due or (is_same and source.reload == "if-changed"):
             if last is not None:
                 self._warn_if_outdated(table, source, last, is_same=is_same)
             return
         if source.format != "parquet" and last is not None and last.is_confirmed and last.reader == READER:
-            held = {column.name: column.type for column in _columns(self._cursor, table.name).values()}
-            types = {**held, **types}  # cubes and stored rows depend on the types of the last load
+            # Cubes and stored rows depend on the types of the last load.
+            types = {**_read_types(self._cursor, table.name), **types}
         try:
-            if source.format == "parquet":
-                files = tuple(check_parquet_files(source, files, partial(_warn, table.name)))
-            with self._progress.of(table.name, _describe_files(files)) as bar, _fetched(files, self._engine) as local:
-                if self._fill(table, source, types, local, bar):
-                    if placement_of(table) is not None:
-                        self._parts.record(table, hash_files(local, source.settings.over(table.settings)))
-                    self._ledger.set_load(table.name, now, is_first=self._fresh)
+            self._load_files(table, source, types, files, record)
         except FileRefusedError as error:
             self._refuse_file(table, source, error)
         except PermissionError as error:
             self._refuse_file(table, source, FileRefusedError("this user may not open it", file=str(error.filename)))
+
+    def _load_files(
+        self,
+        table: Table,
+        source: Source,
+        types: Mapping[str, DataType],
+        files: Sequence[SourceFile],
+        record: LoadRecord,
+    ) -> None:
+        """Replace the rows of a table by those of files, and record the load."""
+        if source.format == "parquet":
+            files = tuple(check_parquet_files(source, files, partial(_warn, table.name)))
+        with (
+            self._progress.track(table.name, _describe_files(files)) as bar,
+            _fetch_files(files, self._engine) as local,
+        ):
+            if source.format == "parquet":
+                is_loaded = self._fill_typed(table, source, parquet_query(self._cursor, local, types), bar)
+            else:
+                is_loaded = self._fill_parsed(table, source, types, local, bar)
+            if not is_loaded:
+                return
+            if placement_of(table) is not None:
+                self._parts.record(table, hash_files(local, source.settings.over(table.settings)))
+            self._ledger.set_load(table.name, record, is_first=self._is_new)
 
     def _reload_lake(
         self, table: Table, source: Source, types: Mapping[str, DataType], last: LoadRecord | None, *, is_due: bool
@@ -437,8 +484,8 @@ class TableLoader:
         """Load the current snapshot of a lake table, unless the table keeps its rows or has these already."""
         snapshot = open_snapshot(source)
         receipt = snapshot.make_receipt(table.name)
-        now = LoadRecord(f"{fingerprint((), source)} {snapshot.identity}")
-        is_same = last == now and self._receipts.version(receipt) is not None
+        record = LoadRecord(f"{fingerprint((), source)} {snapshot.identity}")
+        is_same = last == record and self._receipts.version(receipt) is not None
         if not is_due or (is_same and source.reload == "if-changed"):
             if last is not None:
                 self._warn_if_outdated(table, source, last, is_same=is_same)
@@ -447,9 +494,9 @@ class TableLoader:
         shown = f"{source.format.title()} snapshot {snapshot.label}"
         # The rows have no order, and keeping that of their batches would double the time. A failure ends the start.
         self._cursor.execute("SET preserve_insertion_order = false")
-        with self._progress.of(table.name, shown) as bar, streaming(self._cursor, source, snapshot) as rows:
+        with self._progress.track(table.name, shown) as bar, streaming(self._cursor, source, snapshot) as rows:
             if self._fill_typed(table, source, convert_columns(self._cursor, rows, types), bar):
-                self._ledger.set_load(table.name, now, is_first=self._fresh)
+                self._ledger.set_load(table.name, record, is_first=self._is_new)
                 self._receipts.record(receipt, [table.name], 0)
                 self._parts.record(table, " ".join(snapshot.position))
         self._cursor.execute("RESET preserve_insertion_order")
@@ -473,7 +520,7 @@ class TableLoader:
                 again,
             )
 
-    def _fill(
+    def _fill_parsed(
         self,
         table: Table,
         source: Source,
@@ -481,27 +528,25 @@ class TableLoader:
         files: Sequence[SourceFile],
         bar: LoadProgress,
     ) -> bool:
-        """Load the rows of files into a table, and return whether there were no problems."""
-        if source.format == "parquet":
-            return self._fill_typed(table, source, parquet_query(self._cursor, files, types), bar)
+        """Load files of other formats than Parquet, and return whether there were no problems."""
         if self._files is None:
             from app_framework.database.reading.file_table import FileReader  # only for other formats than Parquet
 
             self._files = FileReader(self._engine)
-        written = format_of_files(source.format)
-        with self._files.table(files, written, source.settings.over(table.settings), types, progress=bar) as rows:
+        settings = source.settings.over(table.settings)
+        with self._files.table(files, format_of_files(source.format), settings, types, progress=bar) as rows:
             if misfits := rows.misfits(MISFITS_SHOWN):
                 reason = "\n    ".join(str(misfit).rstrip(".") for misfit in misfits)
                 if any(misfit.column not in table.columns for misfit in misfits):
                     reason += ".\n    The type is that of the last load; set another one in `columns` of the table"
                 raise FileRefusedError(reason)
-            if self._unknown(table, [column.name for column in rows.columns]):
+            if self._report_unknown_columns(table, [column.name for column in rows.columns]):
                 return False
             select = self._select_rows(table, source, rows.query, rows.cursor)
             if select is None:
                 return False
             with bar.loading(self._cursor):
-                count = self._replace(table, f"({select})")
+                count = self._replace_rows(table, f"({select})")
         self.reports.append(f"table {table.name}: {rows.report(count)}")
         for warning in rows.warnings:
             _warn(table.name, warning)
@@ -509,25 +554,27 @@ class TableLoader:
 
     def _fill_typed(self, table: Table, source: Source, query: SourceQuery, bar: LoadProgress) -> bool:
         """Load rows that have types of their own, and return whether there were no problems."""
-        if self._unknown(table, query.columns):
+        if self._report_unknown_columns(table, query.columns):
             return False
         select = self._select_rows(table, source, query.sql, self._cursor)
-        if select is not None:
-            with bar.loading(self._cursor, is_all=True):
-                self._replace(table, f"({select})")
-        return select is not None
+        if select is None:
+            return False
+        with bar.loading(self._cursor, is_all=True):
+            self._replace_rows(table, f"({select})")
+        return True
 
-    def _replace(self, table: Table, rows: str, *, even_if_equal: bool = False) -> int:
+    def _replace_rows(self, table: Table, rows: str, *, even_if_equal: bool = False) -> int:
         """Replace the rows of a table, and return their number."""
         self._reloaded.add(table.name)
-        if table.name not in self._present:
+        if table.name not in self._stored:
             return self._load_first(table, rows)
         self._savepoint.save_records(table.name)
         self._receipts.forget(table.name)
         reload = TableReload(self._cursor, table, rows)
         version = self._ledger.version()
         if even_if_equal or not reload.changes_nothing():
-            self.changed, version = True, self._ledger.next_version()
+            self.changed = True
+            version = self._ledger.next_version()
             if _asks_for_reloads(table) and table.name in self._written:
                 self.reports.append(f"table {table.name}: its source replaces what was written, as `reload` says")
             self._commit_reload(table, reload, version)
@@ -536,7 +583,7 @@ class TableLoader:
 
     def _load_first(self, table: Table, rows: str) -> int:
         self.changed = True
-        if self._fresh:  # in memory, hidden columns would take 16 bytes for each row of a table that may never change
+        if self._is_new:  # in memory, hidden columns would take 16 bytes for each row of a table that may never change
             create = f"CREATE OR REPLACE TABLE {quote(table.name)} AS FROM {rows}"
             count = self.loaded_rows[table.name] = self._cursor.count(create)
             return count
@@ -546,13 +593,16 @@ class TableLoader:
         return count
 
     def _commit_reload(self, table: Table, reload: TableReload, version: int) -> None:
+        """Write the new rows as a version, and give up the older versions that cannot be read beside it."""
         branches = self.branches().values()
         newest = self._ledger.version()
         misfits = reload.list_misfits()
         self._discard_columns(table, reload, misfits)
-        oldest = (*self._ledger.kept(), version)[-self._keep :][0]
+        retained = (*self._ledger.kept(), version)[-self._keep :]
+        oldest = retained[0]
         if misfits:
-            self._drop_versions(newest, f"in table {table.name}, {next(iter(misfits.values()))}")
+            first_misfit = next(iter(misfits.values()))
+            self._drop_versions(newest, f"in table {table.name}, {first_misfit}")
             oldest = version
         elif oldest < newest and reload.has_long_history(oldest):
             self._drop_versions(newest - 1, f"they need too many rows of table {table.name}")
@@ -581,56 +631,62 @@ class TableLoader:
                 "To keep them, declare the old type in `columns`.",
             )
 
-    def _unknown(self, table: Table, found: Sequence[str]) -> bool:
+    def _report_unknown_columns(self, table: Table, found: Sequence[str]) -> bool:
         """Report declared columns that the files do not have, and return whether there are any."""
         known = {name.casefold() for name in found}
         unknown = [name for name in table.columns if name.casefold() not in known]
         for name in unknown:
             text = f"the files of table {table.name!r} have no column {name!r}."
-            self._add((*table.path, "columns", name), "UNKNOWN_COLUMN", text, near_matches(name, found), of_key=True)
+            self._add_problem(
+                (*table.path, "columns", name), "UNKNOWN_COLUMN", text, near_matches(name, found), of_key=True
+            )
         return bool(unknown)
 
     def _select_rows(self, table: Table, source: Source, query: str, cursor: Cursor) -> str | None:
         """Return the query for the rows of a source that this node stores, None if the table has problems."""
-        select = self._kept(table, source.where, query, cursor) if source.where else query
-        if select is not None and (copy := whole_copy_of(table)) is not None and not copy.is_stored:
+        select = self._filter_rows(table, source.where, query, cursor) if source.where else query
+        if select is None:
+            return None
+        if (copy := whole_copy_of(table)) is not None and not copy.is_stored:
             return f"FROM ({select}) LIMIT 0"
-        if select is None or table.parts is None:
+        if table.parts is None:
             return select
         columns = {column.name: column for column in cursor.describe(select)}
         if PART in columns:
-            self._add(table.path, "INVALID_NAME", f"a placed table cannot have a column {PART!r}.", of_key=True)
+            self._add_problem(table.path, "INVALID_NAME", f"a placed table cannot have a column {PART!r}.", of_key=True)
             return None
         if problems := [*check_hashed_columns(table, columns)]:
             self.problems += problems
             return None
-        if not (is_stream := source.format in LAKES):
+        is_stream = source.format in LAKES
+        if not is_stream:
             self._parts.survey(table, f"({select})", columns)
-        return f"FROM {table.parts._select_loaded(f'({select})', columns, table.key, is_stream=is_stream)}"
+        own_rows = table.parts._select_loaded(f"({select})", columns, table.key, is_stream=is_stream)
+        return f"FROM {own_rows}"
 
-    def _kept(self, table: Table, where: str, select: str, cursor: Cursor) -> str | None:
+    def _filter_rows(self, table: Table, where: str, select: str, cursor: Cursor) -> str | None:
         """Return the query for the rows that satisfy a source's condition, None if the condition is invalid."""
         path = (*table.path, "source", "where")
         try:
             condition = write_condition(cursor, table.name, where, select)
         except ExpressionError as error:
             code = "UNKNOWN_COLUMN" if error.word else "INVALID_EXPRESSION"
-            self._add(path, code, str(error), error.near, word=error.word)
+            self._add_problem(path, code, str(error), error.near, word=error.word)
             return None
         kind = cursor.describe(f"SELECT {condition} FROM ({select})")[0].type
         if kind.family != "boolean":
-            self._add(path, "INVALID_EXPRESSION", f"{where} is {kind.name}, a condition is true or false.")
+            self._add_problem(path, "INVALID_EXPRESSION", f"{where} is {kind.name}, a condition is true or false.")
             return None
         return f"SELECT * FROM ({select}) WHERE {condition}"
 
     def _check_columns(self, table: Table, columns: Mapping[str, Column]) -> None:
         for name in columns:
             if name.casefold() in HIDDEN:
-                self._add(table.path, "INVALID_NAME", f"a column cannot be called {name!r}.", of_key=True)
+                self._add_problem(table.path, "INVALID_NAME", f"a column cannot be called {name!r}.", of_key=True)
         schema = TableSchema(table.name, columns, _unsupported=table._unsupported)
         for position, name in enumerate(table.key):
             if name not in columns:
-                self._add(
+                self._add_problem(
                     (*table.path, "key", position),
                     "UNKNOWN_COLUMN",
                     f"{schema._explain_absence(name)}.",
@@ -640,15 +696,16 @@ class TableLoader:
 
     def _refuse_file(self, table: Table, source: Source, error: FileRefusedError) -> None:
         text = f"table {table.name!r} cannot be loaded: {str(error).rstrip('.')}"
-        self._add((*table.path, "source", source.format), "SOURCE_UNREADABLE", text)
+        self._add_problem((*table.path, "source", source.format), "SOURCE_UNREADABLE", text)
 
     def _refuse_load(self, table: Table, error: DatabaseError) -> None:
-        source = table.source
-        names = [shown_address(each) if is_remote(each) else each for each in source.files] if source else []
-        files = ", ".join(names) or "its columns"
-        path = (*table.path, "source", source.format) if source else table.path
-        text = f"table {table.name!r} cannot be loaded from {files}: {error.reason}"
-        self._add(path, "SOURCE_UNREADABLE", text)
+        path = table.path
+        files = ""
+        if source := table.source:
+            path = (*table.path, "source", source.format)
+            files = ", ".join(shown_address(file) if is_remote(file) else file for file in source.files)
+        text = f"table {table.name!r} cannot be loaded from {files or 'its columns'}: {error.reason}"
+        self._add_problem(path, "SOURCE_UNREADABLE", text)
         self._restart_transaction()
 
     def _restart_transaction(self) -> None:
@@ -656,7 +713,7 @@ class TableLoader:
         self._cursor.execute("ROLLBACK")
         self._cursor.execute("BEGIN TRANSACTION")
 
-    def _add(
+    def _add_problem(
         self,
         path: tuple[str | int, ...],
         code: str,
@@ -732,7 +789,7 @@ class _LoadLog:
         self._thread: threading.Thread | None = None  # one for all tables, because there may be hundreds
 
     @contextmanager
-    def of(self, table: str, shown: str) -> Iterator[LoadProgress]:
+    def track(self, table: str, shown: str) -> Iterator[LoadProgress]:
         """Report the load of a table inside the block."""
         self._begin_s = time.monotonic()
         self._text = f"table {table}: loading {shown}"
@@ -758,26 +815,37 @@ class _LoadLog:
 
 def _describe_files(files: Sequence[SourceFile]) -> str:
     megabytes = sum(file.path.stat().st_size for file in files if file.remote is None) / 1e6
-    return f"{f'{len(files):,} files' if len(files) > 1 else files[0].name}, {megabytes:,.0f} MB"
+    subject = f"{len(files):,} files" if len(files) > 1 else files[0].name
+    return f"{subject}, {megabytes:,.0f} MB"
 
 
 @contextmanager
-def _fetched(files: Sequence[SourceFile], engine: Engine) -> Iterator[Sequence[SourceFile]]:
+def _fetch_files(files: Sequence[SourceFile], engine: Engine) -> Iterator[Sequence[SourceFile]]:
     """Yield the files, with copies of those that the engine cannot reach in a local folder each."""
     if not engine.is_sealed and all(file.remote is None for file in files):
         yield files
         return
     with engine.temporary_folder() as folder:
-        here: list[SourceFile] = []
+        local: list[SourceFile] = []
         for number, file in enumerate(files):
-            if file.remote is not None or engine.is_sealed:
-                own = folder / str(number)
-                own.mkdir()
-                copy = file.remote.fetch(own) if file.remote else shutil.copyfile(file.path, own / file.path.name)
-                file = replace(file, path=copy)  # noqa: PLW2901
-            here.append(file)
-        yield here
+            if file.remote is None and not engine.is_sealed:
+                local.append(file)
+            else:
+                local.append(_copy_file(file, folder / str(number)))
+        yield local
 
 
-def _columns(cursor: Cursor, table: str) -> dict[str, Column]:
+def _copy_file(file: SourceFile, folder: Path) -> SourceFile:
+    """Download or copy a file into a new folder, where it keeps its name."""
+    folder.mkdir()
+    if file.remote:
+        return replace(file, path=file.remote.fetch(folder))
+    return replace(file, path=shutil.copyfile(file.path, folder / file.path.name))
+
+
+def _read_types(cursor: Cursor, table: str) -> dict[str, DataType]:
+    return {column.name: column.type for column in cursor.columns_of(table)}
+
+
+def _read_columns(cursor: Cursor, table: str) -> dict[str, Column]:
     return {column.name: column for column in cursor.columns_of(table)}
