@@ -45,7 +45,7 @@ FETCHED_AT_ONCE = 4_096
 """The number of rows that are converted to Python values at a time, which takes about five milliseconds."""
 PARSED_MAX = 200
 PARSED_CHARS_MAX = 20_000
-"""The largest number of statements that are kept parsed, and the longest text of one."""
+"""The largest number of statements whose syntax trees are cached, and the longest text of one."""
 CONVERTED_MAX = 1_000
 _HARMLESS_CHARS = 100
 """The length up to which a text cannot exceed the bounds of the parser."""
@@ -63,7 +63,7 @@ _NEVER = "1000TB"
 _TRANSACTION_STATEMENTS = ("BEGIN TRANSACTION", "COMMIT", "ROLLBACK")
 
 _log = logging.getLogger("app_framework.database.duckdb")
-_converted = RecentValues[tuple[str, str], str](CONVERTED_MAX)
+_conversions = RecentValues[tuple[str, str], str](CONVERTED_MAX)
 """Recent conversions between SQL and syntax trees. They depend on no database, and cubes share many expressions."""
 
 
@@ -112,9 +112,10 @@ class Engine:
             # Makes `x // 0` and `x % 0` null, like `x / 0` (see expression.py).
             "error_on_division_by_zero": False,
         }
-        self.threads = config["threads"] = threads or data_threads(memory_limit)
+        self.threads = threads or data_threads(memory_limit)
         self.memory_limit = memory_limit or data_memory_bytes()
         self.own_memory_limit = self.memory_limit
+        config["threads"] = self.threads
         config["memory_limit"] = f"{self.memory_limit}B"
         if path == MEMORY:
             config["temp_directory"] = _spill_directory()
@@ -156,14 +157,16 @@ class Engine:
         with self._lock:
             if self._failure:
                 self._reopen()
-            with _translated(self.path):
-                cursor = Cursor(self._root.cursor(), self.path, self._mark_lost, self._statements, self._surround)
+            with _translating_errors(self.path):
+                cursor = Cursor(
+                    self._root.cursor(), self.path, self._mark_lost, self._statements, self._statement_context
+                )
             self._cursors.add(cursor)
             return cursor
 
     def seal(self) -> None:
         """Disable SQL access to files. Loaded tables stay usable."""
-        with _translated(self.path):
+        with _translating_errors(self.path):
             if self.copies is not None:
                 self._root.execute(f"SET allowed_directories = [{literal(str(self.copies.absolute()))}]")
             self._root.execute("SET enable_external_access = false")
@@ -185,7 +188,7 @@ class Engine:
         limit = self.memory_limit // share
         self.own_memory_limit = self.memory_limit - limit
         self._config["memory_limit"] = f"{self.own_memory_limit}B"
-        with _translated(self.path):
+        with _translating_errors(self.path):
             self._root.execute(f"SET GLOBAL memory_limit = '{self._config['memory_limit']}'")
         return Engine(MEMORY, threads=self.threads, memory_limit=limit)
 
@@ -232,17 +235,21 @@ class Engine:
         with self._lock:
             cursors = tuple(self._cursors)
             # DuckDB refuses to close a busy connection, and a cancelled task does not end its thread.
-            for end in (Cursor.interrupt, Cursor.close):
-                for cursor in cursors:
-                    with suppress(DatabaseError):
-                        end(cursor)
-            with _translated(self.path):
+            for cursor in cursors:
+                with suppress(DatabaseError):
+                    cursor.interrupt()
+            for cursor in cursors:
+                with suppress(DatabaseError):
+                    cursor.close()
+            with _translating_errors(self.path):
                 self._root.close()
 
-    def _surround(self, sql: str) -> AbstractContextManager[None]:
+    def _statement_context(self, sql: str) -> AbstractContextManager[None]:
         """Return the context in which a cursor runs a statement. Applications can send CHECKPOINT as a query."""
         self._notice(sql)
-        return self.checkpointing() if "checkpoint" in sql.lower() and _has_checkpoint(sql) else nullcontext()
+        if "checkpoint" in sql.lower() and _has_checkpoint(sql):
+            return self.checkpointing()
+        return nullcontext()
 
     def _notice(self, sql: str) -> None:
         """Take note of a statement that a cursor is about to run."""
@@ -254,27 +261,31 @@ class Engine:
         self._root = self._recover()
 
     def _recover(self) -> duckdb.DuckDBPyConnection:
-        """Connect, and write a log that a crash has left into the tables. This frees the memory of its replay."""
+        """Connect, after writing a log that a crash has left into the tables. This frees the memory of its replay."""
         if self.log_bytes and self._has_space_for_log():
-            for factor in _RECOVERY_FACTORS:
-                limit = self.memory_limit * factor
-                try:
-                    with closing(self._connect(memory_limit=f"{limit}B")) as root, _translated(self.path):
-                        root.execute("CHECKPOINT")
-                except (ResultTooLargeError, EngineLostError, DiskFullError) as error:
-                    if _OUT_OF_MEMORY.search(str(error.__cause__)):
-                        _log.warning("database %s needs more than %d MB to replay its log", self.path, limit // 10**6)
-                        continue
-                    _log.warning("the log of database %s is not written into its tables yet: %s", self.path, error)
-                break
+            self._replay_log()
         return self._connect()
+
+    def _replay_log(self) -> None:
+        """Write the log into the tables, with more memory each time that it runs out. After other errors, it stays."""
+        for factor in _RECOVERY_FACTORS:
+            limit = self.memory_limit * factor
+            try:
+                with closing(self._connect(memory_limit=f"{limit}B")) as root, _translating_errors(self.path):
+                    root.execute("CHECKPOINT")
+                return
+            except (ResultTooLargeError, EngineLostError, DiskFullError) as error:
+                if not _OUT_OF_MEMORY.search(str(error.__cause__)):
+                    _log.warning("the log of database %s is not written into its tables yet: %s", self.path, error)
+                    return
+                _log.warning("database %s needs more than %d MB to replay its log", self.path, limit // 10**6)
 
     def _connect(self, **settings: str) -> duckdb.DuckDBPyConnection:
         config = {**self._config, **settings}
         if self.path != MEMORY:
             # Connections of a process share an open file if their settings are equal. Two engines must not.
             config["custom_user_agent"] = f"app-framework-{uuid.uuid4().hex}"
-        with _translated(self.path):
+        with _translating_errors(self.path):
             root = duckdb.connect(self.path, config=config)
             root.execute("SET GLOBAL TimeZone = 'UTC'")
         return root
@@ -287,10 +298,10 @@ class Engine:
         # Do not take the lock: the thread that reopens the file may wait for something that this thread holds.
         if self._failure or cursor not in self._cursors:
             return
-        reason = self._failure = error.reason
-        _log.error("database %s has to be opened again: %s", self.path, reason)
+        self._failure = error.reason
+        _log.error("database %s has to be opened again: %s", self.path, error.reason)
         if self.path == MEMORY:
-            self.when_lost(reason)
+            self.when_lost(error.reason)
 
     def _reopen(self) -> None:
         """Open the file again, with everything that was committed."""
@@ -304,7 +315,7 @@ class Engine:
         self._root.close()
         with self.reopening():
             try:
-                self._root = self._connected_again()
+                self._root = self._reconnect()
             except DatabaseError as error:
                 self.when_lost(error.reason)
                 raise
@@ -313,7 +324,7 @@ class Engine:
                 self.seal()
         _log.warning("database %s was opened again", self.path)
 
-    def _connected_again(self) -> duckdb.DuckDBPyConnection:
+    def _reconnect(self) -> duckdb.DuckDBPyConnection:
         deadline_s = time.monotonic() + REOPEN_S
         while True:
             try:
@@ -336,9 +347,13 @@ class _ParsedStatements:
         if len(sql) > PARSED_CHARS_MAX:
             return sql
         statement = self._cache.get(sql)
-        if isinstance(statement, str) and len(parsed := connection.extract_statements(sql)) == 1:
-            return self._cache.keep(sql, parsed[0])
-        return self._cache.keep(sql, sql) if statement is None else statement
+        if statement is None:  # most queries run only once
+            return self._cache.keep(sql, sql)
+        if isinstance(statement, str):
+            parsed = connection.extract_statements(sql)
+            if len(parsed) == 1:
+                return self._cache.keep(sql, parsed[0])
+        return statement
 
 
 class Cursor:
@@ -348,23 +363,23 @@ class Cursor:
         self,
         connection: duckdb.DuckDBPyConnection,
         path: str,
-        lost: Callable[[Cursor, DatabaseError], None],
+        on_lost: Callable[[Cursor, DatabaseError], None],
         statements: _ParsedStatements,
-        surround: Callable[[str], AbstractContextManager[None]],
+        statement_context: Callable[[str], AbstractContextManager[None]],
     ) -> None:
-        self._surround = surround
+        self._statement_context = statement_context
         self._connection = connection
         self._path = path
-        self._lost = lost
+        self._on_lost = on_lost
         self._statements = statements
         self._time_limit_ms = 0
         self._array_bits = 0
         self._stopped = False
         self._failed = False
         self._abandoned = False
-        self._working = threading.Lock()
-        self._ending = threading.Lock()
-        self._ended = False
+        self._statement_lock = threading.Lock()  # held while a statement runs
+        self._close_lock = threading.Lock()  # keeps other threads from using a connection that is being closed
+        self._is_closed = False
         self.exhausted_by = ""  # the last statement that has run out of memory
 
     @property
@@ -378,8 +393,8 @@ class Cursor:
     def execute(self, sql: str, parameters: Sequence[object] = ()) -> None:
         """Run a statement without a result."""
         with self._guarded(sql):
-            is_repeated = parameters or sql in _TRANSACTION_STATEMENTS
-            statement = self._statements.get(self._connection, sql) if is_repeated else sql
+            is_reused = parameters or sql in _TRANSACTION_STATEMENTS
+            statement = self._statements.get(self._connection, sql) if is_reused else sql
             self._connection.execute(statement, parameters).fetchall()
 
     def checkpoint(self) -> None:
@@ -434,9 +449,9 @@ class Cursor:
         with self._guarded(sql):
             result = self._connection.execute(self._statements.get(self._connection, sql), parameters)
             rows: list[Row] = []
-            while piece := cast("list[Row]", result.fetchmany(FETCHED_AT_ONCE)):
-                rows += piece
-                if len(piece) == FETCHED_AT_ONCE:
+            while batch := cast("list[Row]", result.fetchmany(FETCHED_AT_ONCE)):
+                rows += batch
+                if len(batch) == FETCHED_AT_ONCE:
                     # The engine releases the interpreter too briefly for other threads. Without this pause, an event
                     # loop would be blocked until the last row.
                     time.sleep(0)
@@ -459,10 +474,10 @@ class Cursor:
             result = self._connection.execute(sql, parameters)
         while True:
             with self._guarded():
-                piece = cast("list[Row]", result.fetchmany(FETCHED_AT_ONCE))
-            if not piece:
+                batch = cast("list[Row]", result.fetchmany(FETCHED_AT_ONCE))
+            if not batch:
                 return
-            yield piece
+            yield batch
 
     def stream_arrow(self, sql: str, parameters: Sequence[object], batch_rows: int) -> Generator[ArrowBatch]:
         """Yield the rows of a query as `pyarrow.RecordBatch`es of about `batch_rows` rows."""
@@ -509,20 +524,20 @@ class Cursor:
         """Return the syntax tree of a SELECT. If the text is invalid, its `error` is true."""
         if len(sql) > _HARMLESS_CHARS:
             try:
-                check_tokens(_words(sql), EXPRESSION_PARTS)
+                check_tokens(_tokenize(sql), EXPRESSION_PARTS)
             except BoundExceededError as error:
                 return {"error": True, "error_message": str(error)}
-        return cast("SyntaxTree", json.loads(self._converted("json_serialize_sql", sql)))
+        return cast("SyntaxTree", json.loads(self._convert("json_serialize_sql", sql)))
 
     def render(self, tree: SyntaxTree) -> str:
         """Return the text of a syntax tree: the inverse of `parse`."""
-        return self._converted("json_deserialize_sql", json.dumps(tree))
+        return self._convert("json_deserialize_sql", json.dumps(tree))
 
-    def _converted(self, function: str, text: str) -> str:
-        if (found := _converted.get((function, text))) is None:
+    def _convert(self, function: str, text: str) -> str:
+        if (found := _conversions.get((function, text))) is None:
             found = str(self.rows(f"SELECT {function}(?)", [text])[0][0])
             if len(text) + len(found) <= PARSED_CHARS_MAX:
-                _converted.keep((function, text), found)
+                _conversions.keep((function, text), found)
         return found
 
     @contextmanager
@@ -550,10 +565,10 @@ class Cursor:
         for _ in range(ROLLBACKS_MAX):
             try:
                 self.execute("ROLLBACK")
+                return
             except EngineError as error:
-                if error.kind == "interrupted":
-                    continue
-            return
+                if error.kind != "interrupted":  # as when no transaction is open
+                    return
 
     def lazy_rows(self, sql: str) -> ArrowStream:
         """Return the rows of a query as a stream for another engine. They are computed while that engine reads them."""
@@ -569,7 +584,7 @@ class Cursor:
             yield
         finally:
             # A failed statement has ended the transaction, which also removed the registered table.
-            with self._working, suppress(duckdb.Error):
+            with self._statement_lock, suppress(duckdb.Error):
                 self._connection.unregister(name)
 
     def limit_time(self, seconds: float) -> None:
@@ -580,13 +595,14 @@ class Cursor:
             self._time_limit_ms = milliseconds
 
     def follow_progress(self) -> Callable[[], float]:
-        """Return a function with which any thread can ask for the share of the running statement that is done."""
+        """Return a function with which any thread can read the share of the running statement that is done."""
         self.execute("SET enable_progress_bar_print = false")
         self.execute("SET enable_progress_bar = true")
 
         def share() -> float:
-            with self._ending, suppress(duckdb.Error):
-                return 0.0 if self._ended else self._connection.query_progress() / 100
+            with self._close_lock, suppress(duckdb.Error):
+                if not self._is_closed:
+                    return self._connection.query_progress() / 100
             return 0.0
 
         return share
@@ -603,8 +619,8 @@ class Cursor:
     def interrupt(self) -> None:
         """Stop the running statement. Any thread may call this, even after the session has ended."""
         self._stopped = True
-        with self._ending, _translated(self._path):
-            if not self._ended:
+        with self._close_lock, _translating_errors(self._path):
+            if not self._is_closed:
                 self._connection.interrupt()
 
     def close(self) -> None:
@@ -624,16 +640,16 @@ class Cursor:
             time.sleep(0.002)
 
     def _close_if_idle(self) -> bool:
-        if not self._working.acquire(blocking=False):
+        if not self._statement_lock.acquire(blocking=False):
             return False
         try:
             # The connection is also busy while another engine reads its `lazy_rows`.
-            with self._ending, _translated(self._path), suppress(duckdb.ResourceInUseException):
+            with self._close_lock, _translating_errors(self._path), suppress(duckdb.ResourceInUseException):
                 self._connection.close()
-                self._ended = True
+                self._is_closed = True
         finally:
-            self._working.release()
-        return self._ended
+            self._statement_lock.release()
+        return self._is_closed
 
     def abandon(self) -> None:
         """End the session while it is in use, because the database is lost. Every later statement raises the reason."""
@@ -646,14 +662,15 @@ class Cursor:
     def _guarded(self, sql: str = "") -> Iterator[None]:
         """Show a statement to the engine, convert errors, and remember that one occurred."""
         try:
-            with self._surround(sql) if sql else nullcontext(), self._working, _translated(self._path):
+            context = self._statement_context(sql) if sql else nullcontext()
+            with context, self._statement_lock, _translating_errors(self._path):
                 yield
         except BaseException as error:
             self._failed = True
             if isinstance(error, ResultTooLargeError):
                 self.exhausted_by = sql
             if isinstance(error, EngineLostError | DamagedDatabaseError):
-                self._lost(self, error)
+                self._on_lost(self, error)
             elif self._abandoned:
                 raise EngineLostError(self._path, "it had to be opened again") from error
             raise
@@ -670,18 +687,18 @@ class _QueryStream:
 
 
 @contextmanager
-def _translated(path: str) -> Iterator[None]:
-    """Convert DuckDB's errors to ours, with the engine's sentence but without its label and the SQL."""
+def _translating_errors(path: str) -> Iterator[None]:
+    """Convert DuckDB's errors to ours, with the engine's message but without its label and the SQL."""
     try:
         yield
     except (duckdb.Error, OSError) as error:
-        raise _error_of(error, path) from error
+        raise _translate_error(error, path) from error
 
 
-def _error_of(error: duckdb.Error | OSError, path: str) -> Exception:
+def _translate_error(error: duckdb.Error | OSError, path: str) -> Exception:
     text = str(error)
     if isinstance(error, duckdb.FatalException) or "has been invalidated" in text:
-        return EngineLostError(path, _sentence(error))
+        return EngineLostError(path, _extract_message(error))
     if full := _DISK_FULL.search(text):
         folder = Path(full["file"] or path).absolute().parent
         return DiskFullError(path, str(folder), with_free_space(full["reason"], folder))
@@ -689,20 +706,21 @@ def _error_of(error: duckdb.Error | OSError, path: str) -> Exception:
     if isinstance(error, duckdb.OutOfMemoryException) or (is_in_commit and _OUT_OF_MEMORY.search(text)):
         return ResultTooLargeError(None)
     if "Could not set lock" in text:
-        return DatabaseLockedError(path, _lock_owner(text))
+        return DatabaseLockedError(path, _find_lock_owner(text))
     if "different configuration" in text:
         return DatabaseLockedError(path, "the other application of this process")
     if _CORRUPT.search(text) or (_UNREADABLE.search(text) and f'{Path(path).name}"' in text):
-        return DamagedDatabaseError(path, _sentence(error))
+        return DamagedDatabaseError(path, _extract_message(error))
     if isinstance(error, duckdb.IOException | duckdb.ConnectionException):
-        return DatabaseError(path, _sentence(error))
+        return DatabaseError(path, _extract_message(error))
     if isinstance(error, duckdb.Error):
-        return EngineError(path, _sentence(error), _kind(error))
+        return EngineError(path, _extract_message(error), _classify_error(error))
     # Errors during the creation of Arrow batches do not have the engine's class.
-    return EngineError(path, _sentence(error), "interrupted" if text.startswith("INTERRUPT") else "other")
+    return EngineError(path, _extract_message(error), "interrupted" if text.startswith("INTERRUPT") else "other")
 
 
 _OUT_OF_MEMORY = re.compile(r"Out of Memory|failed to (?:pin block|allocate)|could not allocate")
+_TRAILING_COMMENT = re.compile(r"(?s)\s*(--|/\*).*")
 _CORRUPT = re.compile(r"\A(?:[\w ]+ Error: )?(?:Corrupt database file|Failure while replaying WAL)")
 _UNREADABLE = re.compile(r"\AIO Error: .*(?:Could not read enough bytes|not a valid DuckDB database file)")
 _DISK_FULL = re.compile(
@@ -710,7 +728,7 @@ _DISK_FULL = re.compile(
 )
 
 
-def _kind(error: duckdb.Error) -> EngineErrorKind:
+def _classify_error(error: duckdb.Error) -> EngineErrorKind:
     if isinstance(error, duckdb.InterruptException):
         return "interrupted"
     if isinstance(error, duckdb.BinderException | duckdb.CatalogException | duckdb.ParserException):
@@ -720,12 +738,12 @@ def _kind(error: duckdb.Error) -> EngineErrorKind:
     return "other"
 
 
-def _sentence(error: Exception) -> str:
+def _extract_message(error: Exception) -> str:
     text = str(error).split("\n\nLINE ", 1)[0].split("\n\tCandidate", 1)[0].strip()
     return re.sub(r"^[A-Z][A-Za-z-]*(?: [A-Za-z]+){0,3} Error: ", "", text)
 
 
-def _lock_owner(text: str) -> str | None:
+def _find_lock_owner(text: str) -> str | None:
     found = re.search(r"lock is held in (?P<program>.+?) \(PID (?P<pid>\d+)\)", text)
     return f"{Path(found['program']).name} (pid {found['pid']})" if found else None
 
@@ -737,15 +755,21 @@ def _spill_directory() -> str:
 
 def _has_checkpoint(sql: str) -> bool:
     """Return whether a text has the statement CHECKPOINT or calls such a function. A column may have this name, too."""
-    words = [";", *(re.sub(r"(?s)\s*(--|/\*).*", "", word) for word in _words(sql)), ";"]
-    return any(
-        word in ("CHECKPOINT", "FORCE_CHECKPOINT") and (before in (";", "FORCE") or after == "(")
-        for before, word, after in zip(words, words[1:], words[2:], strict=False)
-    )
+    tokens = [";", *(_TRAILING_COMMENT.sub("", token) for token in _tokenize(sql)), ";"]
+    for before, token, after in zip(tokens, tokens[1:], tokens[2:], strict=False):
+        is_statement = before in (";", "FORCE")
+        is_call = after == "("
+        if token in ("CHECKPOINT", "FORCE_CHECKPOINT") and (is_statement or is_call):
+            return True
+    return False
 
 
-def _words(sql: str) -> list[str]:
+def _tokenize(sql: str) -> list[str]:
     """Return the tokens of a text in capitals, without comments."""
     text = sql.encode("ascii", "replace").decode().replace("?", "x")  # DuckDB counts bytes
-    tokens = pairwise([*duckdb.tokenize(text), (len(text), None)])
-    return [text[begin:end].rstrip().upper() for (begin, kind), (end, _) in tokens if kind != duckdb.token_type.comment]
+    starts = [*duckdb.tokenize(text), (len(text), None)]  # each token ends where the next one starts
+    return [
+        text[start:end].rstrip().upper()
+        for (start, kind), (end, _) in pairwise(starts)
+        if kind != duckdb.token_type.comment
+    ]
