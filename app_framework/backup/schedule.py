@@ -211,7 +211,8 @@ class BackupSchedule:
     async def _mark_deleted(self) -> None:
         try:
             if deleted := await self._backups._list_deleted_ids():
-                repository, present = await self._open_repository(), await self._backups.contents()
+                repository = await self._open_repository()
+                present = await self._backups.contents()
                 await asyncio.to_thread(mark_deleted, repository, present, deleted, self._clock.now())
         except (FrameworkError, UserError, OSError) as error:
             _logger.warning("deleted databases and tables are marked with the next backups: %s", error)
@@ -304,7 +305,8 @@ class BackupSchedule:
 
     async def _back_up(self, kind: str, name: str, *, incremental: bool) -> Backup:
         """Write one backup, and remove outdated ones."""
-        repository, now = await self._open_repository(), self._clock.now()
+        repository = await self._open_repository()
+        now = self._clock.now()
         with ExitStack() as stack:
             writing = repository.writing(kind, name, incremental=incremental, now=now)
             new = await asyncio.to_thread(stack.enter_context, writing)

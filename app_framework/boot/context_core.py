@@ -32,13 +32,15 @@ class ContextCore(ContextState):
             self.late.begin_now(each)
         definitions = self.assembly.definitions
         selection = select(definitions, parameter, in_request=in_request)
-        parameter, flaw = selection.parameter, find_flaw(selection, definitions)
+        parameter = selection.parameter
+        flaw = find_flaw(selection, definitions)
         if parameter.has_default and self.has_store:
             selection.found = [each for each in selection.found if not flaw and each.name not in self.store.absent]
         is_missing = parameter.is_required and not selection.found
         if not (selection.is_ambiguous or is_missing or (flaw and not parameter.has_default)):
             return binding_of(selection)
-        wanted, name = parameter.type, parameter.qualifier
+        wanted = parameter.type
+        name = parameter.qualifier
         candidates = [] if flaw else [each.selector for each in definitions.providing(wanted)]
         known = [type_name(each.provides) for each in definitions.values()]
         near = near_matches(name, candidates) if name else near_matches(type_name(wanted), known)

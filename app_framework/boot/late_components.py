@@ -93,7 +93,8 @@ class LateComponents:
             new = tuple(name for name in wiring.order if not state.store.has(name))
             runner = state.create_runner(replace(wiring, order=new))
             await runner.create(lambda _name, _component: None)
-            state.assembly, state.wiring = assembly, wiring
+            state.assembly = assembly
+            state.wiring = wiring
             await runner.start()
         except BaseException as error:
             state.assembly, state.wiring = former

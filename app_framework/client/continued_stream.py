@@ -30,12 +30,14 @@ async def continued(
         tolerated_errors: the kind of errors that do not end a stream before its first value. Others do, because the
             URL may be wrong.
     """
-    is_begun, tries = False, 0
+    is_begun = False
+    tries = 0
     while True:
         try:
             async with aclosing(opened()) as values:
                 async for value in values:
-                    is_begun, tries = True, 0
+                    is_begun = True
+                    tries = 0
                     yield value
             return
         except ServiceUnavailableError as error:

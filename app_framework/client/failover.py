@@ -300,7 +300,8 @@ class FailoverClient:
         if self.known is not None and revision.isdecimal() and int(revision) > self.known.revision:
             self._is_outdated = True
         if not response.is_success:
-            status, code = response.status_code, problem_of(response).get("code")
+            status = response.status_code
+            code = problem_of(response).get("code")
             if is_for_another_node(status, code):
                 raise NodeFailedError.by(error_of(response), is_sent=may_be_done(status, code))
         return response

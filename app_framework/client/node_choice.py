@@ -89,7 +89,8 @@ class NodeChoice:
             key: a text that chooses the first node; empty for none.
             first: the URL of the node that should come first; empty for none.
         """
-        members, others = list(self.urls[: self.members]), self.urls[self.members :]
+        members = list(self.urls[: self.members])
+        others = self.urls[self.members :]
         if key and members:
             turn = crc32(key.encode()) % len(members)
             members = members[turn:] + members[:turn]
@@ -130,7 +131,8 @@ class NodeChoice:
     def due(self, *, now_s: float) -> tuple[str, ...]:
         """Return the nodes that should be probed now."""
         due = [url for url, failure in self.failures.items() if failure.probe_at_s <= now_s]
-        members, every_s = self.urls[: self.members], MEASURE_EVERY_S
+        members = self.urls[: self.members]
+        every_s = MEASURE_EVERY_S
         if self.balance != "fastest":
             members, every_s = members[1 : 1 + self.standbys], float("inf")
         old = (url for url in members if url not in self.speeds or self.speeds[url].measured_at_s + every_s <= now_s)

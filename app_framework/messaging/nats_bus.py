@@ -140,7 +140,8 @@ class NatsBus(BaseBus["NatsSubscription"]):
     ) -> NatsSubscription:
         """Call a handler with every message on a subject, also after the bus has moved to other servers."""
         self._check_subscription(subject, queue)
-        subscription, attached = NatsSubscription(self, subject, handler, queue, pending_max), None
+        subscription = NatsSubscription(self, subject, handler, queue, pending_max)
+        attached = None
         while attached is None or attached is not self._client:  # `move` may replace the client meanwhile
             attached = self._client
             if attached is None or self._closed:

@@ -79,7 +79,8 @@ class NatsServer:
         """
         if self.running:
             raise RuntimeError(f"{self!r} runs already")
-        name, self._dialled = self.settings.name, None
+        name = self.settings.name
+        self._dialled = None
         self._version = await asyncio.to_thread(server_version, self.binary)
         is_plain = self.settings.cluster_name is None and not self.settings.jetstream
         check_version(self._version, MESSAGING_VERSION if is_plain else MINIMUM_VERSION, name=name)

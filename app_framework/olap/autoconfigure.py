@@ -141,18 +141,21 @@ def _refuse_restarts(old: Environment, new: Environment) -> None:
         ModelError: one of these was changed; it names each.
     """
     changed: list[tuple[str, ...]] = []
-    before, after = _section(old, "database"), _section(new, "database")
+    before = _section(old, "database")
+    after = _section(new, "database")
     for key in dict.fromkeys([*before, *after]):
         if key != "tables":
             changed += [("database", key)] if before.get(key) != after.get(key) else []
             continue
-        tables, others = _section(old, "database.tables"), _section(new, "database.tables")
+        tables = _section(old, "database.tables")
+        others = _section(new, "database.tables")
         changed += [
             ("database", "tables", name)
             for name in dict.fromkeys([*tables, *others])
             if tables.get(name) != others.get(name)
         ]
-    before, after = _section(old, "distribution"), _section(new, "distribution")
+    before = _section(old, "distribution")
+    after = _section(new, "distribution")
     changed += [("distribution", key) for key in dict.fromkeys([*before, *after]) if before.get(key) != after.get(key)]
     if changed:
         raise ModelError(

@@ -126,7 +126,9 @@ class ListenerTarget(Target):
         self._readers = {each for each in listeners if is_sqlite and getattr(each.function, READS_ONLY, False)}
         self._unreadable: set[int] = set()  # the refused deliveries that this version cannot read either
         self._retired: set[str] = set()  # the retired types when those were read
-        self._context, self._sessions, self._subscriptions = context, sessions, subscriptions
+        self._context = context
+        self._sessions = sessions
+        self._subscriptions = subscriptions
         self._delivery = context.definition_of(Delivery).name
 
     @override
@@ -233,7 +235,8 @@ class ReceiverTarget(Target):
 
     def __init__(self, name: str, subject: str, messenger: Messenger, properties: DurableProperties) -> None:
         super().__init__(name, properties)
-        self._subject, self._messenger = subject, messenger
+        self._subject = subject
+        self._messenger = messenger
 
     @override
     def find_revivable(self, connection: sa.Connection, queue: Queue) -> list[int]:

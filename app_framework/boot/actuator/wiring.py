@@ -40,7 +40,8 @@ class BeansEndpoint(Endpoint):
         return EndpointResponse({"contexts": {self._context.application_name: {"beans": beans}}})
 
     def _describe(self, definition: Definition) -> dict[str, object]:
-        provides, wiring = definition.provides, self._context.wiring
+        provides = definition.provides
+        wiring = self._context.wiring
         lazy = (each for each in wiring.bindings[definition.name] if each.parameter.is_deferred)
         return {
             "aliases": [],

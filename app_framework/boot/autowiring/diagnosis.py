@@ -128,7 +128,8 @@ def near_misses(
 
 def _undeclared(component: Definition, wanted: Any) -> str:
     """Explain a component that fulfils a protocol or an abstract class without inheriting from it."""
-    cls, base = component.provided_class, class_of(wanted)
+    cls = component.provided_class
+    base = class_of(wanted)
     if base in cls.__mro__ or isinstance(wanted, NewType) or is_collection(wanted):
         return ""
     if vars(base).get("_is_protocol"):
@@ -176,7 +177,8 @@ def _attributes(classes: list[type]) -> set[str]:
 
 def _wrapped(component: Definition, wanted: Any) -> str:
     """Explain a bean that returns a context manager, an iterator or an awaitable of the type."""
-    origin, arguments = get_origin(component.provides), get_args(component.provides)
+    origin = get_origin(component.provides)
+    arguments = get_args(component.provides)
     kinds = ("Iterator", "Generator", "ContextManager", "Awaitable", "Coroutine")
     if not (getattr(origin, "__name__", "").endswith(kinds) and any(compare(each, wanted) for each in arguments)):
         return ""

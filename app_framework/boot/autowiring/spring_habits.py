@@ -26,14 +26,15 @@ def find_spring_habits(definitions: Sequence[Definition]) -> Iterator[str]:
     }
     for definition in definitions:
         yield from _find_autowired_attributes(definition)
-    for function, caller in beans.items() if len(beans) > 1 else ():
-        parameters = {each.name: each.made_by or class_of(each.type) for each in caller.parameters if each.type}
-        for called in _find_used_beans(function, parameters, beans, {function}):
-            yield (
-                f"the @bean {caller.name!r} ({caller.origin}) calls the @bean {called.name!r} ({called.origin}), "
-                "which creates a second instance. To receive the component, add the parameter "
-                f"`{called.alias or called.name}: {type_name(called.provides)}`"
-            )
+    if len(beans) > 1:
+        for function, caller in beans.items():
+            parameters = {each.name: each.made_by or class_of(each.type) for each in caller.parameters if each.type}
+            for called in _find_used_beans(function, parameters, beans, {function}):
+                yield (
+                    f"the @bean {caller.name!r} ({caller.origin}) calls the @bean {called.name!r} ({called.origin}), "
+                    "which creates a second instance. To receive the component, add the parameter "
+                    f"`{called.alias or called.name}: {type_name(called.provides)}`"
+                )
 
 
 def _find_autowired_attributes(definition: Definition) -> Iterator[str]:

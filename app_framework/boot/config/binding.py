@@ -226,10 +226,12 @@ class _Translation:
         near: tuple[str, ...] = ()
         if shape and value and isinstance(value.value, str):
             near = near_matches(value.value, choices(shape))
-        shown, reason = self._shown(path, value, first["input"]), self._reason(details, shape)
+        shown = self._shown(path, value, first["input"])
+        reason = self._reason(details, shape)
         action = f"Set {key} to '{near[0]}'." if near else f"Correct the value of {key}."
         if first["type"] == "string_pattern_mismatch" and shape and shape.description:  # few people read patterns
-            reason, action = "does not have the right form", f"{action} {shape.description}"
+            reason = "does not have the right form"
+            action = f"{action} {shape.description}"
         message = self._scrubbed(_sentence(key, shown, reason) + self._elsewhere(path))
         return ConfigProblem("bad-value", message, self._origin(path), near, action, key=key)
 
@@ -275,10 +277,11 @@ class _Translation:
     def _scrubbed(self, message: str) -> str:
         """Remove secrets that a validator's message may contain."""
         section = self._context.root.find(self._prefix)
-        for path, leaf in section.leaves(self._prefix) if section else ():
-            text = leaf.text if leaf.text is not None else str(leaf.value)
-            if len(text) > 3 and text in message and self._context.secret(path):
-                message = message.replace(text, MASK)
+        if section:
+            for path, leaf in section.leaves(self._prefix):
+                text = leaf.text if leaf.text is not None else str(leaf.value)
+                if len(text) > 3 and text in message and self._context.secret(path):
+                    message = message.replace(text, MASK)
         return message
 
     def _origin(self, path: KeyPath, of_key: bool = False) -> Origin | None:

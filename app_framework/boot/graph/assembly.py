@@ -316,7 +316,8 @@ def _requirements(
     assembly.plain_parameters += [each for each in found if isinstance(each, PlainParameter)]
     found = [each for each in found if not isinstance(each, PlainParameter)]
     for each in definitions:
-        cls, seen = each.provided_class, set()
+        cls = each.provided_class
+        seen = set()
         for name, mark in marked_attributes(cls, MethodMark):
             if (name, mark.given, mark.is_unit) in seen:  # it has several schedules
                 continue
@@ -344,7 +345,8 @@ def method_requirements(component: Definition, cls: type, name: str, mark: Metho
         return []
     method = getattr(cls, name)
     hints = read_hints(method, [each.name for each in parameters], cls)
-    asker, place = f"method {component.name}.{name}", str(locate(method))
+    asker = f"method {component.name}.{name}"
+    place = str(locate(method))
     owner = None if mark.is_unit else component
     return [
         Requirement(hints.get(each.name), asker, place, each.name, each.default is not each.empty, owner)
@@ -456,12 +458,15 @@ def _decide(
 
 def _decide_entries(subject: str, candidate: Candidate, assembly: Assembly, context: ConditionContext) -> None:
     """Decide about one component for each entry of a section."""
-    section, environment = candidate.each, context.environment
+    section = candidate.each
+    environment = context.environment
     if isinstance(section, str):
         found = environment.get(section)
-        names, shown = list(found) if isinstance(found, Mapping) else [], section
+        names = list(found) if isinstance(found, Mapping) else []
+        shown = section
     else:
-        names, shown = list(section(environment)), getattr(section, "__name__", "names")
+        names = list(section(environment))
+        shown = getattr(section, "__name__", "names")
     for name in names:
         _decide(f"{subject}.{name}", candidate.of_entry(name), assembly, context)
     if not names:

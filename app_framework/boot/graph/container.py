@@ -69,7 +69,8 @@ class AbsentComponentError(FrameworkError):
     definition: Definition
 
     def __str__(self) -> str:
-        bean, wanted = self.definition, type_name(self.definition.provides)
+        bean = self.definition
+        wanted = type_name(self.definition.provides)
         cure = f"Receive it as {wanted} | None" if bean.is_optional else f"Let it return a {wanted}"
         return f"the bean {bean.name!r} ({bean.origin}) is required, but has returned None. {cure}"
 
@@ -253,7 +254,8 @@ class ComponentStore:
                     container.set_provider(self._key(name), self.sources[each.container].find_provider(each))
 
     def _value(self, binding: Binding, resolve: Callable[[str], Any]) -> Any:
-        parameter, definitions = binding.parameter, self.wiring.definitions
+        parameter = binding.parameter
+        definitions = self.wiring.definitions
         if parameter.want is Multiplicity.ONE:
             value = resolve(binding.names[0]) if binding.names else None
             if value is None and parameter.is_required and binding.names and self._is_absent(binding.names[0], value):

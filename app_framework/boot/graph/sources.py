@@ -140,7 +140,8 @@ def read_scanned(
         instance_types: types (``module:Class``) whose instances are used.
         warnings: receives a sentence for each mark in a module that has no effect.
     """
-    seen, wanted = {id(each) for each in listed}, frozenset(instance_types)
+    seen = {id(each) for each in listed}
+    wanted = frozenset(instance_types)
     for module in modules:
         warnings += idle_marks_of_module(module)
         for name, attribute in list(vars(module).items()):
@@ -252,11 +253,14 @@ def _read_class(source: Any, cls: type) -> Candidate | ConfigurationSource:
 
 
 def _class_candidate(source: Any, mark: ComponentMark, owner: str | None) -> Candidate:
-    cls, problem = get_origin(source) or source, None
+    cls = get_origin(source) or source
+    problem = None
     try:
         parameters, hints = read_constructor(source)
     except UnresolvableHintError as error:
-        parameters, hints, problem = [], {}, error
+        parameters = []
+        hints = {}
+        problem = error
     definition = Definition(
         name=mark.name or snake_case(cls.__name__),
         provides=source,
@@ -331,7 +335,8 @@ def _bean_candidate(
         bring: whether to load the classes that its hints name.
         complete: reads the candidate again, with those classes.
     """
-    kind, problem = kind_of(function), None
+    kind = kind_of(function)
+    problem = None
     signature: list[inspect.Parameter] = []
     try:
         hints = read_hints(function, ["return"], cls, bring=bring)  # it is the first to fail if a starter is off
@@ -339,7 +344,8 @@ def _bean_candidate(
         injected = signature[1:] if receiver is not None else signature
         hints |= read_hints(function, (each.name for each in injected), cls, bring=bring)
     except UnresolvableHintError as error:
-        hints, problem = {}, error
+        hints = {}
+        problem = error
     parameters = () if problem else _parameters(injected, hints)
     if receiver is not None and signature and not problem:
         parameters = (Parameter(signature[0].name, receiver, made_by=cls), *parameters)

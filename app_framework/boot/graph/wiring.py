@@ -214,7 +214,8 @@ class _Matcher:
 
     def bind(self, definition: Definition) -> list[ComponentChoice]:
         """Return the components for each parameter of a component."""
-        asker, in_request = f"component {definition.name!r}", definition.scope != "application"
+        asker = f"component {definition.name!r}"
+        in_request = definition.scope != "application"
         return [
             self._match(parameter, asker, lambda: str(definition.origin), definition, in_request)
             for parameter in definition.parameters
@@ -319,7 +320,8 @@ def _looked_up(wiring: Wiring, *, has_request_listeners: bool) -> dict[str, tupl
     }
     found = {}
     for start in wiring.definitions:
-        reached, waiting = {start: None}, [start]
+        reached = {start: None}
+        waiting = [start]
         while waiting:
             name = waiting.pop()
             new = [each for each in (*wiring.dependencies(name), *lazily[name]) if each not in reached]

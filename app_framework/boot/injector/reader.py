@@ -44,7 +44,8 @@ def read_container(container: Any, component: Definition) -> tuple[ContainerDefi
     paths: dict[Any, tuple[str, ...]] = {}
     for path, provider in _walk(container):
         paths.setdefault(provider, path)
-    found, left_out = [], []
+    found = []
+    left_out = []
     for provider, path in paths.items():
         if isinstance(provider, _PLUMBING) or _is_unset(provider):
             continue

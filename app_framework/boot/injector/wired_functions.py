@@ -26,11 +26,13 @@ def keep_wiring(cls: Any) -> Iterator[None]:
     functions = wiring._patched_registry._callables
     before = {each: (dict(each.injections), dict(each.closing)) for each in list(functions.values())}
     yield
-    declared, kept = set(cls.traverse()), []
+    declared = set(cls.traverse())
+    kept = []
     for function in list(functions.values()):
         injections, closing = before.get(function, ({}, {}))
         for name, provider in list(function.injections.items()):
-            earlier, marked = injections.get(name), function.reference_injections[name].provider
+            earlier = injections.get(name)
+            marked = function.reference_injections[name].provider
             if earlier is None or earlier is _wired_by_starts.get((function, name)):
                 _wired_by_starts[function, name] = provider
             elif provider is not earlier or (isinstance(marked, providers.Provider) and marked in declared):

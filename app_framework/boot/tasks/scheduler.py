@@ -215,7 +215,8 @@ class Scheduler(Lifecycle):
         It tries again for a while, because the node that has the right to run the task may be dead. While the cluster
         cannot decide, it tries until the next run is due.
         """
-        following, problem = task.mark.schedule.after(due), ""
+        following = task.mark.schedule.after(due)
+        problem = ""
         while True:
             end = following
             try:
@@ -257,8 +258,10 @@ class Scheduler(Lifecycle):
     async def _run(self, task: ScheduledTask, claim: TaskClaim | None = None) -> None:
         if claim is not None and claim.interrupted:
             self._note(task, f"its last run was interrupted on node {claim.interrupted}")
-        before, begin_s = task.last_error, time.perf_counter()
-        task.last_run, task.last_error = self._clock.now(), ""
+        before = task.last_error
+        begin_s = time.perf_counter()
+        task.last_run = self._clock.now()
+        task.last_error = ""
         task.runs += 1
         try:
             async with task.turn:

@@ -71,7 +71,8 @@ class UnitFunction:
     @cached_property
     def injected(self) -> list[Parameter]:
         """The `Autowired` parameters. They are read late, because their classes may be defined after the function."""
-        hints, parameters = read_hints(self._target, self._names), self._whole.parameters
+        hints = read_hints(self._target, self._names)
+        parameters = self._whole.parameters
         return [
             read_parameter(name, hints[name], parameters[name].default is not inspect.Parameter.empty)
             for name in self._names
@@ -94,9 +95,12 @@ class UnitFunction:
             else:
                 bindings.append(await context._provide(parameter))
         async with context.unit() as scope:
-            for name in context.wiring.looked_up if self._owner is not None else ():
-                if context.store.has(name) and context.store.get(name) is self._owner:  # for what it takes with `Lazy`
-                    await scope.value_of(Binding(Parameter(name, object), (name,)))
+            if self._owner is not None:
+                for name in context.wiring.looked_up:
+                    if (
+                        context.store.has(name) and context.store.get(name) is self._owner
+                    ):  # for what it takes with `Lazy`
+                        await scope.value_of(Binding(Parameter(name, object), (name,)))
             values |= {each.parameter.name: await scope.value_of(each) for each in bindings if each.is_given}
             bound = self._whole.bind_partial()
             bound.arguments.update(values)

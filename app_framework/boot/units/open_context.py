@@ -150,7 +150,8 @@ class OpenContext(ApplicationContext):
 
     def _list_missing(self, names: Iterable[str]) -> list[str]:
         """Return the components that have to be created for some, in their order."""
-        waiting, needed = list(names), set()
+        waiting = list(names)
+        needed = set()
         while waiting:
             if (name := waiting.pop()) not in needed:
                 self._refuse_node_only(name)
@@ -195,7 +196,8 @@ class OpenContext(ApplicationContext):
 
     def _listen_on_demand(self, definition: Definition) -> None:
         """Add the listeners of a component, which is created for its first event."""
-        name, cls = definition.name, definition.provided_class
+        name = definition.name
+        cls = definition.provided_class
         if is_ours(definition) and self._find_node_path(name):
             return
 

@@ -50,7 +50,8 @@ class HttpAccess(FailoverClient):
 
     topology_path = "/topology"
     revision_header = "x-database-revision"
-    silence_s, check_delay_share = 0.4, 0.5
+    silence_s = 0.4
+    check_delay_share = 0.5
 
     def __init__(self, settings: Settings) -> None:
         self.connect_s_max = settings.timeout_s

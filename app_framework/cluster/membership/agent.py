@@ -228,7 +228,8 @@ class ClusterAgent:
     async def _found(self) -> None:
         """Found a cluster of one node, which leads at once and keeps its decisions in SQLite."""
         await self._me.local.clear()
-        uid, cluster_id = secrets.token_hex(16), self._cluster_id or DEFAULT_CLUSTER
+        uid = secrets.token_hex(16)
+        cluster_id = self._cluster_id or DEFAULT_CLUSTER
         identity, registry = founded(self._me, cluster_id, uid, self._key(uid))
         if self._backend.starts_with_quorum:
             identity = replace(await self._backend.enter(identity, ()), place=self._backend.quorum_place)
@@ -276,9 +277,10 @@ class ClusterAgent:
         if not identity.servers:
             await self._backend.drop_servers(())
         diverged = await self._check_history(identity, running)
-        for server in identity.servers if diverged is None else ():
-            ported, _ = await self._backend.run_server(self._me.identity, server)
-            self._me.remember(ported)
+        if diverged is None:
+            for server in identity.servers:
+                ported, _ = await self._backend.run_server(self._me.identity, server)
+                self._me.remember(ported)
         session = ClusterSession(
             self._me,
             self._backend,
@@ -329,7 +331,8 @@ class ClusterAgent:
         """Without a majority, look over HTTP whether the missing nodes run, and whether they are still the members."""
         status = session.status
         while True:
-            quorum, registry = status.quorum(), status.registry
+            quorum = status.quorum()
+            registry = status.registry
             if quorum.holds or registry is None:
                 status.emptied = status.running = frozenset()
                 await asyncio.sleep(self._rules.leader.suspect_s)
@@ -528,7 +531,8 @@ class ClusterAgent:
         """Return the current view of the cluster."""
         if self._session is not None:
             return self._session.status.view()
-        cluster_id, why_not = self._cluster_id or "", self._waiting_reason
+        cluster_id = self._cluster_id or ""
+        why_not = self._waiting_reason
         return ClusterView(True, cluster_id, self.node_name, "PASSIVE", None, None, 0, 0, 0, (), reason=why_not)
 
     def decisions(self) -> tuple[Decision, ...]:
@@ -610,7 +614,8 @@ class ClusterAgent:
         Raises:
             WrongClusterError: the node has another cluster, or is configured for one.
         """
-        identity, session = self._me.identity, self._session
+        identity = self._me.identity
+        session = self._session
         if session is not None and session.status.divergence:
             raise UserError(session.status.view().trouble)
         if session is not None and identity.cluster_uid == cluster_uid and session.registry_store.is_member:

@@ -114,7 +114,8 @@ class OlderNodeWatch:
 
     async def refuse(self, session: ClusterSession, heartbeat: Heartbeat, version: str) -> None:
         """Stop the sender of a heartbeat if the cluster goes on without older nodes, and otherwise this node."""
-        me, registry = session.me.identity.name, session.status.registry
+        me = session.me.identity.name
+        registry = session.status.registry
         if registry is None or registry.member(heartbeat.id) is None or heartbeat.stopping:
             return
         if session.clock.monotonic_s() < session.heartbeats.listening_since_s + PULSES_HEARD * session.rules.pulse_s:

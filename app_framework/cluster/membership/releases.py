@@ -83,7 +83,8 @@ class MemberReleases:
         """Replace what is known as a whole, because other threads read it."""
         known = {**(self._known if before is None else before), **news}
         if known != self._known:
-            self._known, self._headers = known, {}
+            self._known = known
+            self._headers = {}
             self._lacking = {
                 feature: tuple(node for node, release in known.items() if feature not in release.features)
                 for feature in Feature

@@ -183,7 +183,9 @@ class RemoteConsensusStore(ConsensusStore):
     async def _write(self, action: str, key: str, value: bytes | None, revision: int, op_id: str) -> int:
         # The attempt is repeated until its result is known. The holder recognises repeated attempts by the op_id.
         head = {"do": action, "key": check_key(key), "revision": revision, "op_id": op_id or secrets.token_hex(8)}
-        request, backoff, doubtful = Record(head, value).encoded(), self._backoff(), False
+        request = Record(head, value).encoded()
+        backoff = self._backoff()
+        doubtful = False
         if asyncio.get_running_loop().time() > self._heard_s + HEARD_S:
             # A holder that stands still would find the write later, and make it although the caller has given up.
             question = Record({"do": "get", "key": key}).encoded()
@@ -202,7 +204,8 @@ class RemoteConsensusStore(ConsensusStore):
                 await backoff.wait(failure, None if doubtful else NOT_SENT_WAIT_S)
 
     async def _request(self, head: Mapping[str, object]) -> Record:
-        request, backoff = Record(head).encoded(), self._backoff()
+        request = Record(head).encoded()
+        backoff = self._backoff()
         return await backoff.retry(lambda: self._ask(request, backoff))
 
     async def _list_records(self, head: Mapping[str, object]) -> list[Record]:
@@ -285,7 +288,8 @@ class _StoreEndpoints:
                 await changes.aclose()
 
     async def _do(self, request: Record) -> bytes:
-        head, store = request.head, self._store
+        head = request.head
+        store = self._store
         op_id = str(head.get("op_id", ""))
         try:
             match head["do"]:

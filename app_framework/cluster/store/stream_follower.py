@@ -43,7 +43,9 @@ BACKOFF_S = (0.02, 2.0)
 """The first and the longest pause between two consumers. Each pause is twice the one before."""
 
 _NANOSECONDS = 1_000_000_000
-_HEARTBEAT, _NO_MORE, _LIMIT_REACHED = "100", ("404", "408"), "409"
+_HEARTBEAT = "100"
+_NO_MORE = ("404", "408")
+_LIMIT_REACHED = "409"
 _NEXT_PLEASE = ("MaxBytes", "Batch Completed")
 
 
@@ -255,7 +257,8 @@ async def _delivered(arrived: asyncio.Queue[Message | None], number: int) -> Str
             delivered, sent = _positioned(message)
             number += 1
         elif status == _HEARTBEAT:
-            delivered, sent = None, int(message.headers.get("Nats-Last-Consumer", number))
+            delivered = None
+            sent = int(message.headers.get("Nats-Last-Consumer", number))
         else:
             _check_is_end_of_round(status, message.headers.get("Description", ""))
             return None

@@ -98,7 +98,8 @@ def write_cells(cells: CellSet) -> list[bytes]:
 
 def read_cells(cube: str, head: Mapping[str, Any], body: bytes, elapsed_ms: float) -> CellSet:
     """Return the cells that `write_cells` wrote."""
-    columns, versions = [CellColumn(*each) for each in head["columns"]], head["versions"]
+    columns = [CellColumn(*each) for each in head["columns"]]
+    versions = head["versions"]
     cells = ArrowCellSet(cube, columns, read_table(body), grouped=True, versions=versions, elapsed_ms=elapsed_ms)
     cells.missing, cells.partial, cells.periods = tuple(head["missing"]), bool(head["missing"]), tuple(head["periods"])
     return cells
@@ -106,7 +107,8 @@ def read_cells(cube: str, head: Mapping[str, Any], body: bytes, elapsed_ms: floa
 
 def write_rows(rows: RowSet, check_size: Callable[[int], None]) -> list[bytes]:
     """Return the pieces of an answer with the rows of a cell. `check_size` is called with the bytes so far."""
-    pieces, size = [write_line(missing=rows.missing)], 0
+    pieces = [write_line(missing=rows.missing)]
+    size = 0
     for piece in row_pieces(rows):
         check_size(size := size + len(piece))
         pieces.append(piece)
@@ -115,7 +117,8 @@ def write_rows(rows: RowSet, check_size: Callable[[int], None]) -> list[bytes]:
 
 def read_rows(cube: str, head: Mapping[str, Any], body: bytes) -> RowSet:
     """Return the rows that `write_rows` wrote."""
-    sent, nothing = ArrowRows.read(body), Statement("", (), grouped=False)
+    sent = ArrowRows.read(body)
+    nothing = Statement("", (), grouped=False)
     rows = RowSet(cube, sent.columns, count=sent.count, versions=sent.versions, stream=sent, statement=nothing)
     rows.missing = tuple(head["missing"])
     return rows

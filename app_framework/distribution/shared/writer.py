@@ -80,7 +80,9 @@ class SharedTables:
 
     async def open(self, cluster: str) -> None:
         """Begin to accept writes and to compare rows."""
-        own, messenger, subjects = self.comparison, self._messenger, SubjectNames(f"{cluster}/placement")
+        own = self.comparison
+        messenger = self._messenger
+        subjects = SubjectNames(f"{cluster}/placement")
         tables = TableService(own.database, {*own.tables, *self.local}, messenger, self._guard, own.limits)
         branches = BranchService(own.database, messenger, self._guard)
         own.open(subjects)
@@ -120,18 +122,23 @@ class SharedTables:
         Raises:
             WriteUnavailableError: the change `needs_all` nodes, and one does not answer.
         """
-        own, step = self.comparison, _Step("hold", branch, uuid4().hex)
+        own = self.comparison
+        step = _Step("hold", branch, uuid4().hex)
         nodes = {own.node, *own.records, *(own.listed if needs_all else ())}
-        client, watching = DataCubeClient(self.client.context, lambda _: None), BackgroundTasks("a change on all nodes")
+        client = DataCubeClient(self.client.context, lambda _: None)
+        watching = BackgroundTasks("a change on all nodes")
         held = await _call(client, nodes, step, own.limits.announcement_s)
         for node in sorted(held.keys() - {own.node}):
             watching.start(self._watch(client, node, held[node]), f"watching {node}")
         try:
             if needs_all:  # the first record of a node that has just become ready may be on its way
                 await own.wait_for_records(dict.fromkeys(held.keys() - own.records.keys(), 1))
-            for node in sorted(nodes - (held.keys() & own.records.keys())) if needs_all else ():
-                reason = "it does not answer" if node in own.records else "it has not started with release 0.6 or later"
-                raise WriteUnavailableError(node, "it is still starting" if node in held else reason)
+            if needs_all:
+                for node in sorted(nodes - (held.keys() & own.records.keys())):
+                    reason = (
+                        "it does not answer" if node in own.records else "it has not started with release 0.6 or later"
+                    )
+                    raise WriteUnavailableError(node, "it is still starting" if node in held else reason)
             yield client
         finally:
             await asyncio.shield(self._finish(client, held, step, watching))
@@ -158,7 +165,8 @@ class SharedTables:
             await watching.stop()
 
     async def _handle_step(self, call: Call) -> bytes:
-        step, reply = read_json(_Step, call.data, "a step of a comparison"), self._incarnation
+        step = read_json(_Step, call.data, "a step of a comparison")
+        reply = self._incarnation
         if step.method == "hold":
             self.comparison.hold(step.branch, step.change)
         elif step.method == "publish":

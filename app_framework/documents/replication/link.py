@@ -147,7 +147,8 @@ async def pull_page(database: DocumentDatabase, state: LinkState, messenger: Mes
     Returns:
         Whether there was anything, so that another pull has to confirm it.
     """
-    pull, hashes = database.pull(), set[str]()
+    pull = database.pull()
+    hashes = set[str]()
     async with received_page(messenger, state.source, database.record.id, pull, spool_folder, hashes) as page:
         if hashes:
             await _fetch_content(database, state.source, messenger, hashes)

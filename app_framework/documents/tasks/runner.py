@@ -223,8 +223,10 @@ class DatabaseTasks(TaskSource, WaitingStorage):
         """Return the numbers of a task that this node does; None if another one does it."""
         if database not in self._databases:
             return None
-        key, file = self._records.key(database, name), self._databases[database].file
-        run, record = self._runs.get(key), self._records.find(key)
+        key = self._records.key(database, name)
+        file = self._databases[database].file
+        run = self._runs.get(key)
+        record = self._records.find(key)
         if run is None or record is None:
             return None
         lag = file.changes_after(run.progress.known[file.log])
@@ -400,7 +402,8 @@ class DatabaseTasks(TaskSource, WaitingStorage):
             DeliveryError: the destination does not take them now.
             NoQuorumError: the cluster cannot decide, so another node may do the task.
         """
-        key, database = self._records.key(run.database, run.name), run.replica
+        key = self._records.key(run.database, run.name)
+        database = run.replica
         record = await self.get(run.database, run.name)
         if record.fills_table or self._node_of(run.database, record)[0] != self._databases.node:
             return True  # `_assign` ends this run
@@ -416,10 +419,12 @@ class DatabaseTasks(TaskSource, WaitingStorage):
         else:
             await self._send_refused(run.sender, database, record, now)
             step = await run.sender.send(database, record, now)
-            after, is_last = step.record, step.is_last
+            after = step.record
+            is_last = step.is_last
             if step.refused is not None:
                 await self._set_aside(run, *step.refused)
-        run.progress, run.trouble = after.progress, ""
+        run.progress = after.progress
+        run.trouble = ""
         is_idle = is_last and after.documents == record.documents and not record.trouble
         now_s = self._clock.monotonic_s()
         run.is_saved = after == record or not is_idle or now_s - run.saved_s >= SAVE_S
@@ -454,10 +459,11 @@ class DatabaseTasks(TaskSource, WaitingStorage):
     ) -> None:
         """Send documents again whose user has asked for it."""
         found = self._lists.find(self._lists.key(database.name, record.name))
-        for id_ in found.again if found is not None else ():
-            refusal = await sender.send_again(database, record, id_, now)
-            edit = functools.partial(_after_attempt, id_, refusal)
-            await self._edit_list(database.name, record.name, edit)
+        if found is not None:
+            for id_ in found.again:
+                refusal = await sender.send_again(database, record, id_, now)
+                edit = functools.partial(_after_attempt, id_, refusal)
+                await self._edit_list(database.name, record.name, edit)
 
     async def _report(self, run: TaskRun, trouble: str) -> None:
         """Tell all nodes why a task does not get further. Without a majority, only this node knows it."""
@@ -485,7 +491,8 @@ class DatabaseTasks(TaskSource, WaitingStorage):
 
     def _see_definition(self, key: str) -> None:
         """Notice a new, a changed or a deleted task."""
-        run, record = self._runs.get(key), self._records.find(key)
+        run = self._runs.get(key)
+        record = self._records.find(key)
         if record is None or record.fills_table:
             self._changed.set()
         if run is None or record is None:

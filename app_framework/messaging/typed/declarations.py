@@ -210,7 +210,9 @@ def _check_options(options: MessageMark, database_hint: str) -> None:
 
 
 def _check_job_options(options: MessageMark) -> None:
-    former, timeout_s, count = options.formerly, options.timeout_s, options.concurrency
+    former = options.formerly
+    timeout_s = options.timeout_s
+    count = options.concurrency
     for name, value in (("formerly", former), ("timeout", timeout_s), ("concurrency", count)):
         if value is not None and options.durable is None:
             raise _DeclarationError(f"has `{name}`, which is for durable listeners", 'Add durable="NAME"')

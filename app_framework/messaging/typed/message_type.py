@@ -183,7 +183,8 @@ class MessageType(JsonCodec):
         with suppress(Exception):  # validators and properties may raise anything
             return self.read_key(self.decode(payload))
         with suppress(Exception):
-            document, values = json.loads(payload), {}
+            document = json.loads(payload)
+            values = {}
             for name, hint in read_field_types(self.hint).items():
                 values[name] = document.get(self._round_trip.json_names.get((self.hint, name)), document.get(name))
                 with suppress(Exception):

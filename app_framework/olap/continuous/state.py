@@ -258,7 +258,8 @@ def _with_run(watch: Watch, now_s: float) -> tuple[Watch, tuple[Effect, ...]]:
 
 def _with_messages(watch: Watch) -> tuple[Watch, tuple[Effect, ...]]:
     """Send each follower that can receive a message what it does not know yet."""
-    followers, effects = dict(watch.followers), list[Effect]()
+    followers = dict(watch.followers)
+    effects = list[Effect]()
     for name, its in watch.followers.items():
         if its.paused or its.busy:
             continue
@@ -352,7 +353,8 @@ def changes_between(before: CellSet, after: CellSet) -> CellChanges | None:
 
 
 def _without(kept: Sequence[tuple[int, int]], before: CellSet, after: CellSet) -> CellChanges:
-    stays, stands = {was for was, _ in kept}, {place for _, place in kept}
+    stays = {was for was, _ in kept}
+    stands = {place for _, place in kept}
     at = tuple(place for place in range(len(after)) if place not in stands)
     return CellChanges(
         tuple(place for place in range(len(before)) if place not in stays),

@@ -107,7 +107,8 @@ class SqlTableFeed(TableFeed):
         if trouble and trouble != self.state.error:
             _logger.warning("table %r may lack changes: %s", self.table, trouble)
         self._report(trouble)
-        self._refreshes.obstacle, self.state.is_caught_up = "", True
+        self._refreshes.obstacle = ""
+        self.state.is_caught_up = True
         self._complete()
 
     def _handle(self, error: Exception) -> None:
