@@ -31,8 +31,9 @@ from app_framework.security.audit import log_missing_role, log_session
 from app_framework.security.authenticator import identify_sender
 from app_framework.security.sessions import METADATA
 from app_framework.web.access import principal_of
-from app_framework.web.autowired import REQUEST_CONTEXT, Autowired
+from app_framework.web.autowired import Autowired
 from app_framework.web.pages import json_page, redirect, render_page, with_forms_to
+from app_framework.web.scope_keys import REQUEST_CONTEXT
 from app_framework.web.studio.frame import describe_node
 
 TEMPLATES = Path(__file__).parent / "templates"

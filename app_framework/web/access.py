@@ -17,7 +17,7 @@ from app_framework.security.audit import AuditedRead
 from app_framework.security.closed_tables import ClosedBranches, ClosedTables
 from app_framework.security.credentials import NO_CREDENTIALS
 from app_framework.security.errors import MissingGroupError, MissingRoleError
-from app_framework.web.autowired import REQUEST_CONTEXT
+from app_framework.web.scope_keys import REQUEST_CONTEXT
 
 if TYPE_CHECKING:
     from starlette.requests import HTTPConnection

@@ -30,13 +30,14 @@ from app_framework.web.application.description_threads import describe_in_thread
 from app_framework.web.application.ownership import ASSETS, DOCS, STUDIO_DOCS, Owners
 from app_framework.web.application.paths import covers, routed_path
 from app_framework.web.application.route_tree import serves_frontend
-from app_framework.web.autowired import REQUEST_CONTEXT, HandlerComponents
+from app_framework.web.autowired import HandlerComponents
 from app_framework.web.errors import BodyTooLargeError, RequestError
 from app_framework.web.exception_handlers import ExceptionHandlers
 from app_framework.web.problems import ErrorEntry, Problem, ProblemPages, explained, problem_of
 from app_framework.web.request_scope import direct_wiring
 from app_framework.web.request_scope.router_layer import wrap_routers
 from app_framework.web.routing import FastPath, HeadRequests, LaterRoutes, NodeRoutes, usable
+from app_framework.web.scope_keys import REQUEST_CONTEXT
 from app_framework.web.serving.request_log import route_template
 from app_framework.web.serving.request_middleware import (
     ANSWERED,

@@ -24,6 +24,7 @@ from app_framework.boot.autowiring.parameters import read_parameter
 from app_framework.boot.injection import AutowiredMark
 from app_framework.boot.origin import describe, locate
 from app_framework.errors import FrameworkError
+from app_framework.web.scope_keys import REQUEST_CONTEXT
 
 if TYPE_CHECKING:
     from fastapi import APIRouter
@@ -38,9 +39,6 @@ if TYPE_CHECKING:
     from app_framework.web.serving.request_context import RequestContext
 
 T = TypeVar("T")
-
-REQUEST_CONTEXT = "app_framework.exchange"
-"""The key of the ASGI scope under which the request middleware stores the `RequestContext`."""
 
 if TYPE_CHECKING:
     Autowired = Annotated[T, "autowired"]

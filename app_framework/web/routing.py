@@ -22,7 +22,7 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from app_framework.errors import FrameworkError, near_matches
 from app_framework.web.app import Direct, Later
 from app_framework.web.application.paths import covers, routed_path
-from app_framework.web.autowired import REQUEST_CONTEXT
+from app_framework.web.scope_keys import REQUEST_CONTEXT
 
 if TYPE_CHECKING:
     from app_framework.web.application.ownership import Owners

@@ -27,12 +27,13 @@ from app_framework.backup.source import BackupContent
 from app_framework.cluster.http.forwarder import FORWARDED_BY, DatabaseForwarder
 from app_framework.errors import FrameworkError, UserError
 from app_framework.web.api_docs.openapi import BINARY as FILE, answers
-from app_framework.web.autowired import REQUEST_CONTEXT, Autowired, Resolver
+from app_framework.web.autowired import Autowired, Resolver
 from app_framework.web.content.bodies import json_response, parts_of
 from app_framework.web.content.encoding import dumps
 from app_framework.web.content.request_body import BodyReader, RequestBody
 from app_framework.web.errors import InvalidBodyError
 from app_framework.web.problems import problem_of
+from app_framework.web.scope_keys import REQUEST_CONTEXT
 
 PIECE_BYTES = 1 << 20
 HEAD_BYTES_MAX = 16 << 20

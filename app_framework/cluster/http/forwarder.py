@@ -24,7 +24,7 @@ from app_framework.errors import ServiceUnavailableError
 from app_framework.security.access_rules import ONLY_READ_BY_POST
 from app_framework.security.node_certificate import NodeCertificate
 from app_framework.security.tls import TlsFiles
-from app_framework.web.autowired import REQUEST_CONTEXT
+from app_framework.web.scope_keys import REQUEST_CONTEXT
 from app_framework.web.serving.disconnect import while_connected
 from app_framework.web.serving.guard import PREFIX_HEADER, SAFE_METHODS
 from app_framework.web.serving.request_context import RequestContext

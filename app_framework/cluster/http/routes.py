@@ -27,11 +27,11 @@ from app_framework.cluster.service import ClusterService
 from app_framework.cluster.state.view import COLLECTION, ClusterView, NodeDocument
 from app_framework.errors import FrameworkError, ServiceUnavailableError, near_matches
 from app_framework.web.api_docs.openapi import about, answers, header
-from app_framework.web.autowired import REQUEST_CONTEXT
 from app_framework.web.content.encoding import dumps, loads, read_body, read_json
 from app_framework.web.content.request_body import JsonBody, RequestBody
 from app_framework.web.errors import InvalidBodyError
 from app_framework.web.problems import ErrorEntry, Problem, problem_of
+from app_framework.web.scope_keys import REQUEST_CONTEXT
 from app_framework.web.serving.request_log import reason_of
 
 CHANGE_BYTES_MAX = 16 * 1024

@@ -22,9 +22,9 @@ from app_framework.documents.http.requests import NDJSON, Databases, DocumentEnt
 from app_framework.documents.storage.batch import changes_of
 from app_framework.errors import FrameworkError, UserError
 from app_framework.web.api_docs.openapi import BINARY, Problem, about, answers
-from app_framework.web.autowired import REQUEST_CONTEXT
 from app_framework.web.content.encoding import dumps
 from app_framework.web.problems import problem_of
+from app_framework.web.scope_keys import REQUEST_CONTEXT
 from app_framework.web.serving.request_context import RequestContext
 
 BATCH_BYTES = 4 << 20

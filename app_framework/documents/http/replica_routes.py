@@ -24,8 +24,9 @@ from app_framework.documents.databases import DocumentDatabases
 from app_framework.documents.errors import LostDatabaseError
 from app_framework.documents.placement.record import DatabaseRecord, DatabaseReplica
 from app_framework.web.api_docs.openapi import answers, header
-from app_framework.web.autowired import REQUEST_CONTEXT, Resolver
+from app_framework.web.autowired import Resolver
 from app_framework.web.errors import InvalidBodyError, NoReplicaAnswersError, WrongNodeError
+from app_framework.web.scope_keys import REQUEST_CONTEXT
 
 if TYPE_CHECKING:
     from app_framework.web.serving.request_context import RequestContext

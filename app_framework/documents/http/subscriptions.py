@@ -21,9 +21,10 @@ from app_framework.documents.http.replica_routes import DatabaseRoute, ReplicaRo
 from app_framework.documents.http.requests import DeletedName, Document, DocumentSelection, Name, text_response
 from app_framework.documents.tasks.subscriptions import BATCH, QUERY_KEYS, SILENCE_S, Subscriptions
 from app_framework.web.api_docs.openapi import about, answers
-from app_framework.web.autowired import REQUEST_CONTEXT, Autowired
+from app_framework.web.autowired import Autowired
 from app_framework.web.content.bodies import json_response
 from app_framework.web.content.request_body import FieldError, JsonBody, RequestBody, Seconds
+from app_framework.web.scope_keys import REQUEST_CONTEXT
 from app_framework.web.serving.disconnect import while_connected
 
 WAIT_MAX_S = 20.0

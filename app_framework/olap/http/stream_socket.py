@@ -24,10 +24,10 @@ from app_framework.olap.http.streams import StreamSettings
 from app_framework.olap.long_queries import LONG_BYTES, is_long, run_aside
 from app_framework.security.audit import AuditedRead
 from app_framework.web.access import access_of
-from app_framework.web.autowired import REQUEST_CONTEXT
 from app_framework.web.content.encoding import dump_answer, dumps, loads_exact
 from app_framework.web.errors import BodyTooLargeError, InvalidBodyError, StreamIdError, TooManyFollowedError
 from app_framework.web.problems import problem_of
+from app_framework.web.scope_keys import REQUEST_CONTEXT
 
 _logger = logging.getLogger("app_framework.web.stream_socket")  # the name that `logging.level` knows
 

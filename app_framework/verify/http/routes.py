@@ -23,10 +23,11 @@ from app_framework.verify import prove, verify
 from app_framework.verify.proof import DifferentNumberError
 from app_framework.web.access import access_of
 from app_framework.web.api_docs.openapi import BINARY, JSON, about, answers
-from app_framework.web.autowired import REQUEST_CONTEXT, Autowired
+from app_framework.web.autowired import Autowired
 from app_framework.web.content.encoding import dumps
 from app_framework.web.content.request_body import JsonBody, RequestBody, Seconds
 from app_framework.web.errors import InvalidBodyError
+from app_framework.web.scope_keys import REQUEST_CONTEXT
 from app_framework.web.serving.disconnect import while_connected
 
 SECONDS_MAX = 3_600.0

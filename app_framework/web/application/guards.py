@@ -17,7 +17,7 @@ from app_framework.security import Principal, UnauthenticatedError
 from app_framework.security.access_rules import WEBSOCKET
 from app_framework.security.credentials import NO_CREDENTIALS
 from app_framework.security.errors import MissingGroupError
-from app_framework.web.autowired import REQUEST_CONTEXT
+from app_framework.web.scope_keys import REQUEST_CONTEXT
 
 if TYPE_CHECKING:
     from fastapi.dependencies.models import Dependant

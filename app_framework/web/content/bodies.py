@@ -7,8 +7,8 @@ from collections.abc import AsyncIterator, Mapping
 from starlette.requests import Request
 from starlette.responses import Response
 
-from app_framework.web.autowired import REQUEST_CONTEXT
 from app_framework.web.content.encoding import dumps
+from app_framework.web.scope_keys import REQUEST_CONTEXT
 from app_framework.web.serving.request_context import RequestContext
 
 

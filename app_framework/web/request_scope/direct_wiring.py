@@ -27,8 +27,9 @@ from fastapi import routing
 from fastapi.dependencies import utils
 
 from app_framework.boot.deferred_calls import CURRENT_WORK
-from app_framework.web.autowired import REQUEST_CONTEXT, HandlerComponents, Resolver
+from app_framework.web.autowired import HandlerComponents, Resolver
 from app_framework.web.request_scope.route_work import RouteWork
+from app_framework.web.scope_keys import REQUEST_CONTEXT
 
 if TYPE_CHECKING:
     from fastapi.dependencies.models import Dependant

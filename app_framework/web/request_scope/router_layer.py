@@ -15,8 +15,8 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from app_framework.errors import RepeatRequestError
 from app_framework.web.application.parts import layers_of
-from app_framework.web.autowired import REQUEST_CONTEXT
 from app_framework.web.request_scope.route_work import RouteWork
+from app_framework.web.scope_keys import REQUEST_CONTEXT
 
 if TYPE_CHECKING:
     from app_framework.web.serving.request_context import RequestContext

@@ -5,13 +5,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import re
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from weakref import ReferenceType
 
 from starlette.requests import HTTPConnection, Request
-from starlette.types import Message, Receive, Scope, Send
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from app_framework.boot import ApplicationContext, RequestScope
 from app_framework.boot.deferred_calls import UnitTransaction
@@ -25,9 +25,6 @@ from app_framework.web.autowired import HandlerComponents
 from app_framework.web.logins.guarded_socket import SERVICE_RESTART, GuardedSocket
 from app_framework.web.request_scope.scoped_answer import ScopedAnswer
 from app_framework.web.serving.guard import SAFE_METHODS
-
-if TYPE_CHECKING:
-    from app_framework.web.serving.request_middleware import RequestMiddleware
 
 UNANSWERED = 499
 """The status in log and metrics if the client disconnected before the answer."""
@@ -73,7 +70,7 @@ class RequestContext:
         destination: the owner of the request.
         decided_for: the method and the path by which the owner was decided.
         own_address: the local address of the connection, before any middleware could change it.
-        middleware: the request middleware that serves it.
+        pass_on: gives it to an application behind the middleware of users, after the checks that a change requires.
         state: that of the node's ASGI application, which a mounted one hides in the scope.
         wrong_password: the failed login of a request that was passed on without a user.
         cors_headers: the headers for pages of other sites, unless middleware of the application adds its own.
@@ -99,8 +96,8 @@ class RequestContext:
         "is_complete",
         "is_long_poll",
         "login",
-        "middleware",
         "own_address",
+        "pass_on",
         "principal",
         "reads",
         "refusal",
@@ -138,7 +135,7 @@ class RequestContext:
         self._tail = ((b"x-request-id", request_id), (b"x-content-type-options", b"nosniff"), *headers)
         self.destination: Destination = NODE
         self.decided_for = ("", "")
-        self.middleware: RequestMiddleware | None = None
+        self.pass_on: Callable[[Scope, Receive, Send, ASGIApp], Awaitable[None]] | None = None
         self.own_address: str | None = None
         self.state: Any = None
         self.wrong_password: UnauthenticatedError | None = None

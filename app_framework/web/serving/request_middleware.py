@@ -40,7 +40,6 @@ from app_framework.security.sessions import Sessions, admit
 from app_framework.web.access import AccessCheck
 from app_framework.web.application.ownership import Owners
 from app_framework.web.application.paths import routed_path
-from app_framework.web.autowired import REQUEST_CONTEXT
 from app_framework.web.errors import (
     BodyTooLargeError,
     ForeignRequestError,
@@ -52,6 +51,7 @@ from app_framework.web.errors import (
 from app_framework.web.logins.guarded_socket import GuardedSocket
 from app_framework.web.problems import Problem, explained, problem_of, refuse_websocket, unwrap_too_large
 from app_framework.web.request_scope.time_limits import TimeLimits
+from app_framework.web.scope_keys import REQUEST_CONTEXT
 from app_framework.web.serving.guard import SAFE_METHODS, LoopbackGuard, RequestGuard
 from app_framework.web.serving.request_audit import RequestAudit
 from app_framework.web.serving.request_context import SERVED_REQUEST, WELL_FORMED_ID, RequestContext
@@ -155,6 +155,7 @@ class RequestMiddleware:
         for each in reversed(outer):
             self._outer = each.cls(self._outer or self._enter, *each.args, **each.kwargs)
         self._settings = settings
+        self._pass_on_admitted = partial(self.pass_on, is_admitted=True)
         self._open = settings.open_requests
         self._log = RequestLog(settings.timer, has_access_log=settings.access_log)
         self._audit = RequestAudit(settings.audit, settings.application_rules)
@@ -272,7 +273,8 @@ class RequestMiddleware:
 
     def _begin(self, scope: Scope, headers: dict[bytes, bytes], send: Send) -> RequestContext:
         context = scope[REQUEST_CONTEXT] = RequestContext(_request_id(headers, self._ids), send)
-        context.middleware, context.state = self, getattr(scope.get("app"), "state", None)
+        context.pass_on = self._pass_on_admitted
+        context.state = getattr(scope.get("app"), "state", None)
         context.create_transaction = self._settings.create_transaction
         if server := scope.get("server"):
             context.own_address = server[0]
@@ -530,7 +532,7 @@ class BehindMiddleware:
         if scope["type"] == "lifespan":
             await self._app(scope, receive, send)
         else:
-            await scope[REQUEST_CONTEXT].middleware.pass_on(scope, receive, send, self._app, is_admitted=True)
+            await scope[REQUEST_CONTEXT].pass_on(scope, receive, send, self._app)
 
 
 def _read_headers(scope: Scope) -> dict[bytes, bytes]:

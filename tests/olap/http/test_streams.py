@@ -23,7 +23,7 @@ from app_framework.olap.http.streams import CubeStreams, StreamSettings
 from app_framework.testing import ContextRunner
 from app_framework.testing.virtual_time import until
 from app_framework.web import WebApp
-from app_framework.web.autowired import REQUEST_CONTEXT
+from app_framework.web.scope_keys import REQUEST_CONTEXT
 from app_framework.web.serving.request_context import RequestContext
 from tests.olap.http.streamed_shop import AUTO, MODEL, WATCHED_AFTER_S, post, sell
 

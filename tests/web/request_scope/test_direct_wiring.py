@@ -23,8 +23,9 @@ from starlette.responses import JSONResponse
 from app_framework.boot import ApplicationContext, bean
 from app_framework.testing import AsyncClient, ContextRunner
 from app_framework.web import Autowired, WebApp
-from app_framework.web.autowired import REQUEST_CONTEXT, Resolver
+from app_framework.web.autowired import Resolver
 from app_framework.web.request_scope import direct_wiring
+from app_framework.web.scope_keys import REQUEST_CONTEXT
 
 
 class Journal(list[str]):
