@@ -183,7 +183,8 @@ def _parse_options(arguments: Sequence[str]) -> argparse.Namespace:
     )
     options = parser.parse_args(arguments)
     if options.quick:
-        options.rounds, options.trials = options.rounds or QUICK_ROUNDS, options.trials or QUICK_TRIALS
+        options.rounds = options.rounds or QUICK_ROUNDS
+        options.trials = options.trials or QUICK_TRIALS
     options.rows = options.rows or (QUICK_ROWS if options.quick else ROWS)
     options.is_whole = options.only == _list_defaults()
     options.is_comparable = options.rows == ROWS and not options.baseline and (options.rounds or ROUNDS) >= ROUNDS_MIN

@@ -48,7 +48,8 @@ class Judge:
         """Judge the first or a further measurement of a benchmark."""
         before = self._before.get(name, [])
         if measurement.errors:  # the time of a wrong answer means nothing
-            self.errors[name], self.regressions[name] = measurement.errors, {}
+            self.errors[name] = measurement.errors
+            self.regressions[name] = {}
             self._page.rows[name] = [row | {"status": FAILED} for row in before or [{"benchmark": "Not measured"}]]
             return
         labelled = zip(label_rows(before), before, strict=True)
@@ -67,7 +68,8 @@ class Judge:
             if ratio is not None and ratio.exceeds(record * tolerance) and (suspects is None or label in suspects):
                 row["status"] = REGRESSED
                 found[label] = f"{ratio_text(ratio.median)}, and the record is {row['record']}"
-        self.regressions[name], self.unmatched[name] = found, list(records)
+        self.regressions[name] = found
+        self.unmatched[name] = list(records)
         self._page.rows[name] = rows
         self.headlines |= select_headlines(measurement.results)
 

@@ -47,7 +47,8 @@ def spare_last_backups(
     for own in former:
         if not unneeded.isdisjoint(own):
             good = next((each for each in reversed(own) if not find_fault(repository, item, each.id)), None)
-            kept.update(each.id for each in ([good] if good else own))
+            spared = [good] if good else own
+            kept.update(each.id for each in spared)
     return find_unneeded(labels, kept)
 
 

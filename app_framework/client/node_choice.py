@@ -134,7 +134,8 @@ class NodeChoice:
         members = self.urls[: self.members]
         every_s = MEASURE_EVERY_S
         if self.balance != "fastest":
-            members, every_s = members[1 : 1 + self.standbys], float("inf")
+            members = members[1 : 1 + self.standbys]
+            every_s = float("inf")
         old = (url for url in members if url not in self.speeds or self.speeds[url].measured_at_s + every_s <= now_s)
         return (*due, *(url for url in old if url not in self.failures))
 

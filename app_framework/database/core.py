@@ -134,7 +134,8 @@ class DatabaseCore:
         """Take over what the start has found and done. It began at `opened_ms`, and may have postponed the ledger."""
         self._reports = start.reports
         self.widenings = start.widenings
-        self.found_version, self.written = start.found_version, start.written
+        self.found_version = start.found_version
+        self.written = start.written
         self.file_sources = start.file_sources
         self._is_derived = not (start.written or start.branches)
         self._sourceless = start.sourceless

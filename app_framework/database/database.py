@@ -119,7 +119,8 @@ class Database:
         from app_framework.database.engine.deferred_engine import can_defer
         from app_framework.database.engine.duckdb import Engine
 
-        limits, clock = limits or DatabaseLimits(), clock or SystemClock()
+        limits = limits or DatabaseLimits()
+        clock = clock or SystemClock()
         if str(path) != ":memory:":
             _make_folder(Path(path))
         tables = tuple(tables)

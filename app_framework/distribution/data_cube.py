@@ -300,7 +300,8 @@ class DataCube:
     def _opened(self, record: CubeRecord) -> CubeRecord:
         """Return the record for taking part again: with other rules, with another application, or after it left."""
         record = replace(record, rules=self._rules)
-        (known_ms, start), opened_ms = record.opened or (0, 0), core_of(self._database).writer.opened_ms
+        (known_ms, start) = record.opened or (0, 0)
+        opened_ms = core_of(self._database).writer.opened_ms
         if opened_ms != known_ms and self._database.path != ":memory:" and not self.cube.model.joins.base.parts:
             record = replace(record, opened=(opened_ms, max(opened_ms, start + 1)))
         if record.state == "left":

@@ -301,7 +301,8 @@ class Distribution(CubeSource):
         Raises:
             ModelError: several nodes cannot answer for some of them. The error has every reason of every cube.
         """
-        self._database, self._sources = database, dict(sources or {})
+        self._database = database
+        self._sources = dict(sources or {})
         problems: list[ModelProblem] = []
         for name, declared in self._declared.items():
             if declared.cube not in cubes.keys() - self._query_cubes.keys():
@@ -442,9 +443,8 @@ class Distribution(CubeSource):
         if cube.state != "started":
             return True
         nodes = {(each.node, each.cube): each for each in cube.nodes}
-        own = [
-            (self.node, each.name) for each in (cube._own.list_cubes() if cube._own else ()) if each.state == "joined"
-        ]
+        own_cubes = cube._own.list_cubes() if cube._own else ()
+        own = [(self.node, each.name) for each in own_cubes if each.state == "joined"]
         # A node that has never joined may start long after this one. Until then queries are refused with its name.
         known = [each for each in nodes.values() if each.cube]
         if isinstance(cube, PlacedCube):

@@ -173,7 +173,10 @@ class EngineRows(OutsideRows):
             bound[name := f"p{len(bound)}"] = value
             return name
 
-        for name in sent if isinstance(query, str) else sent.keys() & {each.name for each in query.find_all(exp.Table)}:
+        table_names = (
+            sent if isinstance(query, str) else sent.keys() & {each.name for each in query.find_all(exp.Table)}
+        )
+        for name in table_names:
             types = {column: each.type for column, each in sent[name].items()}
             tables[name] = EngineTable(name, types, self._engine._write_table(sent[name], bind))
         is_plain = isinstance(query, str) and not sent

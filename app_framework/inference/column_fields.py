@@ -129,7 +129,8 @@ class _ColumnAdder:
         """Return the dimension for a heading, which is added when it is first needed."""
         if heading not in self._dimensions:
             name = self._dimensions[heading] = choose_heading(heading, self._cube.dimensions)
-            self._cube.dimensions[name], self._cube.reasons["dimensions", name] = {"hierarchies": {}}, reason
+            self._cube.dimensions[name] = {"hierarchies": {}}
+            self._cube.reasons["dimensions", name] = reason
         return self._dimensions[heading]
 
     def _add_level(self, dimension: str, hierarchy: str, name: str, level: dict[str, Any]) -> None:

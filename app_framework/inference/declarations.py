@@ -42,7 +42,8 @@ def read_declarations(table: pyarrow.Table) -> Declarations:
         if pyarrow.types.is_dictionary(kind):
             chunks = values.chunks if kind.ordered else ()
             order = [*dict.fromkeys(each for chunk in chunks for each in chunk.dictionary.drop_null().to_pylist())]
-            orders[name], kind = (), kind.value_type
+            orders[name] = ()
+            kind = kind.value_type
             if order != sorted(order) and len(order) > ORDERED_MAX:
                 remarks.append(f"{name!r} is sorted by value, because it has more than {ORDERED_MAX:,} categories")
             elif order != sorted(order):

@@ -49,10 +49,8 @@ def define_fields(inferred: InferredCube, definitions: Definitions) -> InferredC
         else:
             if levels is not None:
                 del levels[name]
-            cube.measures[name], cube.reasons["measures", name] = (
-                body if part.aggregate else _expand_sums(body, sums),
-                REASON,
-            )
+            cube.measures[name] = body if part.aggregate else _expand_sums(body, sums)
+            cube.reasons["measures", name] = REASON
     _drop_empty_dimensions(cube)
     return cube
 
@@ -102,7 +100,8 @@ def _add_dimension(cube: InferredCube, name: str) -> dict[str, Any]:
     while name.casefold() in map(str.casefold, cube.dimensions):
         name += "_"
     levels: dict[str, Any] = {}
-    cube.dimensions[name], cube.reasons["dimensions", name] = {"levels": levels}, REASON
+    cube.dimensions[name] = {"levels": levels}
+    cube.reasons["dimensions", name] = REASON
     return levels
 
 

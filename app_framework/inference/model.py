@@ -426,7 +426,9 @@ def _shown(name: str) -> str:
 
 def _format(measure: ColumnRole) -> str:
     """Return the format of a number, according to its size."""
-    column, (low, high), middle = measure.column, measure.column.range, abs(measure.column.quantiles[1])
+    column = measure.column
+    (low, high) = measure.column.range
+    middle = abs(measure.column.quantiles[1])
     is_part = measure.role is Use.MEAN and low >= 0 and high <= 1 and is_share(column.label)
     if is_part or measure.reason == PERCENTAGES:
         return "0.0%"

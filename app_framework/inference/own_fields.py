@@ -64,7 +64,8 @@ def add_own_fields(cube: InferredCube, own: Mapping[str, OwnDefinition]) -> tupl
     Raises:
         CorrectionError: the cube has no column for one of the ranges, or a field would replace a part of a date.
     """
-    cube, names = define_fields(cube, _list_definitions(own)), {name: name for name in own}
+    cube = define_fields(cube, _list_definitions(own))
+    names = {name: name for name in own}
     leading = [name for name, each in own.items() if isinstance(each, PageFormula)]
     measures = {name: cube.measures[name] for name in leading} | cube.measures
     dimensions = dict(cube.dimensions)
@@ -82,11 +83,9 @@ def add_own_fields(cube: InferredCube, own: Mapping[str, OwnDefinition]) -> tupl
             dimension += " ranges"
         taken.add(name.casefold())
         level = {"caption": caption, **each.write_level(_find_column(cube, each.of, caption))}
-        dimensions[dimension], reasons["dimensions", dimension], names[caption] = (
-            {"levels": {name: level}},
-            REASON,
-            name,
-        )
+        dimensions[dimension] = {"levels": {name: level}}
+        reasons["dimensions", dimension] = REASON
+        names[caption] = name
     return lead_with_amount(replace(cube, dimensions=dimensions, measures=measures, reasons=reasons)), names
 
 

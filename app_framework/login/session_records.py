@@ -161,7 +161,8 @@ class SessionRecords:
             entries: Sequence[Entry] = await self._store.entries(PREFIX)
             more: Sequence[Entry] = await self._store.entries(DETAILS)
         except ServiceUnavailableError:
-            entries, more = self._store.known(PREFIX), self._store.known(DETAILS)
+            entries = self._store.known(PREFIX)
+            more = self._store.known(DETAILS)
         details = {entry.key: entry for entry in more}
 
         def is_named(record: SessionRecord) -> bool:

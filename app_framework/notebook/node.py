@@ -57,7 +57,8 @@ class NotebookNode:
             stack.callback(self._thread.close)
             with collected_warnings(tables.opened) as warnings:
                 self._thread.start()
-            self.model, self.manager = context[OpenedModel], context[Manager]
+            self.model = context[OpenedModel]
+            self.manager = context[Manager]
             self.manager.listen(self.pages.count_change)
             self.url = context.addresses["http"]
             self.client = stack.enter_context(connect(self.url, failover=False))

@@ -132,9 +132,10 @@ class DateLevels:
     def __init__(self, model: CubeModel) -> None:
         self.model = model
         # The levels of a query cube read an empty table; their definitions have the expressions of the data cubes.
+        dimensions = model.definition.dimensions if model.definition else ()
         self._origins = {
             f"{dimension.name}.{hierarchy.name}.{level.name}": level.origin
-            for dimension in (model.definition.dimensions if model.definition else ())
+            for dimension in dimensions
             for hierarchy in dimension.hierarchies
             for level in hierarchy.levels
         }

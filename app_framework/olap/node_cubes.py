@@ -108,13 +108,15 @@ class NodeCubeAccess(CubeAccess):
     def restrict(self, principal: Principal | None) -> Self:
         """Return the access to the parts of the cubes that a user may read."""
         seen = copy(self)
-        seen._given, seen._find_user = self._given.seen_by(principal), lambda: principal
+        seen._given = self._given.seen_by(principal)
+        seen._find_user = lambda: principal
         return seen
 
     def lift_rules(self) -> Self:
         """Return the access to the whole cubes."""
         whole = copy(self)
-        whole._given, whole._find_user = self._whole, lambda: NoUser.APPLICATION
+        whole._given = self._whole
+        whole._find_user = lambda: NoUser.APPLICATION
         return whole
 
     async def run_in_loop(self, work: Work[T]) -> T:
@@ -181,10 +183,12 @@ class NodeCubeAccess(CubeAccess):
             return _write_json(await manager.explain(cube, manager.read(cube, query))), ""
         if endpoint == "drillthrough":
             with await manager.drillthrough(cube, manager.read_drillthrough(cube, query)) as rows:
-                body, missing = await asyncio.to_thread(_encode_rows, rows, accept), rows.missing
+                body = await asyncio.to_thread(_encode_rows, rows, accept)
+                missing = rows.missing
         elif accept == ARROW:
             with closing(await manager.query_stream(cube, manager.read(cube, query))) as stream:
-                body, missing = await asyncio.to_thread(b"".join, arrow.cell_pieces(stream)), stream.missing
+                body = await asyncio.to_thread(b"".join, arrow.cell_pieces(stream))
+                missing = stream.missing
         else:
             cells = await manager.query(cube, manager.read(cube, query))
             body = await asyncio.to_thread(_encode_cells, cells, accept)

@@ -207,7 +207,8 @@ class Queue:
         delete = _DELETE_IN_POSTGRESQL if connection.dialect.name == "postgresql" else _DELETE
         values = {"row": claim.id, "token": claim.claim, "idle": self._idle_ms}
         # The mark seldom changes after the claim, and a count of rows costs less than `RETURNING`.
-        for has_followers in (True,) if claim.has_followers else (False, True):
+        possible_states = (True,) if claim.has_followers else (False, True)
+        for has_followers in possible_states:
             if connection.execute(delete, {**values, "is_marked": has_followers}).rowcount:
                 break
         else:

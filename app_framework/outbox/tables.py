@@ -156,7 +156,8 @@ async def prepare_tables(database: SqlDatabase) -> dict[str, Any]:
     def upgrade(connection: sa.Connection) -> None:
         with lock_tables(connection, is_cancelled):
             if (found := _read_version(connection)) < current:
-                for step in UPGRADES[found - 1 :] if found else [metadata.create_all]:
+                steps = UPGRADES[found - 1 :] if found else [metadata.create_all]
+                for step in steps:
                     step(connection)
                 connection.execute(versions.insert(), {"version": current})
 

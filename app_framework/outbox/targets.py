@@ -167,7 +167,8 @@ class ListenerTarget(Target):
     @override
     def find_revivable(self, connection: sa.Connection, queue: Queue) -> list[int]:
         if (retired := self._subscriptions.list_retired(self.name) - self._listeners.keys()) != self._retired:
-            self._retired, self._unreadable = retired, set()
+            self._retired = retired
+            self._unreadable = set()
             self.is_refused = _IS_UNREADABLE | (_row.type.in_(sorted(retired)) & _row.error.is_not(None))
         refused = set(connection.scalars(self._select_refused(queue)))
         self._unreadable &= refused

@@ -274,7 +274,8 @@ class AccessRules:
         found: dict[str | None, list[AccessRule]] = {None: []}
         for rule in self.table:
             first = rule.first_step
-            for rules in found.values() if first is None else (found.setdefault(first, list(found[None])),):
+            rule_lists = found.values() if first is None else (found.setdefault(first, list(found[None])),)
+            for rules in rule_lists:
                 rules.append(rule)
         return found
 

@@ -109,7 +109,8 @@ async def _run_statement(statements: CubeStatements, asked: Mapping[str, Any]) -
     given = [arrow_type(NUMERIC.oid) if isinstance(each, float | Decimal) else None for each in values]
     statement = await statements.read(asked["sql"], given if any(given) else (), settings)
     rows = _row_set(await statement.run(values))
-    rows.missing, rows.notices = statement.missing, statement.notices
+    rows.missing = statement.missing
+    rows.notices = statement.notices
     return rows
 
 

@@ -87,7 +87,8 @@ def _find_row_levels(model: CubeModel, path: Path, levels: Mapping[ColumnKey, st
 
 def _find_aggregations(model: CubeModel, names: Container[str], per: Sequence[str]) -> dict[str, str]:
     """Return the kind of each of some measures that only aggregates a column, with each row of its table once."""
-    written = {each.name: each for each in (model.definition.measures if model.definition else ())}
+    defined_measures = model.definition.measures if model.definition else ()
+    written = {each.name: each for each in defined_measures}
 
     def read_kind(name: str) -> str:
         each = written.get(name)

@@ -281,7 +281,8 @@ def _read(level: LevelColumn, operator: str, value: object) -> Filter | None:
         return None
     if operator == "begins with":
         return StartsWith(str(value))
-    members = tuple(_member(level, each) for each in (value if isinstance(value, list | tuple) else [value]))
+    listed = value if isinstance(value, list | tuple) else [value]
+    members = tuple(_member(level, each) for each in listed)
     if operator in ("==", "in"):
         return In(members)
     if operator in ("!=", "not in"):

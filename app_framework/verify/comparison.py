@@ -76,7 +76,8 @@ def compare(
     if names_in(question, "all-members") and details:  # cells without rows are not among the suspects
         chosen = [*chosen, details[-1], *chance.sample(details, min(CELLS, len(details)))]
     chosen = [*chosen, *chance.sample(totals, min(CELLS, len(totals)))]
-    for i in (suspects or [chance.choice(chosen)]) if is_hurried and chosen else chosen:
+    checked_rows = (suspects or [chance.choice(chosen)]) if is_hurried and chosen else chosen
+    for i in checked_rows:
         if found := _other_number(raw, question, rows[i], answer.grouping[i], levels):
             return found
     return None

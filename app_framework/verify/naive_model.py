@@ -137,7 +137,8 @@ class NaiveModel:
         family = self.family_of(sql)
         level = NaiveLevel(name, f"{place}.{name}", place, column, sql, frozenset(reads), family)
         self.computed[level.column] = sql
-        self.levels[level.full_name], self.hierarchies[place] = level, (level,)
+        self.levels[level.full_name] = level
+        self.hierarchies[place] = (level,)
 
     def hierarchy(self, name: str) -> str:
         """Return the full name of a hierarchy with a name."""
@@ -225,7 +226,9 @@ class NaiveModel:
         except ExpressionError:
             if not self._is_part:
                 raise
-            sql, reads, unordered = "", frozenset(), "it is computed from a hidden column"
+            sql = ""
+            reads = frozenset()
+            unordered = "it is computed from a hidden column"
         kinds = (self.columns[each].type for each in reads)
         if "timezone(" in sql and any(kind and kind.family == "zoned" for kind in kinds):  # the rows have local times
             return NaiveLevel(name, full, hierarchy, "", reason="it converts times to a zone of its own")

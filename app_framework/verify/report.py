@@ -129,7 +129,8 @@ def _filters(name: str, wanted: object) -> list[str] | None:
     """Return a filter as the options of the command have it; None if they cannot have it."""
     signs = {"from": ">=", "to": "<=", "above": ">", "below": "<", "not": "!="}
     if not isinstance(wanted, Mapping):
-        return [f"{name}={_word(member)}" for member in (wanted if isinstance(wanted, list) else [wanted])]
+        wanted_members = wanted if isinstance(wanted, list) else [wanted]
+        return [f"{name}={_word(member)}" for member in wanted_members]
     if not wanted.keys() <= signs.keys():
         return None
     found = {signs[key]: value if isinstance(value, list) else [value] for key, value in wanted.items()}

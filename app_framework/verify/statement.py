@@ -213,9 +213,8 @@ class NaiveStatement:
                 ways.append(self.model.level(str(each.options["level"])))
             elif each.kind in ("at", "total", "parent_value"):
                 names = cast("Iterable[str]", each.options.get("members") or each.options.get("hierarchy") or ())
-                levels = [
-                    e for one in ([names] if isinstance(names, str) else names) for e in self.model.levels_in(one)
-                ]
+                listed_names = [names] if isinstance(names, str) else names
+                levels = [e for one in listed_names for e in self.model.levels_in(one)]
                 ways += levels if all(map(self.find_calendar, levels)) else []
         return ways
 

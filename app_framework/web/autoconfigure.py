@@ -308,7 +308,8 @@ class WebAutoConfiguration(RequestComponents):
                 section=section,
             )
 
-        address, second = checked(properties.address, "server"), management.beside(properties)
+        address = checked(properties.address, "server")
+        second = management.beside(properties)
         if second is not None:
             second = checked(management.address, MANAGEMENT_SECTION) if management.address else address, second[1]
         return WebServer(

@@ -107,7 +107,9 @@ class _Route:
         """Return the response of the handler."""
         if self._handler is None:
             self._handler = self._load()
-        scope["route"], scope["endpoint"], scope["path_params"] = self, self._handler, parameters
+        scope["route"] = self
+        scope["endpoint"] = self._handler
+        scope["path_params"] = parameters
         return await self._handler(Request(scope, receive), **parameters)
 
 

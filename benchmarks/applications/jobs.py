@@ -72,7 +72,9 @@ class Worker:
 
         async with self._engine.connect() as connection:
             self._server = psutil.Process(await connection.scalar(sa.text("SELECT pg_backend_pid()"))).parents()[0]
-        self._count, self._marks, self._done = 0, [], asyncio.Event()
+        self._count = 0
+        self._marks = []
+        self._done = asyncio.Event()
         await run_jobs()
         await self._done.wait()
         return (self._marks[1] - self._marks[0]) * 1000 / (JOBS - UNTIMED)

@@ -127,7 +127,8 @@ class _Shop:
     def __init__(self, stack: ExitStack, rows: int) -> None:
         self.database = stack.enter_context(_open(stack.enter_context(write_sales(rows))))
         self._replacements = islice(generate_upserts(rows), 1, None, 2)
-        self.plain, self.covered = self._build_cube("none"), self._build_cube([["shop"]])
+        self.plain = self._build_cube("none")
+        self.covered = self._build_cube([["shop"]])
         self.covered.aggregates.advance().result()
         for name in ("offer", "draft"):
             self.database.create_branch(name, follow=True).result()

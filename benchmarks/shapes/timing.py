@@ -67,7 +67,8 @@ def compare_shapes(ground: Ground, trials: int, tell: Tell) -> Sequence[Figure]:
         times: dict[str, list[tuple[float, float]]] = {}
         for name, shape in {**clickbench, **h2oai}.items():
             sides.check(name, shape)
-            ours, theirs = partial(sides.ask_cube, shape), partial(sides.run_sql, shape.sql)
+            ours = partial(sides.ask_cube, shape)
+            theirs = partial(sides.run_sql, shape.sql)
             times[name] = [_time_both_ms(ours, theirs) for _ in range(trials)]
             tell(
                 "{}: {:.1f} ms, and {:.1f} ms in DuckDB alone".format(

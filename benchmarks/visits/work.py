@@ -209,7 +209,8 @@ def measure_unrelated(layout: Layout, ground: Ground, trials: int, tell: Tell) -
                 for step in generate_unrelated(UNRELATED):
                     _time_step(step, sides, after_ours=node.pause)
                 wait_until_idle(node.pid)
-                ours_ms, plain_ms = node.read_processor_ms() - before_ms, plain.read_processor_ms() - plain_before_ms
+                ours_ms = node.read_processor_ms() - before_ms
+                plain_ms = plain.read_processor_ms() - plain_before_ms
             tell(f"all work: {ours_ms:.0f} ms, and {plain_ms:.0f} ms without aggregates")
             ratios.append(ours_ms / plain_ms)
     title = f"{UNRELATED} unrelated queries to {LAYOUTS[layout]}, all work, against `aggregates: none`"

@@ -111,7 +111,8 @@ def _temporary_folder(folder: Path) -> Iterator[None]:
             for left in folder.iterdir():
                 shutil.rmtree(left, ignore_errors=True) if left.is_dir() else left.unlink(missing_ok=True)
         lock_shared(opened)
-        os.environ["TMPDIR"], tempfile.tempdir = str(folder), None
+        os.environ["TMPDIR"] = str(folder)
+        tempfile.tempdir = None
         try:
             yield
         finally:
@@ -181,7 +182,8 @@ def advise_on_disk(path: Path) -> str:
     """Return the cure if a file or folder cannot be written because it is read-only or its disk is full, else empty."""
     path = path.absolute()
     present = next(each for each in (path, *path.parents) if os.path.exists(each))  # noqa: PTH110 (it never raises)
-    for each in (present,) if present.is_dir() else (present.parent, present):
+    paths = (present,) if present.is_dir() else (present.parent, present)
+    for each in paths:
         if not os.access(each, os.W_OK):
             return f"{each} is read-only for this user: mount its disk for writing, or correct its permissions"
     return f"Free up disk space for {present}" if shutil.disk_usage(present).free < MEGABYTE else ""

@@ -126,7 +126,8 @@ def _write(value: object, sort_fields: bool, add: Any, depth: int) -> None:
         add(int.__repr__(value))
     elif isinstance(value, Mapping):
         separator = "{"
-        for name in sorted(value) if sort_fields else value:
+        names = sorted(value) if sort_fields else value
+        for name in names:
             if not isinstance(name, str):
                 raise TypeError(f"the name of a field is {name!r}, and not a text")
             add(f"{separator}{quoted(name)}:")

@@ -116,7 +116,8 @@ def parts_of(hint: Any, depth: int = 0) -> Iterator[Any]:
     if not isinstance(core, list):  # the parameters of a `Callable`
         yield core
     if depth < DEPTH_MAX // 4 and get_origin(core) is not Literal:
-        for each in core if isinstance(core, list) else get_args(core):
+        parts = core if isinstance(core, list) else get_args(core)
+        for each in parts:
             yield from parts_of(each, depth + 1)
 
 

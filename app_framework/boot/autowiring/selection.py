@@ -184,7 +184,8 @@ def _select_one(parameter: Parameter, candidates: list[Definition]) -> Component
     selection = ComponentChoice(parameter, _preferred(best, parameter.name))
     if selection.is_ambiguous or labelled:
         return selection
-    (chosen,), meant = selection.found, _preferred(candidates, parameter.name)
+    (chosen,) = selection.found
+    meant = _preferred(candidates, parameter.name)
     if len(meant) > 1:  # nothing says which one is meant
         meant = [each for each in meant if each.fallback and not chosen.fallback]
     if meant and chosen not in meant and not chosen.primary:

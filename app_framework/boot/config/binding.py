@@ -149,7 +149,8 @@ def _parts(value: object) -> Iterator[tuple[Any, str, Any]]:
         hints = get_type_hints(type(value), include_extras=True)
         yield from ((each.name, each.name, hints[each.name]) for each in fields(value) if each.init)
     elif isinstance(value, (dict, list, tuple)):
-        yield from ((key, "", None) for key in (value if isinstance(value, dict) else range(len(value))))
+        keys = value if isinstance(value, dict) else range(len(value))
+        yield from ((key, "", None) for key in keys)
 
 
 def plain_output(value: object) -> object:

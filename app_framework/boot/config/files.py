@@ -315,7 +315,8 @@ class _FirstPass:
             return self._names(self._substituted(value, whole, path)) if value else []
 
         group = whole.find(("app", "profiles", "group"))
-        groups = {name: names(whole, "group", name) for name in (group.children if group else ())}
+        group_names = group.children if group else ()
+        groups = {name: names(whole, "group", name) for name in group_names}
         included = [name for layer in layers for name in names(layer, "include")]
         active = list(self._profiles) or names(whole, "active")
         default = names(whole, "default") or ["default"]

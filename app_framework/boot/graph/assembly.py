@@ -173,7 +173,8 @@ class Assembly:
             name = wanted.partition(":")[2]
             return found + [each for each in late if wanted == each.name or name in _returned(each.target)]
         unloaded = [each.definition for each in self.late if each.problem]
-        for member in [wanted] if isinstance(wanted, type) else [unwrap(each)[0] for each in alternatives(wanted)]:
+        members = [wanted] if isinstance(wanted, type) else [unwrap(each)[0] for each in alternatives(wanted)]
+        for member in members:
             cls = get_origin(member) or member
             name = getattr(cls, "__qualname__", "")
             named = [each for each in unloaded if name in _returned(each.target)]

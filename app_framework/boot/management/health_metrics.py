@@ -39,7 +39,8 @@ def add_disk_metrics(metrics: Metrics, disks: DiskSpaceHealth) -> None:
 
     async def measure() -> None:
         for path, usage in (await asyncio.to_thread(disks._measure)).items():
-            sizes["disk.free", path], sizes["disk.total", path] = usage.free, usage.total
+            sizes["disk.free", path] = usage.free
+            sizes["disk.total", path] = usage.total
             add_gauges(path)
 
     for folder in disks._folders:

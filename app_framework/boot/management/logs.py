@@ -408,7 +408,8 @@ def _read_server_levels(environment: Environment) -> dict[str, int]:
     levels = {} if environment.contains("server.access-log") else {"app_framework.web.access": logging.WARNING}
     if "uvicorn" not in configured:
         lowest = configured.get("", logging.NOTSET)
-        levels |= {each.name: max(each.level, lowest) for each in ((server, access) if levels else (server,))}
+        limited = (server, access) if levels else (server,)
+        levels |= {each.name: max(each.level, lowest) for each in limited}
     return levels
 
 

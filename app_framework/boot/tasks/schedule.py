@@ -117,7 +117,9 @@ class CalendarTimes(DueTimes):
             self.due = self._schedule.after(due) if due == self._done else due
         elif since > self._seen + _LATE and self.due <= self._latest <= now:
             self.due = self._schedule.after(self._latest)  # the clock was behind for a while, so no run was missed
-        self._seen, self._seen_s, self._latest = now, now_s, max(self._latest, now)
+        self._seen = now
+        self._seen_s = now_s
+        self._latest = max(self._latest, now)
         return (self.due - now).total_seconds()
 
     @override

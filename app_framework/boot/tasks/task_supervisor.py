@@ -227,7 +227,8 @@ class TaskSupervisor(Lifecycle):
             self._stop_node()
 
     def _enter(self, task: BackgroundTask, state: TaskState) -> None:
-        task.state, task.since = state, self._clock.now()
+        task.state = state
+        task.since = self._clock.now()
 
     def _running(self) -> float:
         return sum(task.state is TaskState.RUNNING for task in self.tasks)

@@ -38,7 +38,8 @@ def check(selection: Selection, engine: str | None) -> None:
     tables = environment.bind(DatabaseProperties).tables.values()
     sources = {(each.source.engine, each.source.merge_across_partitions): None for each in tables if each.source}
     are_equal = []
-    for name in [engine] if engine is not None else known:
+    names = [engine] if engine is not None else known
+    for name in names:
         with closing(open_engine(known[name].settings(name))) as connected:
             try:
                 are_equal.append(_report(name, [*compare(connected)]))

@@ -51,7 +51,8 @@ def command(connection: Connection, cube: str | None, seconds: float, seed: int,
     """
     reports = []
     with cluster_call(), connection.client() as client:
-        for name in [cube] if cube is not None else _cubes(client):
+        names = [cube] if cube is not None else _cubes(client)
+        for name in names:
             with progress(f"Verifying {name}"):
                 reports.append(_report(client, name, seconds, seed))
             if output == "text":

@@ -91,7 +91,8 @@ class DocumentStore:
         verify: ssl.SSLContext | bool = True,
         transport: httpx.AsyncBaseTransport | None = None,
     ) -> None:
-        given = [Address.of(url) for url in ([urls] if isinstance(urls, str) else urls)]
+        listed = [urls] if isinstance(urls, str) else urls
+        given = [Address.of(url) for url in listed]
         if not given:
             raise SessionError("urls is empty; give the URL of any node, such as http://localhost:8080")
         if auth is not None and token is not None:

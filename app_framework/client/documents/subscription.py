@@ -86,7 +86,8 @@ class Subscription(Generic[T]):
     async def _batches(self) -> AsyncGenerator[list[T], None]:
         access = self._access()
         loop = asyncio.get_running_loop()
-        acknowledge, waits_since_s = "", loop.time()
+        acknowledge = ""
+        waits_since_s = loop.time()
 
         async def responses() -> AsyncGenerator[Mapping[str, Any], None]:
             """Yield the answers to requests for batches, until there is no document for `idle_s`."""
@@ -123,7 +124,8 @@ class Subscription(Generic[T]):
                     yield [self._object(each) for each in answer["documents"]]
                 finally:
                     keeping.cancel()
-                acknowledge, waits_since_s = str(answer["batch"]), loop.time()
+                acknowledge = str(answer["batch"])
+                waits_since_s = loop.time()
         finally:
             await batches.aclose()
             with suppress(UserError, ServiceUnavailableError):

@@ -263,7 +263,8 @@ class ClusterStatus:
             return
         clocks = self.compare_clocks()
         before = self._differing
-        self._clocks_watched_s, self._differing = now_s, frozenset(clocks.differing)
+        self._clocks_watched_s = now_s
+        self._differing = frozenset(clocks.differing)
         if before == self._differing != self._differing_logged:
             self._differing_logged = before
             _logger.log(logging.WARNING if before else logging.INFO, clocks.describe() or "no clock differs now")

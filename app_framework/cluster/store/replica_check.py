@@ -44,5 +44,6 @@ class ReplicaCheck:
             # A store that was recovered from a node's copy may list a start without having its entry.
             found = await self._read([f"{self._subject}.{id_}" for id_ in json.loads(listed or b"{}")])
             subjects = tuple(each.subject for each in found if each and not each.is_deletion)
-            self._listed, self._starts = listed, RecordedStarts(subjects)
+            self._listed = listed
+            self._starts = RecordedStarts(subjects)
         return self._starts

@@ -291,5 +291,6 @@ def _positioned(message: Message) -> tuple[StreamMessage, int]:
     words = message.reply.split(".")
     if len(words) < 9 or words[:2] != ["$JS", "ACK"]:
         raise _BrokenError(f"a message without a position: {message.reply!r}")
-    revision, number, pending = (int(words[at]) for at in ((5, 6, 8) if len(words) == 9 else (7, 8, 10)))
+    positions = (5, 6, 8) if len(words) == 9 else (7, 8, 10)
+    revision, number, pending = (int(words[at]) for at in positions)
     return StreamMessage(Stored(message.subject, revision, message.headers, message.data), pending), number

@@ -249,7 +249,8 @@ class Writer:
 
         try:
             commits = self._transact(cursor, make)
-            request, commit = requests[0], commits[0]
+            request = requests[0]
+            commit = commits[0]
             if receipt and receipt.replaces and not (any(commit.rows) or request.new_version or commit.repeated):
                 # The position of a stream moves on, also if its last messages have changed nothing.
                 with cursor.transaction():

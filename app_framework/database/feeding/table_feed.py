@@ -236,7 +236,8 @@ class TableFeed(ABC):
         self.state.current_s, self.state.is_quiet = self._core.clock.monotonic_s(), False
 
     def _complete(self) -> None:
-        self.state.is_complete, self.state.refusal = True, None
+        self.state.is_complete = True
+        self.state.refusal = None
         self._ready.set()
         self._advanced.set()
 

@@ -34,7 +34,8 @@ class StoredParts:
         self._cursor = cursor
         self._receipts = receipts
         self._surveyed: dict[str, dict[str, str]] = {}
-        records = {each.item: json.loads(each.digest) for each in ([] if is_new else receipts.of(_SOURCE))}
+        stored_receipts = [] if is_new else receipts.of(_SOURCE)
+        records = {each.item: json.loads(each.digest) for each in stored_receipts}
         self._records = {name: each for name, each in records.items() if each["parts"]}
         self._logged = {name for name, each in records.items() if each.get("isLogged")}  # in the last run
 

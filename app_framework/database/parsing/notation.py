@@ -197,7 +197,9 @@ def _amounts(unit: str, decimal: str, thousands: str, *, lenient: bool) -> Notat
     before, after = (f"{name}{_SPACE}", f"{_SPACE}{name}") if unit else ("", "")
     if lenient:
         spaces = f"{_SPACE[:-1]}*"
-        number, before, after = f"{number}(?:{point}--?)?", f"(?:{name}{spaces})?", f"(?:{spaces}{name})?"
+        number = f"{number}(?:{point}--?)?"
+        before = f"(?:{name}{spaces})?"
+        after = f"(?:{spaces}{name})?"
     pattern = "|".join(
         each.replace("#", number)
         for each in (

@@ -38,9 +38,10 @@ def file_parts(
 
             check_format(file.path, written, file.name)
             named = [*dict.fromkeys(settings.sheet.split(SHEET_SEPARATOR))]
-            for sheet in (
+            sheet_names = (
                 table_sheets(file.path, folder / "workbook.zip", file.name) if named == [ALL_SHEETS] else named
-            ):
+            )
+            for sheet in sheet_names:
                 name = f"{file.name}, sheet {sheet!r}".removeprefix(", ")
                 part = replace(file, name=name, folder={**file.folder, SHEET_COLUMN: sheet})
                 yield part, replace(settings, sheet=sheet)

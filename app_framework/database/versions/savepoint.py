@@ -191,7 +191,8 @@ class Savepoint:
 
     def _discard(self, kind: str, table: str, detail: Any) -> None:
         records = [_name_records(each, table) for each in _RECORDS if kind == "records"]
-        for name in detail["saved"].values() if kind == "rows" else records:
+        table_names = detail["saved"].values() if kind == "rows" else records
+        for name in table_names:
             self._cursor.execute(f"DROP TABLE {name}")
 
     def _rename(self, old: str, new: str) -> None:

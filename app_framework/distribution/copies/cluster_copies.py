@@ -74,7 +74,8 @@ class ClusterCopies:
         self.read_records: Callable[[], Mapping[str, NodeRecord]] = dict  # the digests of unplaced tables, by node
         self.proxies: Mapping[str, CopiedCube] = {}
         self._beacon = Beacon[str](self.messenger, self.limits.heartbeat_s, self.limits.suspect_s)
-        self._incarnation, self._numbers = uuid4().hex, count()
+        self._incarnation = uuid4().hex
+        self._numbers = count()
         self._loop: asyncio.AbstractEventLoop | None = None
         self._client: DataCubeClient | None = None
         self._running = AsyncExitStack()
@@ -90,7 +91,8 @@ class ClusterCopies:
                 proxies[local.name] = known
             elif facts and (copies := CubeCopies(local, facts, self)).copied:
                 proxies[local.name] = CopiedCube(local, copies)
-        self.proxies, self.cubes = proxies, {name: each._copies for name, each in proxies.items()}
+        self.proxies = proxies
+        self.cubes = {name: each._copies for name, each in proxies.items()}
         return cast("Mapping[str, Queryable]", proxies)
 
     # -- announcements -------------------------------------------------------------------------------------------------

@@ -101,7 +101,9 @@ def read_cells(cube: str, head: Mapping[str, Any], body: bytes, elapsed_ms: floa
     columns = [CellColumn(*each) for each in head["columns"]]
     versions = head["versions"]
     cells = ArrowCellSet(cube, columns, read_table(body), grouped=True, versions=versions, elapsed_ms=elapsed_ms)
-    cells.missing, cells.partial, cells.periods = tuple(head["missing"]), bool(head["missing"]), tuple(head["periods"])
+    cells.missing = tuple(head["missing"])
+    cells.partial = bool(head["missing"])
+    cells.periods = tuple(head["periods"])
     return cells
 
 

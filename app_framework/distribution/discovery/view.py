@@ -198,6 +198,7 @@ class View:
             return self.route_parts(placement, branch)
         known = self.topology.applications.get(application)
         levels = distributing_levels(known, self.topology.gate.applications[application]) if known else ()
+        contributions = known.cubes if known else ()
         holders = [
             Holder(
                 str(each.id),
@@ -208,7 +209,7 @@ class View:
                 each.masks,
                 each.priority,
             )
-            for each in (known.cubes if known else ())
+            for each in contributions
         ]
         listed = {holder.id for holder in holders}
         holders += [
@@ -418,7 +419,8 @@ class Topology:
         for heir in waiting:
             if (application := self.applications.get(heir.application)) is None:
                 continue
-            cubes, levels = application.cubes, application.levels
+            cubes = application.cubes
+            levels = application.levels
             pairs = [(before.contributions.get(now.id, now), now) for now in cubes]
             changed = [(old, now) for old, now in pairs if (old.members, old.masks) != (now.members, now.masks)]
             for level, (old, now) in product(levels, changed):

@@ -77,7 +77,8 @@ class QueryRunner:
     def __post_init__(self) -> None:
         self.gatherer = ScatterGather(self.registry, self.replication)
         self.views = ViewChoice(self.registry, self.own)
-        self._name, self._limits = self.registry.context.name, self.registry.context.limits
+        self._name = self.registry.context.name
+        self._limits = self.registry.context.limits
         self._members = MemberFinder(self.gatherer)
         self._planner = QueryPlanner(self.registry, self._members)
         self._versions: dict[CubeQuery, dict[str, int]] = {}
@@ -197,7 +198,8 @@ class QueryRunner:
         merger = CellMerger(model, database, self.rows_max, dictionaries=known, lookups=lookups)
         left = replace(query, timeout=left_s(deadline_s, query.timeout_s))
         cells = await (merger.cells_arrow if arrow else merger.cells)(split_plan, gathered.parts, left)
-        cells.cube, cells.periods = self._name, self.dates.expand(query).periods
+        cells.cube = self._name
+        cells.periods = self.dates.expand(query).periods
         cells.versions = dict(sorted((versions | gathered.versions).items()))
         cells.partial = bool(missing)
         cells.missing = missing

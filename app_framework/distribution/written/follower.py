@@ -126,7 +126,8 @@ class LogFollower(TableFeed):
                 if not self.is_near_head:  # the writes so far have not waited for this node, so it reads once more
                     self.is_near_head = True
                     await self._apply_entries()
-            self.state.is_caught_up, self.obstacle = True, ""
+            self.state.is_caught_up = True
+            self.obstacle = ""
             self._complete()
             self._report("")
 
@@ -184,7 +185,8 @@ class LogFollower(TableFeed):
             )
 
     def _refuse(self, obstacle: str) -> None:
-        self.obstacle, self.state.refusal = obstacle, f"this node cannot follow its log: {obstacle}"
+        self.obstacle = obstacle
+        self.state.refusal = f"this node cannot follow its log: {obstacle}"
         raise UserError(obstacle)
 
     async def _read_digest(self) -> str:

@@ -204,7 +204,8 @@ def _replication(content: Mapping[str, Any]) -> ReplicationTarget:
         "replicate", content, {"to": (str, list), "database": str, "token": str, "user": str, "password": str}
     )
     to = content.get("to", [])
-    urls = tuple(_url(url, "replicate.to") for url in ([to] if isinstance(to, str) else to))
+    listed = [to] if isinstance(to, str) else to
+    urls = tuple(_url(url, "replicate.to") for url in listed)
     if not 1 <= len(urls) <= URLS_MAX:
         raise TaskChangeError(
             "replicate.to", f"replicate.to has the URLs of 1 to {URLS_MAX} nodes of the other cluster"

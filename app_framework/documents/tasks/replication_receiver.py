@@ -65,7 +65,8 @@ def _checked(items: Iterable[Item], bytes_max: int) -> Iterator[Item]:
     """Yield the items of a page, as long as they are what a database can store."""
     for item in items:
         check_id(item.key)
-        for version in (item.version,) if isinstance(item, Revision) else item.versions:
+        versions = (item.version,) if isinstance(item, Revision) else item.versions
+        for version in versions:
             _check_version(item.key, version, bytes_max)
         yield item
 

@@ -83,7 +83,8 @@ class RoundTrip:
             self.written_fields[owner][written] = field["schema"]["type"] == "default"
         if written not in (name, read := field.get("validation_alias", name)):
             paths = [[read]] if isinstance(read, str) else read if isinstance(read[0], list) else [read]
-            field["validation_alias"], self._has_new_aliases = [[written], *paths], True
+            field["validation_alias"] = [[written], *paths]
+            self._has_new_aliases = True
 
 
 def read_field_types(cls: type) -> dict[str, Any]:

@@ -80,7 +80,8 @@ def _list_shown(
             continue
         if (cube := manager._find_local(name)) is not None:
             model = readable_model(cube.model, part) if part.hide else cube.model
-            closed, visible = list_unused_columns(model, {table}), {each.full_name for each in model.levels}
+            closed = list_unused_columns(model, {table})
+            visible = {each.full_name for each in model.levels}
             hidden = {
                 key for each in cube.model.levels if each.full_name not in visible for key in each.expression.names
             }

@@ -122,7 +122,8 @@ class ModelBuilder:
         """Return a model with other calendars, without reading rows. Measures that do not fit them are unavailable."""
         cube = model.definition
         assert cube is not None, "a model that was built has a definition"
-        self._reader.checks_rows, self._reader.time_zone = False, cube.time_zone
+        self._reader.checks_rows = False
+        self._reader.time_zone = cube.time_zone
         rows, trees = self._with_trees(cube, self._rows_of(self._database.tables[cube.base]))
         built = _CubeBuilder(cube, self._database, self._aggregations, self._reader, rows, trees, roles).build()
         reason = " ".join(["the rows of the calendar table do not allow it:", *(e.message for e in self.problems)])

@@ -230,7 +230,9 @@ def build_signed_sum(
     if plain.by_element:
         refuse("TYPE_MISMATCH", "", f"`signs` needs numbers; {definition.argument} is {plain.type.name}.", ())
         return []
-    (value,), joins, signs = plain.arguments, frozenset[tuple[str, ...]](), "CAST(0 AS BIGINT)"
+    (value,) = plain.arguments
+    joins = frozenset[tuple[str, ...]]()
+    signs = "CAST(0 AS BIGINT)"
     if hierarchy.tree.path:  # otherwise the data cubes of a query cube have applied the signs
         alias = quote(outline.joins.joins[hierarchy.tree.path].alias)
         joins = frozenset({hierarchy.tree.path})

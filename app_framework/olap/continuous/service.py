@@ -404,7 +404,8 @@ class ContinuousQueries:
             is_small = max(len(earlier), len(latest)) < ROWS_FEW
             cells = settled(earlier, latest) if is_small else await asyncio.to_thread(settled, earlier, latest)
             # If the rows are the same, this is the previous answer.
-            cells.versions, cells.periods = latest.versions, latest.periods
+            cells.versions = latest.versions
+            cells.periods = latest.periods
         followed.answered = query
         return Answered(cells, version, tables)
 

@@ -340,7 +340,8 @@ add_branches(router)
 
 async def _answer_query(cube: str, request: Request, manager: Manager, cache: AnswerCache) -> Response:
     parsed = await _parse_cached(cube, request, manager, cache.queries)
-    target, query = parsed.cube, parsed.query
+    target = parsed.cube
+    query = parsed.query
     read = access_of(request).check_query(cube, query)
     if is_comparison := uses_branch_level(query):  # users who share a parsed query may see different branches
         target = manager._route_query(cube, query)

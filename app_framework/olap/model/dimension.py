@@ -436,7 +436,8 @@ class JoinTree:
         if candidates:
             choices = tuple(".".join((*join.path, name)) for join in candidates)
             raise UnresolvedNameError(f"column {written!r} is ambiguous: it may be {', '.join(choices)}", choices)
-        for join in [exact] if exact and path else self.joins.values():
+        searched_joins = [exact] if exact and path else self.joins.values()
+        for join in searched_joins:
             if name in join.table._unsupported:
                 raise UnresolvedNameError(join.table._explain_absence(name), ())
         near = near_matches(written, self._spellings(parts))

@@ -162,7 +162,8 @@ def _shorten_float(value: float) -> float:
     (1.1, 123456792.0)
     """
     stored = _FLOAT.pack(value)
-    for digits in (6,) if value.is_integer() else (6, 7, 8, 9):
+    precisions = (6,) if value.is_integer() else (6, 7, 8, 9)
+    for digits in precisions:
         if _FLOAT.pack(short := float(f"{value:.{digits}g}")) == stored:
             return short
     return value

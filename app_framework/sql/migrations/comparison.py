@@ -141,7 +141,8 @@ class Comparison:
                 column.computed = other.computed
         if self._dialect == SQLITE:
             known = declared if self._on_both and declared else model or declared or column
-            column.comment, column.identity = known.comment, known.identity
+            column.comment = known.comment
+            column.identity = known.identity
 
     def _have_same_type(self, found: ColumnType, other: ColumnType) -> bool:
         if found.text(self._dialect) == other.text(self._dialect):

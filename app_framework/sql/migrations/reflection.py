@@ -95,7 +95,8 @@ def _reflect_postgresql(connection: sa.Connection, schema: str | None, tables: d
 
     def read(method: Any) -> Iterator[tuple[TableStructure, Any]]:
         for (_, name), found in method(schema=schema, filter_names=list(tables)).items():
-            yield from ((tables[name], each) for each in (found if isinstance(found, list) else [found]))
+            listed = found if isinstance(found, list) else [found]
+            yield from ((tables[name], each) for each in listed)
 
     types = {(table, column): rest for table, column, *rest in connection.execute(sa.text(_TYPES), chosen)}
     for table, found in read(inspector.get_multi_columns):
@@ -120,7 +121,8 @@ def _reflect_postgresql(connection: sa.Connection, schema: str | None, tables: d
         table.constraints.append(ConstraintSchema("check", found["name"], (), (PortableSql.of(found["sqltext"]),)))
     for table, found in read(inspector.get_multi_foreign_keys):
         key = ConstraintSchema("foreignkey", found["name"], tuple(found["constrained_columns"]))
-        key.target, key.options = (found["referred_schema"], found["referred_table"]), read_options(found["options"])
+        key.target = (found["referred_schema"], found["referred_table"])
+        key.options = read_options(found["options"])
         key.target_columns = tuple(found["referred_columns"])
         table.constraints.append(key)
     for table, found in read(inspector.get_multi_indexes):

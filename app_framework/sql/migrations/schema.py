@@ -154,7 +154,8 @@ def describe_constraint(part: sa.Constraint | sa.Index, names: Iterable[str]) ->
         described.expressions = tuple(describe_element(each, classes) for each in part.expressions)
         described.options |= {"unique": True} if part.unique else {}
     elif isinstance(part, sa.CheckConstraint):
-        described.kind, described.expressions = "check", (PortableSql.of(part.sqltext),)
+        described.kind = "check"
+        described.expressions = (PortableSql.of(part.sqltext),)
         described.columns = find_columns(described.expressions[0].sqlite, names)
     elif isinstance(part, sa.ForeignKeyConstraint):
         described.kind = "foreignkey"
@@ -165,7 +166,9 @@ def describe_constraint(part: sa.Constraint | sa.Index, names: Iterable[str]) ->
         described.target_columns = tuple(str(each.column.name) for each in part.elements)
     elif isinstance(part, ExcludeConstraint):
         sql = re.sub(r"^CONSTRAINT .*? (?=EXCLUDE )", "", _COMPILERS[POSTGRESQL].process(part))
-        described.kind, described.expressions, described.options = "exclude", (PortableSql(sql, ""),), {}
+        described.kind = "exclude"
+        described.expressions = (PortableSql(sql, ""),)
+        described.options = {}
     elif isinstance(part, sa.PrimaryKeyConstraint):
         described.kind = "primary"
         described.is_named = False

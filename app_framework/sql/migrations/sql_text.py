@@ -148,7 +148,8 @@ def choose_name(table: str, kind: str, columns: Sequence[str], taken: Iterable[s
     number = 0
     while True:
         label = f"{suffix}{number or ''}"
-        first, second = table.encode(), "_".join(columns if has_columns else ()).encode()
+        first = table.encode()
+        second = "_".join(columns if has_columns else ()).encode()
         while len(first) + len(second) > NAME_MAX - len(label) - (2 if second else 1):
             first, second = (first[:-1], second) if len(first) > len(second) else (first, second[:-1])
         name = "_".join([*(each.decode(errors="ignore") for each in (first, second) if each), label])

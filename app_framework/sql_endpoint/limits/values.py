@@ -87,7 +87,8 @@ def read_rows(connection: duckdb.DuckDBPyConnection, sql: str, bytes_max: int, r
     with connection.sql(sql).to_arrow_reader(BATCH_ROWS) as reader:
         for batch in _batches(reader):
             batches.append(batch)
-            size, count = size + batch.nbytes, count + batch.num_rows
+            size = size + batch.nbytes
+            count = count + batch.num_rows
             if size > bytes_max:
                 text = f"The result has more than {bytes_max:,} bytes (sql-endpoint.max-result-size)."
                 raise SqlError(text, TOO_LARGE, "Read fewer rows or columns.")

@@ -220,7 +220,8 @@ def _arrays(column: pa.Array) -> Values:
     head["has_null"] = bool(elements.null_count)
     head["type"] = postgres_type(column.type).oid
     size = np.empty(len(column), _DIMENSION)
-    size["length"], size["first"] = counts, 1
+    size["length"] = counts
+    size["first"] = 1
     sizes = pc.if_else(pa.array(counts > 0), as_bytes(size), b"")
     return pc.binary_join_element_wise(as_bytes(head), sizes, pc.binary_join(lists_of(column, joined), b""), b"")
 

@@ -82,7 +82,8 @@ class AggregateWriter:
             return _or_zero(found) if function == "count" and where else found
         if argument["class"] != "CASE" or len(argument["case_checks"]) != 1:
             raise self._no_identity(call, argument)
-        (check,), otherwise = argument["case_checks"], argument["else_expr"]
+        (check,) = argument["case_checks"]
+        otherwise = argument["else_expr"]
         when = check["when_expr"]
         then = uncast(check["then_expr"])
         if tree.is_null(otherwise) and self._has_measure(then) and not self._has_measure(when):

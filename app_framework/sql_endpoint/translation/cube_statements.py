@@ -249,7 +249,8 @@ class CubeStatement:
             return kept.rows
         async with self._limited(arguments):
             plan = await self._plan_for(arguments)
-            self._results.asked, self._results.null_measures = [], set()
+            self._results.asked = []
+            self._results.null_measures = set()
             try:
                 for read in plan.reads:
                     self._results.register(read.table, await self._results.result(read))

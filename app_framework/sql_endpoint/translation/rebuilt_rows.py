@@ -52,7 +52,8 @@ def rebuild_rows(select: Node, cubes: Mapping[str, CubeNames], reads: list[CubeR
         if name_of(call)[-1] in MARKERS:
             _write_out_marker(call, cubes[select["from_table"][CUBE]])
     for source, is_kept in sources:
-        alias, cube = source["alias"], cubes[source[CUBE]]
+        alias = source["alias"]
+        cube = cubes[source[CUBE]]
         read = CubeRead(f"result {len(reads) + 1}", cube, _take_conditions(select, alias) if is_kept else ())
         names = dict.fromkeys(each["column_names"][-1] for each in nodes(select) if table_of(each) == alias)
         read.groups = {f"group {n}": tree.column(name) for n, name in enumerate(names, 1) if name in cube.levels}

@@ -91,7 +91,8 @@ class Scope:
         table = self.table(before[-1]) if before else self.tables[0] if len(self.tables) == 1 else None
         if before and table is None:
             return SqlError(f"There is no table {before[-1]!r} in FROM.", UNKNOWN_TABLE)
-        near = did_you_mean(near_matches(name, [each.name for each in (table.columns if table else self.columns)]))
+        candidates = table.columns if table else self.columns
+        near = did_you_mean(near_matches(name, [each.name for each in candidates]))
         if table is not None and table.cube:
             return SqlError(f"Cube {table.cube!r} has no column {name!r}.", UNKNOWN_COLUMN, near)
         return SqlError(f"There is no column {'.'.join(path)!r}.", UNKNOWN_COLUMN, near)

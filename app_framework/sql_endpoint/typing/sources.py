@@ -251,7 +251,8 @@ class SourceTyper:
         if name and table is None:
             raise SqlError(f"There is no table {name!r} in FROM.", UNKNOWN_TABLE, position=locate(item))
         left_out = {str(each).casefold() for each in item["exclude_list"]}
-        columns = [each for each in (table.columns if table else scope.columns) if each.name.casefold() not in left_out]
+        available = table.columns if table else scope.columns
+        columns = [each for each in available if each.name.casefold() not in left_out]
         check_width(len(columns))
         return [{"alias": each.name, _RESOLVED: each} for each in columns]
 

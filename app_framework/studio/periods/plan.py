@@ -227,7 +227,8 @@ class _PeriodPlanner:
         return shift, False
 
     def _describe_earlier(self, compare: str) -> dict[str, object]:
-        (shift, is_rounded), day = self._choose_shift(compare), self.reader.day
+        (shift, is_rounded) = self._choose_shift(compare)
+        day = self.reader.day
         covered = self.coverage.covered if self.coverage else DayRange(FIRST_DAY, LAST_DAY)
         inside = covered.intersect(self.days)
         earlier = self._move(shift, self.days or covered, covered.last, None if is_rounded else self.fiscal)

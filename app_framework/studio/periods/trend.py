@@ -33,10 +33,12 @@ def describe_trend(
     """
     points: dict[DayRange, bool] = {}
     if coverage:
-        (first, day), complete = coverage.rows.intersect(days), coverage.complete.intersect(days)
+        (first, day) = coverage.rows.intersect(days)
+        complete = coverage.complete.intersect(days)
         while day >= first and len(points) < POINTS_MAX:
             point = DayRange(*span_of(day, level.unit))
-            points[point], day = point.intersect(complete) == point, point.first - DAY
+            points[point] = point.intersect(complete) == point
+            day = point.first - DAY
     ordered = sorted(points)
     latest = None
     if compare and not days and (now := next(filter(points.get, points), None)):

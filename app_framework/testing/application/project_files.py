@@ -195,7 +195,8 @@ def _is_database(file: Path, *, is_path: bool) -> bool:
 
 def _list_texts(value: object) -> Iterator[str]:
     if isinstance(value, Mapping | list | tuple):
-        for each in value.values() if isinstance(value, Mapping) else value:
+        elements = value.values() if isinstance(value, Mapping) else value
+        for each in elements:
             yield from _list_texts(each)
     elif isinstance(value, str | Path):
         yield str(value)

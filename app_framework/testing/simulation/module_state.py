@@ -103,7 +103,8 @@ class ModuleState:
             self._seen.add(id(value))
             self._before.append((name, value, dict(value) if isinstance(value, dict) else list(value)))
             if len(value) <= ITEMS_MAX:
-                for each in value.values() if isinstance(value, dict) else value:
+                elements = value.values() if isinstance(value, dict) else value
+                for each in elements:
                     self._visit(name, each, depth + 1)
         elif not issubclass(type(value), ModuleType) and type(value).__name__ not in ("function", "method"):
             is_own = self._code.module_of(value) is not None
