@@ -17,7 +17,14 @@ from app_framework.olap.aggregates.array_sums import ArraySum, join_entries
 from app_framework.olap.model.aggregation import ROWS, Argument, FloatSumPart, StatePart
 from app_framework.olap.model.cube_model import AggregateMeasure
 from app_framework.olap.model.dimension import Condition, JoinTree, Level, Path, levels_of
-from app_framework.olap.planner.cells import BaseRows, RowSource, key_expressions, sort_key, sort_key_columns
+from app_framework.olap.planner.cells import (
+    BaseRows,
+    RowSource,
+    key_expressions,
+    sort_key,
+    sort_key_columns,
+    write_group_keys,
+)
 from app_framework.olap.planner.cuboids import Cuboid, Key
 from app_framework.olap.planner.merged_rows import MergedRows
 from app_framework.olap.planner.plan import QueryPlan
@@ -96,6 +103,8 @@ class Aggregate:
     rows: int  # the number of groups
     # the names of the tables that it was made from, without the base table
     tables: frozenset[str] = field(default=frozenset(), repr=False)
+    # the full names of the levels whose texts the table has as an ENUM
+    _coded: frozenset[str] = field(default=frozenset(), repr=False)
 
     def column(self, part: StatePart) -> str:
         """Return the column of a part, as SQL."""
@@ -187,8 +196,14 @@ class AggregateRows(MergedRows):
         self._rule = rule
 
     def level(self, level: Level) -> str:
-        """Return the column of a level."""
-        return f"{KEPT}.{quote(level.full_name)}"
+        """Return the SQL of a level's member over a group. An ENUM cannot be compared with texts that it lacks."""
+        code = self.code(level)
+        return f"CAST({code} AS VARCHAR)" if code else f"{KEPT}.{quote(level.full_name)}"
+
+    def code(self, level: Level) -> str:
+        """Return the column of a level if it has codes. Corrected groups have none, because texts may be new."""
+        has_codes = self.corrected is None and level.full_name in self.aggregate._coded
+        return f"{KEPT}.{quote(level.full_name)}" if has_codes else ""
 
     def sort_key(self, level: Level, member: str) -> str:
         """Return the column of a level's sort key, which is null where `member` is null."""
@@ -251,8 +266,8 @@ def groups_of_rows(shape: AggregateShape, tree: JoinTree) -> str:
 
 
 def groups_of_scan(shape: AggregateShape, facts: RowSource) -> str:
-    """Return the SQL that groups the rows of a rewritten scan to a shape without arrays."""
-    keys = key_expressions([Key(level.full_name, level) for level in shape.levels], facts)
+    """Return the SQL that groups the rows of a rewritten scan to a shape without arrays. Codes stay codes."""
+    keys = write_group_keys([Key(level.full_name, level) for level in shape.levels], facts)
     parts = [
         f"{_keep_narrow(part, facts.part(part)) if isinstance(facts, MergedRows) else part.sql} AS {quote(name)}"
         for part, name in shape.parts.values()
@@ -269,7 +284,10 @@ def _keep_narrow(part: StatePart, merged: str) -> str:
 def groups_of_groups(shape: AggregateShape, source: str, of: AggregateShape | None = None) -> str:
     """Return the SQL that groups the groups of a covering shape, or of the same shape."""
     kept = [f"{KEPT}.{quote(level.full_name)}" for level in shape.levels]
-    parts = [f"{merged_part(part, of or shape, f'{KEPT}.')} AS {quote(name)}" for part, name in shape.parts.values()]
+    parts = [
+        f"{_keep_narrow(part, merged_part(part, of or shape, f'{KEPT}.'))} AS {quote(name)}"
+        for part, name in shape.parts.values()
+    ]
     keys = [f"{sql} AS {quote(level.full_name)}" for level, sql in zip(shape.levels, kept, strict=True)]
     order = [sort_key(level.full_name) for level in shape.levels if level.order.key]
     keys += [f"min({KEPT}.{quote(name)}) AS {quote(name)}" for name in order]

@@ -26,6 +26,7 @@ from app_framework.olap.aggregates.array_sums import ELEMENTS_MAX
 from app_framework.olap.aggregates.correction import write_with_added
 from app_framework.olap.aggregates.joined_changes import JoinedChanges
 from app_framework.olap.aggregates.kept import KeptAggregate, count_changes
+from app_framework.olap.aggregates.stored_codes import CODED_GROUPS_MIN, store_codes
 from app_framework.olap.aggregates.used_columns import find_used_columns
 from app_framework.olap.errors import TooLargeError
 from app_framework.olap.execution.attempt import Attempt
@@ -109,7 +110,10 @@ class AggregateMaker:
             cursor.use_group_arrays(0)
             if rows > build.rows_max:
                 raise TooLargeError(build.rows_max)
-        made = Aggregate(self.model.name, shape, table.name, table.version, rows, joined.tables - {tree.base.name})
+            adds_codes = self.optimizer.rewrites.applies("member-codes", pays=rows >= CODED_GROUPS_MIN)
+            coded = store_codes(cursor, table.name, shape.levels, adds_codes=adds_codes)
+        others = joined.tables - {tree.base.name}
+        made = Aggregate(self.model.name, shape, table.name, table.version, rows, others, coded)
         size = rows * shape.group_bytes + elements * VALUE_BYTES
         return KeptAggregate(made, joined, hold, changes, shape, columns[tree.base.name], size)
 

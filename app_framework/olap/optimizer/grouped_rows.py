@@ -7,7 +7,7 @@ key columns, so the joins and the levels of the joined tables are written as the
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from app_framework.database.model.quoting import quote
@@ -37,12 +37,10 @@ class GroupedRows(MergedRows):
         rows: the rows that are grouped.
         tree: their tables.
         grouping: the content of the groups.
-        codes: the SQL of the codes by which some of its levels are grouped, see `member_codes.py`.
     """
 
-    def __init__(self, rows: RowSource, tree: JoinTree, grouping: FirstGrouping, codes: Mapping[Level, str]) -> None:
+    def __init__(self, rows: RowSource, tree: JoinTree, grouping: FirstGrouping) -> None:
         self._rows = rows
-        self._codes = codes
         self._tree = tree
         self._grouping = grouping
         self._alias = quote(tree.joins[()].alias)
@@ -57,7 +55,11 @@ class GroupedRows(MergedRows):
         if level not in self._levels:
             return level.sql
         member = f"{self._alias}.{_name_member(self._levels[level])}"
-        return f"CAST({member} AS VARCHAR)" if level in self._codes else member
+        return f"CAST({member} AS VARCHAR)" if self._rows.code(level) else member
+
+    def code(self, level: Level) -> str:
+        """Return the column with the codes of a level, "" if it has none."""
+        return f"{self._alias}.{_name_member(self._levels[level])}" if self._rows.code(level) else ""
 
     def sort_key(self, level: Level, member: str) -> str:
         """Return the SQL of a level's sort key over a group, which is null where `member` is null."""
@@ -93,7 +95,7 @@ class GroupedRows(MergedRows):
         rows = self._rows
         columns = [f"{self._alias}.{quote(name)}" for name in grouping.columns]
         columns += [
-            f"{self._codes.get(level) or rows.level(level)} AS {_name_member(i)}" for level, i in self._levels.items()
+            f"{rows.code(level) or rows.level(level)} AS {_name_member(i)}" for level, i in self._levels.items()
         ]
         group_by = ", ".join(str(position) for position in range(1, len(columns) + 1))
         columns += [

@@ -103,7 +103,7 @@ class ColumnTexts:
             added = rows_since(self._database.tables[table], known.newest)
             texts = _add_texts(run, known.texts, added, column)
         if texts is None:  # also if texts that are gone have filled the list
-            texts = _add_texts(run, frozenset(), quote(table), column)
+            texts = read_texts(run, quote(table), column)
         # The statement has read the present rows of this or a later version. So it has missed only removed rows.
         oldest = self._database.changes(table).removed
         proof = self._proofs[table, column] = _Proof(texts, oldest, version)
@@ -120,6 +120,16 @@ def _add_texts(run: Run, known: frozenset[str], rows: str, column: str) -> froze
     return texts if fits else None
 
 
+def read_texts(run: Run, rows: str, column: str) -> frozenset[str] | None:
+    """Return the texts of a column in some rows, None if they cannot have codes."""
+    return _add_texts(run, frozenset(), rows, column)
+
+
+def write_enum(texts: frozenset[str]) -> str:
+    """Return the type whose values are some texts, at least one."""
+    return f"ENUM({', '.join(map(literal, sorted(texts)))})"
+
+
 def write_codes(
     tree: JoinTree, texts: Mapping[Level, tuple[TextColumn, frozenset[str]]]
 ) -> tuple[JoinTree, dict[Level, str]]:
@@ -132,7 +142,7 @@ def write_codes(
     numbers = count()
     for level, (column, members) in texts.items():
         join = column.join
-        kind = f"ENUM({', '.join(map(literal, sorted(members)))})"
+        kind = write_enum(members)
         if not join.path:
             codes[level] = f"TRY_CAST({level.sql} AS {kind})"
             continue

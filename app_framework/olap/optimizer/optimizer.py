@@ -111,11 +111,9 @@ class ScanRewriter:
         masks_lists = self._choose_masks(scan, ranges)
         grouping = self._choose_late_joins(scan, estimates) or self._choose_totals(scan, estimates)
         tree, codes = self._choose_codes(scan, estimates, grouping)
-        if codes and grouping is None:
-            grouping = scan.group_by_levels()
         self._choose_arrays(scan, estimates, grouping, codes)
-        rows = ScannedRows(tree, ranges, masks_lists=masks_lists)
-        return rows if grouping is None else GroupedRows(rows, scan.tree, grouping, codes)
+        rows = ScannedRows(tree, ranges, codes, masks_lists=masks_lists)
+        return rows if grouping is None else GroupedRows(rows, scan.tree, grouping)
 
     def _choose_inner_joins(self, scan: Scan) -> frozenset[Path]:
         inner: set[Path] = {()}
@@ -188,8 +186,8 @@ class ScanRewriter:
     def _choose_codes(
         self, scan: Scan, estimates: ScanEstimates, grouping: FirstGrouping | None
     ) -> tuple[JoinTree, dict[Level, str]]:
-        """Return the tables that have codes for the first grouping, and the SQL of these codes."""
-        first = grouping or scan.group_by_levels()
+        """Return the tables that have codes for the first or only grouping, and the SQL of these codes."""
+        first = grouping or scan.group_at_once()
         if first is None or not self._allows("member-codes"):
             return scan.tree, {}
         columns = {level: each for level in first.levels if (each := TextColumn.of(level, scan.tree))}

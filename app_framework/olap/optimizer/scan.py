@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from app_framework.olap.model.aggregation import StatePart
 from app_framework.olap.model.cube_model import AggregateMeasure
@@ -68,11 +68,20 @@ class Scan:
         """Return the grouping into the finest cells, None if the statement needs more than their partial states."""
         return self._group(self.levels, (), ()) if self.levels else None
 
+    def group_at_once(self) -> FirstGrouping | None:
+        """Return the grouping of a statement without a first step, None if it does not simply group the rows."""
+        return replace(self, measures=(), contexts=(), parts=()).group_by_levels() if self._has_own_members else None
+
+    @property
+    def _has_own_members(self) -> bool:
+        """Whether each row has the members of all levels that are read, so that no query computes them."""
+        read = (*self.levels, *(level for one in self.conditions for level in levels_of(one)))
+        return not any(level.derived for level in read)
+
     def _group(
         self, levels: tuple[Level, ...], paths: Iterable[Path], tested: tuple[Condition, ...]
     ) -> FirstGrouping | None:
-        read = (*self.levels, *(level for one in self.conditions for level in levels_of(one)))
-        if self.needs_rows or any(level.derived for level in read) or not all(map(_reads_own_row, self.contexts)):
+        if self.needs_rows or not self._has_own_members or not all(map(_reads_own_row, self.contexts)):
             return None
         joins = self.tree.needed(paths)
         references = (join.reference for join in joins if len(join.path) == 1 and join.reference)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 from app_framework.olap.model.dimension import Condition, JoinTree, Level, Path
 from app_framework.olap.optimizer.date_ranges import DateRanges
@@ -16,11 +16,15 @@ class ScannedRows(BaseRows):
     Args:
         tree: the tables, with their inner joins.
         ranges: the days outside of which the cuboid needs no row.
+        codes: the SQL of the codes of some levels, see `member_codes.py`.
         masks_lists: whether lists of integers become ranges and bit masks.
     """
 
-    def __init__(self, tree: JoinTree, ranges: Sequence[DateRanges], *, masks_lists: bool) -> None:
+    def __init__(
+        self, tree: JoinTree, ranges: Sequence[DateRanges], codes: Mapping[Level, str], *, masks_lists: bool
+    ) -> None:
         super().__init__(tree)
+        self._codes = codes
         self._ranges = ranges
         self._masks_lists = masks_lists
 
@@ -32,6 +36,10 @@ class ScannedRows(BaseRows):
         paths = {*joins, *(path for each in self._ranges for path in each.column.joins)}
         source, others = super().select_rows(paths, [one for one in conditions if one not in replaced], where)
         return source, [*(each.sql for each in self._ranges), *others]
+
+    def code(self, level: Level) -> str:
+        """Return the SQL of the codes of a level, "" if it has none."""
+        return self._codes.get(level, "")
 
     def among(self, level: Level, members: Sequence[object]) -> str:
         """Return the test whether a row has one of some members, if there is a better one than IN."""

@@ -24,7 +24,7 @@ from app_framework.olap.model.aggregation import ROWS, StatePart
 from app_framework.olap.model.cube_model import AggregateMeasure
 from app_framework.olap.model.dimension import Condition, FirstMember, Level, Path, Predicate, Slice, levels_of
 from app_framework.olap.optimizer.scan import Scan
-from app_framework.olap.planner.cells import ConditionWriter, RowSource, key_expressions, select_cells
+from app_framework.olap.planner.cells import ConditionWriter, RowSource, select_cells, write_group_keys, write_member
 from app_framework.olap.planner.cuboids import GROUPING, Cuboid, Key
 from app_framework.olap.planner.merged_rows import MergedRows
 from app_framework.olap.planner.plan import QueryPlan
@@ -215,11 +215,12 @@ class SharedScan:
 
     def write(self, facts: RowSource) -> tuple[str, list[object]]:
         """Return the query for the groups with its bound values, given the source of the rows."""
-        keys = dict(zip(self.levels, key_expressions((Key("", level) for level in self.levels), facts), strict=True))
-        columns = [f"{sql} AS l{i}" for i, sql in enumerate(keys.values())]
+        keys = dict(zip(self.levels, write_group_keys((Key("", level) for level in self.levels), facts), strict=True))
+        members = {level: write_member(level, sql, facts) for level, sql in keys.items()}
+        columns = [f"{sql} AS l{i}" for i, sql in enumerate(members.values())]
         columns += [
             f"min({facts.sort_key(level, sql)}) AS o{i}"
-            for i, (level, sql) in enumerate(keys.items())
+            for i, (level, sql) in enumerate(members.items())
             if level.order.key
         ]
         parts = [facts.part(part) if isinstance(facts, MergedRows) else part.sql for part in self.parts]

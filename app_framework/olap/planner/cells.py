@@ -57,6 +57,10 @@ class RowSource(Protocol):
         """Return the SQL of a level's member over a row."""
         return level.sql
 
+    def code(self, level: Level) -> str:
+        """Return the SQL of an ENUM with the texts of a level, by which to group faster; "" if there is none."""
+        return ""
+
     def sort_key(self, level: Level, member: str) -> str:
         """Return the SQL of a level's sort key over a row, which is null where `member` is null."""
         return level.order.row_key(member)
@@ -377,12 +381,34 @@ def key_expressions(keys: Iterable[Key], facts: RowSource) -> list[str]:
 
     Two levels that read the same column stay apart, so that a subtotal can roll up only one.
     """
+    return _keep_apart(facts.level(key.level) for key in keys)
+
+
+def write_group_keys(keys: Iterable[Key], facts: RowSource) -> list[str]:
+    """Write the expressions by which rows are grouped into cells: the codes of levels, or else their members."""
+    return _keep_apart(facts.code(key.level) or facts.level(key.level) for key in keys)
+
+
+def write_member(level: Level, group_key: str, facts: RowSource) -> str:
+    """Write the member of a cell, given the result of `write_group_keys` for its level."""
+    return f"CAST({group_key} AS VARCHAR)" if facts.code(level) else group_key
+
+
+def write_key_columns(keys: Sequence[Key], group_keys: Sequence[str], facts: RowSource, *, grouped: bool) -> list[str]:
+    """Write the columns with the members of cells and their sort keys. If `grouped`, there are totals among them."""
+    members = [
+        f"{write_member(key.level, sql, facts)} AS {quote(key.name)}" for key, sql in zip(keys, group_keys, strict=True)
+    ]
+    return members + sort_key_columns([(key.name, key.level) for key in keys], group_keys, facts, grouped=grouped)
+
+
+def _keep_apart(given: Iterable[str]) -> list[str]:
     expressions: list[str] = []
-    for key in keys:
-        sql = facts.level(key.level)
-        while sql in expressions:
-            sql = f"CASE WHEN true THEN {sql} END"
-        expressions.append(sql)
+    for sql in given:
+        unique = sql
+        while unique in expressions:
+            unique = f"CASE WHEN true THEN {unique} END"
+        expressions.append(unique)
     return expressions
 
 
@@ -431,14 +457,14 @@ def sort_key_columns(
 
     Args:
         levels: the levels to group by, with their names among the cells.
-        expressions: the SQL of each level.
+        expressions: the SQL by which the rows are grouped for each level.
         facts: the row source.
         grouped: whether there are rows of totals among the cells.
     """
     columns = []
     for (name, level), sql in zip(levels, expressions, strict=True):
         if level.order.key:
-            value = f"min({facts.sort_key(level, sql)})"
+            value = f"min({facts.sort_key(level, write_member(level, sql, facts))})"
             value = f"CASE WHEN GROUPING({sql}) = 0 THEN {value} END" if grouped else value
             columns.append(f"{value} AS {quote(sort_key(name))}")
     return columns
@@ -593,8 +619,7 @@ def with_rowless_members(
     if rows is None:
         return cells
     expressions = key_expressions(keys, rows)
-    columns = [f"{sql} AS {quote(key.name)}" for key, sql in zip(keys, expressions, strict=True)]
-    columns += sort_key_columns([(key.name, key.level) for key in keys], expressions, rows, grouped=False)
+    columns = write_key_columns(keys, expressions, rows, grouped=False)
     texts = list(map(where.over(rows).write, own))
     members = select_cells([*columns, *more], rows.source(()), texts, ", ".join(expressions))
     return members if alone else f"{cells}\nUNION\n{members}"

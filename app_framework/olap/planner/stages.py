@@ -73,8 +73,9 @@ from app_framework.olap.planner.cells import (
     listed,
     select_cells,
     sort_key,
-    sort_key_columns,
     with_rowless_members,
+    write_group_keys,
+    write_key_columns,
 )
 from app_framework.olap.planner.cuboids import GROUPING, Cuboid, CuboidView, is_unfiltered, target
 from app_framework.olap.planner.joins import SharedJoins
@@ -349,12 +350,11 @@ class StageWriter:
         facts = self._facts(cuboid)
         ends = self._only_ends(cuboid, facts)
         bound = len(self._where.parameters)
-        keys = key_expressions(cuboid.keys, facts)
+        keys = write_group_keys(cuboid.keys, facts)
         sets = sorted(needs.groupings)
         details = sets == [0]
-        columns = [f"{sql} AS {quote(key.name)}" for key, sql in zip(cuboid.keys, keys, strict=True)]
         rolled_up = not details and not facts.grouping
-        columns += sort_key_columns([(key.name, key.level) for key in cuboid.keys], keys, facts, grouped=rolled_up)
+        columns = write_key_columns(cuboid.keys, keys, facts, grouped=rolled_up)
         columns += [
             f"{self._aggregate(measure, context, facts)} AS {quote(self._column(context, name))}"
             for (context, name), measure in self._counted_fast(needs, facts).items()

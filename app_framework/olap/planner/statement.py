@@ -28,10 +28,10 @@ from app_framework.olap.planner.cells import (
     ConditionWriter,
     in_level_order,
     indented,
-    key_expressions,
     listed,
     select_cells,
-    sort_key_columns,
+    write_group_keys,
+    write_key_columns,
 )
 from app_framework.olap.planner.cuboids import GROUPING, Cuboid
 from app_framework.olap.planner.measure_levels import key_of
@@ -178,9 +178,8 @@ class _Writer:
         plan = self._plan
         cuboid = Cuboid(plan.keys)
         facts = plan.facts_of(cuboid)
-        keys = key_expressions(plan.keys, facts)
-        columns = [f"{sql} AS {quote(key.name)}" for key, sql in zip(plan.keys, keys, strict=True)]
-        columns += sort_key_columns([(key.name, key.level) for key in plan.keys], keys, facts, grouped=self.grouped)
+        keys = write_group_keys(plan.keys, facts)
+        columns = write_key_columns(plan.keys, keys, facts, grouped=self.grouped)
         columns += [f"{facts.measure(aggregate)} AS {quote(aggregate.name)}" for aggregate in plan.aggregates]
         if self.grouped:
             # GROUPING reads its arguments from the highest bit down. In answers, bit i stands for level i.

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import math
 from random import Random
+from typing import Any
 
 import pytest
 
 from app_framework.database import Condition, Database, DatabaseLimits, Delete, Insert, Table
 from app_framework.database.model.changes import Change
-from app_framework.olap import Cube, CubeDefinition, CubeQuery
+from app_framework.olap import Cube, CubeDefinition, CubeQuery, Rewrites
 
 TABLES = [
     Table(
@@ -58,10 +59,10 @@ LEAVING = ["\"item\" = 'a'", '"n" > 4', '"shop" = 2', '"id" % 5 = 1', '"price" I
 FILTERS = [{}, {"item": "a"}, {"item": {"not": ["a"]}}, {"big": [True, None]}, {"item": [None, "b"], "big": False}]
 
 
-def cube(database: Database, aggregates: str) -> Cube:
+def cube(database: Database, aggregates: str, rewrites: Rewrites | None = None) -> Cube:
     measures = {**EXACT, **OTHERS}
     definition = CubeDefinition.of("c", base="sales", dimensions=DIMENSIONS, measures=measures, aggregates=aggregates)
-    return Cube.of(definition, database)
+    return Cube.of(definition, database, rewrites=rewrites)
 
 
 def sale(random: Random, number: int) -> dict[str, object]:
@@ -103,14 +104,16 @@ def question(random: Random) -> dict[str, object]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(2, 200))])
-def test_at_each_version_aggregates_answer_as_rows_do(seed: int) -> None:
+@pytest.mark.parametrize("codes", ["auto", "always"])
+def test_at_each_version_aggregates_answer_as_rows_do(seed: int, codes: Any) -> None:
     """Exact numbers without those that left, others from rows or from groups made anew; older versions too."""
     random = Random(seed)
     limits = DatabaseLimits(versions_kept=random.choice([2, 4, 10]))
     with Database.open(tables=TABLES, references=["sales.shop -> shop.id"], limits=limits) as database:
         shops = [{"id": i, "city": f"city {i % 2}", "rank": -(i % 2)} for i in range(4)]
         database.commit([Insert("shop", shops), Insert("sales", [sale(random, i) for i in range(25)])])
-        quick, plain = cube(database, "auto"), cube(database, "none")
+        quick = cube(database, "auto", Rewrites({"member-codes": codes}))
+        plain = cube(database, "none")
         store = quick.aggregates
         store.build(*map(store.shape, [["item", "city", "shop", "big"], ["item", "big"], ["city", "big"]])).result()
         for step in range(8):
