@@ -7,7 +7,6 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, TypeVar
 
 from app_framework.database.errors import EngineError, ResultTooLargeError
-from app_framework.olap.planner.bitmaps import hindered_by
 
 if TYPE_CHECKING:
     from app_framework.olap.aggregates.aggregate import Aggregate
@@ -27,6 +26,7 @@ class Attempt:
     among: Sequence[Aggregate] | None = None  # the aggregates that may answer; None for all
     may_rewrite: bool = True
     has_rewritten: bool = False  # set by the read
+    lacked_memory: bool = False  # whether a rewritten statement ran out of memory, which puts the estimates in doubt
 
     def run(self, read: Callable[[], T]) -> T:
         """Repeat a read with fewer shortcuts until it succeeds, or fails for another reason."""
@@ -42,10 +42,16 @@ class Attempt:
         if self.among is None and is_uncorrectable(error):
             self.among = ()
             return True
-        if self.may_rewrite and self.has_rewritten and hindered_by(error):
+        if self.may_rewrite and self.has_rewritten and _may_be_caused_by_rewrite(error):
             self.may_rewrite = False
+            self.lacked_memory = isinstance(error, ResultTooLargeError)
             return True
         return False
+
+
+def _may_be_caused_by_rewrite(error: EngineError | ResultTooLargeError) -> bool:
+    """Return whether memory ran out or a value was refused, such as one that a commit added outside of a bitmap."""
+    return error.kind == "value" if isinstance(error, EngineError) else error.limit is None
 
 
 def is_uncorrectable(error: BaseException) -> bool:

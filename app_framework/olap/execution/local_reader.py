@@ -23,7 +23,8 @@ from app_framework.olap.execution.drillthrough import RowPlan, RowSet, open_rows
 from app_framework.olap.execution.kept_calendars import CalendarReader, KeptCalendars
 from app_framework.olap.execution.kept_keys import KeptKeys, KeyReader, has_few_keys, list_key_columns
 from app_framework.olap.execution.kept_trees import KeptTrees, TreeReader
-from app_framework.olap.planner.bitmaps import BITMAPS_FROM, DistinctBitmaps
+from app_framework.olap.optimizer.bitmaps import BITMAPS_FROM, DistinctBitmaps
+from app_framework.olap.optimizer.plan_rewriter import PlanRewriter
 from app_framework.olap.planner.statement import Statement, may_be_untouched, write_touched
 
 if TYPE_CHECKING:
@@ -56,7 +57,9 @@ class LocalReader(CubeReader):
         self.keys = KeptKeys(cube.database)
         self._trees = KeptTrees(cube.database)
         self._calendars = KeptCalendars(cube.database)
-        rows_min = BITMAPS_FROM if bitmaps_from is None else bitmaps_from
+        rows_min = bitmaps_from
+        if rows_min is None:  # without bitmaps, the totals of distinct counts cannot be merged from cells
+            rows_min = 0 if self.optimizer.rewrites.mode("totals-from-cells") == "always" else BITMAPS_FROM
         self._bitmaps = DistinctBitmaps(rows_min, cube.database)
 
     @override
@@ -159,6 +162,8 @@ class LocalReader(CubeReader):
             plain = use(CalendarReader(self._calendars, cursor, view, branch, route), plan.at(view.sources))
         else:
             plain = inputs.enter_context(self.route(plan, view, cursor.rows, attempt.among))
+        if attempt.lacked_memory:
+            self.optimizer.statistics.forget_estimates()
         if not attempt.may_rewrite:
             return plain, caches
 
@@ -172,9 +177,7 @@ class LocalReader(CubeReader):
             has_tree = plan.of_rows and any(join.flat for join in plan.joins)
             if has_tree and branch == MASTER and applies("kept-trees", pays=is_large()):
                 plan = use(TreeReader(self._trees, cursor, view.version), plan)
-            if plan.of_rows and any(each.aggregation.counts_distinct for each in plan.aggregates):
-                plan = self._bitmaps.chosen(plan, cursor, view)
-            plan = self.optimizer.rewrite_plan(plan, cursor.rows, view)
+            plan = PlanRewriter(self.optimizer, self._bitmaps, cursor, view).rewrite(plan)
         attempt.has_rewritten = plan is not plain
         return plan, caches
 

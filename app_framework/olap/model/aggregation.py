@@ -115,6 +115,13 @@ class ExtremePart(StatePart):
     known: str  # the SQL that tests whether a row is ranked
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BitmapPart(StatePart):
+    """A bit for each value of a range. It is valid only in the statement for which the range was read."""
+
+    size: int  # the number of its bytes
+
+
 @dataclass(frozen=True, slots=True)
 class PartialState:
     """The partial state of a measure, and its answer.

@@ -44,6 +44,17 @@ class ScanEstimates:
         """Return the number of combinations of members."""
         return self.statistics.estimate_groups(self.run, levels)
 
+    def count_cells(self, levels: Iterable[Level]) -> int:
+        """Return the number of groups by some levels. A level that is filtered by a list has only these members."""
+        read = {own for level in levels for own in level.of_rows}
+        listed = {
+            condition.level: len(condition.filter.members)
+            for condition in self.scan.conditions
+            if isinstance(condition, Predicate) and isinstance(condition.filter, In) and condition.level in read
+        }
+        filtered = prod(listed.values()) * self.count_members(read - listed.keys())
+        return max(1, min(self.count_members(read), filtered, self.all_rows))
+
     def _find_share(self, condition: Condition) -> float:
         """Return the share of the rows that pass a condition."""
         if isinstance(condition, AnyOf):

@@ -15,7 +15,7 @@ from app_framework.olap.model.aggregation import StatePart
 from app_framework.olap.model.cube_model import AggregateMeasure
 from app_framework.olap.model.dimension import Condition, JoinTree, Level, Path, levels_of
 from app_framework.olap.planner.cells import ConditionWriter, RowSource, indented, select_cells
-from app_framework.olap.planner.merged_rows import MergedRows
+from app_framework.olap.planner.merged_rows import MergedRows, find_group_state
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +45,7 @@ class GroupedRows(MergedRows):
         self._grouping = grouping
         self._alias = quote(tree.joins[()].alias)
         self._levels = {level: i for i, level in enumerate(grouping.levels)}
-        states = (measure.stored_state for measure in grouping.measures)
+        states = map(find_group_state, grouping.measures)
         sent = [part for state in states if state is not None for part in state.sent]
         parts = dict.fromkeys(part.sql for part in (*sent, *grouping.parts))
         self._parts = {sql: quote(f"#part {i}") for i, sql in enumerate(parts)}

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from itertools import count
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeVar
 
 from app_framework.database.database import core_of
 from app_framework.database.model.quoting import literal, names, quote
@@ -25,7 +25,10 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from app_framework.database import Database
+    from app_framework.olap.model.cube_model import AggregateMeasure
     from app_framework.olap.model.dimension import Join, JoinTree, Level, Path
+
+K = TypeVar("K")
 
 TEXTS_MAX = 255
 """The most texts of a column with codes, which then take one byte."""
@@ -46,9 +49,19 @@ class TextColumn:
         read = next(iter(level.expression.names), None)
         if level.type.sql != "VARCHAR" or level.derived or not isinstance(read, tuple):
             return None
-        join = tree.joins[read[0]]
-        name = read[1]
-        is_plain = join.flat is None and level.sql == f"{quote(join.alias)}.{quote(name)}"
+        return TextColumn._if_plain(tree.joins[read[0]], read[1], level.sql)
+
+    @staticmethod
+    def of_argument(measure: AggregateMeasure, tree: JoinTree) -> TextColumn | None:
+        """Return the column that a measure aggregates, None if its values are computed or are not texts."""
+        if len(measure.columns) != 1 or measure.arguments[0].type.sql != "VARCHAR":
+            return None
+        [(path, name)] = measure.columns
+        return TextColumn._if_plain(tree.joins[path], name, measure.arguments[0].sql)
+
+    @staticmethod
+    def _if_plain(join: Join, name: str, sql: str) -> TextColumn | None:
+        is_plain = join.flat is None and sql == f"{quote(join.alias)}.{quote(name)}"
         return TextColumn(join, name) if is_plain else None
 
 
@@ -137,22 +150,37 @@ def write_codes(
 
     A joined table gets a column for the code, because it has fewer rows than the join.
     """
-    codes: dict[Level, str] = {}
-    added: dict[Path, list[str]] = {}
-    numbers = count()
+    own: dict[Level, str] = {}
+    joined: dict[Level, tuple[Join, str]] = {}
     for level, (column, members) in texts.items():
-        join = column.join
-        kind = write_enum(members)
-        if not join.path:
-            codes[level] = f"TRY_CAST({level.sql} AS {kind})"
-            continue
+        if column.join.path:
+            joined[level] = column.join, f"TRY_CAST({quote(column.name)} AS {write_enum(members)})"
+        else:
+            own[level] = f"TRY_CAST({level.sql} AS {write_enum(members)})"
+    tree, added = add_columns(tree, "code", joined)
+    return tree, own | added
+
+
+def add_columns(tree: JoinTree, kind: str, columns: Mapping[K, tuple[Join, str]]) -> tuple[JoinTree, dict[K, str]]:
+    """Return the tree whose joined tables have further columns, and the SQL that reads each of them.
+
+    Args:
+        tree: the tables.
+        kind: the beginning of the names of the columns. A tree gets each kind once.
+        columns: the table of each column, and its SQL over a row of that table.
+    """
+    read: dict[K, str] = {}
+    added: dict[Path, list[str]] = {}
+    free = (f"#{kind} {number}" for number in count())
+    for key, (join, sql) in columns.items():
         taken = {name.casefold() for name in join.table.columns}
-        name = next(quote(each) for number in numbers if (each := f"#code {number}") not in taken)
-        added.setdefault(join.path, []).append(f"TRY_CAST({quote(column.name)} AS {kind}) AS {name}")
-        codes[level] = f"{quote(join.alias)}.{name}"
-    for path, columns in added.items():
+        name = quote(next(name for name in free if name not in taken))
+        added.setdefault(join.path, []).append(f"{sql} AS {name}")
+        read[key] = f"{quote(join.alias)}.{name}"
+    for path, more in added.items():
         table = tree.joins[path].table
+        known = "*" if path in tree.prepared else names(table.columns)
+        source = tree.prepared.get(path) or tree.source(table.name)
         # Without the OFFSET, the engine moves the casts behind the join, where they take longer than all the rest.
-        rows = f"(SELECT {names(table.columns)}, {', '.join(columns)} FROM {tree.source(table.name)} OFFSET 0)"
-        tree = tree.with_rows(path, rows)
-    return tree, codes
+        tree = tree.with_rows(path, f"(SELECT {known}, {', '.join(more)} FROM {source} OFFSET 0)")
+    return tree, read

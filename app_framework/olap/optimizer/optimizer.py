@@ -25,6 +25,7 @@ from app_framework.olap.optimizer.scanned_rows import ScannedRows
 from app_framework.olap.optimizer.statistics import CubeStatistics, Run
 from app_framework.olap.planner.cells import BaseRows, RowSource
 from app_framework.olap.planner.cuboids import Cuboid
+from app_framework.olap.planner.merged_rows import count_bitmap_bytes
 from app_framework.olap.planner.plan import QueryPlan
 from app_framework.olap.planner.rewrites import AppliedRewrite, Rewrite, Rewrites
 from app_framework.olap.query import In, NotIn
@@ -47,6 +48,10 @@ ROWS_PER_PLACE_MIN = 8
 ARRAY_BYTES_MAX = 256 * 1024 * 1024
 STATE_BYTES = 64
 """A generous size of the state of one measure in one group."""
+BITMAP_BYTES_MAX = 256 * 1024 * 1024
+"""The memory for the bitmaps of one statement. If the database has little memory, it is a quarter of that."""
+MERGED_BYTES_PER_ROW_MAX = 8
+"""The most bytes of bitmaps for each row at which merging them is faster than setting the bits of totals directly."""
 
 
 class Optimizer:
@@ -63,7 +68,13 @@ class Optimizer:
         self.statistics = CubeStatistics(database, tree)
         self.texts = ColumnTexts(database)
         self.threads = database.limits.threads or data_threads(database.limits.memory_limit)
-        self.array_bytes_max = min(ARRAY_BYTES_MAX, (database.limits.memory_limit or data_memory_bytes()) // 8)
+        memory = database.limits.memory_limit or data_memory_bytes()
+        self.array_bytes_max = min(ARRAY_BYTES_MAX, memory // 8)
+        self._bitmap_bytes_max = min(BITMAP_BYTES_MAX, memory // 4)
+
+    def has_room_for_bitmaps(self, size: int) -> bool:
+        """Return whether a statement may have bitmaps of so many bytes. Each thread has its own."""
+        return size * self.threads <= self._bitmap_bytes_max
 
     def rewrite_plan(self, plan: QueryPlan, run: Run, view: DataView) -> QueryPlan:
         """Return a plan with faster scans for the cuboids that are aggregated from the rows of a view."""
@@ -106,7 +117,7 @@ class ScanRewriter:
             return BaseRows(scan.tree)
         if inner := self._choose_inner_joins(scan):
             scan = replace(scan, tree=scan.tree.with_inner(inner))
-        estimates = ScanEstimates(self.optimizer.statistics, self.run, scan)
+        estimates = self.estimate(scan)
         ranges = self._choose_ranges(scan)
         masks_lists = self._choose_masks(scan, ranges)
         grouping = self._choose_late_joins(scan, estimates) or self._choose_totals(scan, estimates)
@@ -117,24 +128,24 @@ class ScanRewriter:
 
     def _choose_inner_joins(self, scan: Scan) -> frozenset[Path]:
         inner: set[Path] = {()}
-        if self._allows("inner-joins"):
+        if self.allows("inner-joins"):
             for join in scan.tree.needed(scan.paths):
                 if join.path[:-1] in inner and self.optimizer.statistics.is_complete(self.run, self.view, join):
                     inner.add(join.path)
-                    self._record("inner-joins", f"every row has a match in {'.'.join(join.path)}")
+                    self.record("inner-joins", f"every row has a match in {'.'.join(join.path)}")
         return frozenset(inner - {()})
 
     def _choose_ranges(self, scan: Scan) -> list[DateRanges]:
-        ranges = find_date_ranges(scan.conditions, scan.tree) if self._allows("date-ranges") else []
+        ranges = find_date_ranges(scan.conditions, scan.tree) if self.allows("date-ranges") else []
         for each in ranges:
-            self._record("date-ranges", str(each))
-        if scan.within is not None and self._allows("look-back-range"):
+            self.record("date-ranges", str(each))
+        if scan.within is not None and self.allows("look-back-range"):
             ranges.append(scan.within)
-            self._record("look-back-range", str(scan.within))
+            self.record("look-back-range", str(scan.within))
         return ranges
 
     def _choose_masks(self, scan: Scan, ranges: list[DateRanges]) -> bool:
-        if not self._allows("integer-lists"):
+        if not self.allows("integer-lists"):
             return False
         names = [
             one.level.full_name
@@ -144,16 +155,16 @@ class ScanRewriter:
             and not any(one in each.replaced for each in ranges)
         ]
         for name in names:
-            self._record("integer-lists", name)
+            self.record("integer-lists", name)
         return bool(names)
 
     def _choose_late_joins(self, scan: Scan, estimates: ScanEstimates) -> FirstGrouping | None:
-        if not self._allows("join-after-grouping") or (grouping := scan.group_by_keys()) is None:
+        if not self.allows("join-after-grouping") or (grouping := scan.group_by_keys()) is None:
             return None
-        if not (self._is_forced("join-after-grouping") or self._pays_to_join_late(scan, estimates, grouping)):
+        if not (self.is_forced("join-after-grouping") or self._pays_to_join_late(scan, estimates, grouping)):
             return None
         tables = _name_paths(path for path in scan.tree.joins if path in grouping.joined_after)
-        self._record("join-after-grouping", f"group by {', '.join(grouping.columns)}, then join {tables}")
+        self.record("join-after-grouping", f"group by {', '.join(grouping.columns)}, then join {tables}")
         return grouping
 
     def _pays_to_join_late(self, scan: Scan, estimates: ScanEstimates, grouping: FirstGrouping) -> bool:
@@ -173,14 +184,19 @@ class ScanRewriter:
         return (is_outer and not grouping.levels) or estimates.count_members(late) * ROWS_PER_GROUP_MIN > keys
 
     def _choose_totals(self, scan: Scan, estimates: ScanEstimates) -> FirstGrouping | None:
-        if not (scan.has_totals and scan.keys and self._allows("totals-from-cells")):
+        if not (scan.has_totals and scan.keys and self.allows("totals-from-cells")):
             return None
         if (grouping := scan.group_by_levels()) is None:
             return None
-        is_forced = self._is_forced("totals-from-cells")
+        is_forced = self.is_forced("totals-from-cells")
         if not is_forced and ROWS_PER_GROUP_MIN * estimates.count_members(grouping.levels) > estimates.count_rows():
             return None
-        self._record("totals-from-cells", f"by {', '.join(level.full_name for level in grouping.levels)}")
+        if size := sum({measure.name: count_bitmap_bytes(measure) for measure in grouping.measures}.values()):
+            size *= estimates.count_cells(grouping.levels)
+            pays = is_forced or size <= MERGED_BYTES_PER_ROW_MAX * estimates.count_rows()
+            if not (pays and self.optimizer.has_room_for_bitmaps(2 * size)):
+                return None
+        self.record("totals-from-cells", f"by {', '.join(level.full_name for level in grouping.levels)}")
         return grouping
 
     def _choose_codes(
@@ -188,19 +204,17 @@ class ScanRewriter:
     ) -> tuple[JoinTree, dict[Level, str]]:
         """Return the tables that have codes for the first or only grouping, and the SQL of these codes."""
         first = grouping or scan.group_at_once()
-        if first is None or not self._allows("member-codes"):
+        if first is None or not self.allows("member-codes"):
             return scan.tree, {}
         columns = {level: each for level in first.levels if (each := TextColumn.of(level, scan.tree))}
-        if columns and not self._is_forced("member-codes"):
+        if columns and not self.is_forced("member-codes"):
             columns = self._keep_paying_codes(columns, estimates, first)
         texts = {}
         for level, column in columns.items():
-            table = column.join.table.name
-            is_of_view = scan.tree.without_rule().source(table) == (self.view.sources.get(table) or quote(table))
-            if is_of_view and (found := self.optimizer.texts.find(self.run, self.view, column)):
+            if found := self.find_texts(scan.tree, column):
                 texts[level] = column, found
         if texts:
-            self._record("member-codes", ", ".join(level.full_name for level in texts))
+            self.record("member-codes", ", ".join(level.full_name for level in texts))
         return write_codes(scan.tree, texts)
 
     def _keep_paying_codes(
@@ -230,7 +244,7 @@ class ScanRewriter:
         """Allow larger arrays of groups. The engine uses one only if it knows that all keys fit into it."""
         if bits := self._find_array_bits(scan, estimates, grouping, coded):
             self.array_bits = min(self.array_bits or bits, bits)
-            self._record("array-grouping", f"up to {2**bits:,} groups")
+            self.record("array-grouping", f"up to {2**bits:,} groups")
 
     def _find_array_bits(
         self, scan: Scan, estimates: ScanEstimates, grouping: FirstGrouping | None, coded: Collection[Level] = ()
@@ -241,29 +255,47 @@ class ScanRewriter:
         types += [level.type for level in levels if level not in coded]
         if not (types or coded) or any(kind.family not in ("integer", "date", "boolean") for kind in types):
             return 0
-        if not self._allows("array-grouping") or any(level.derived for level in levels):
+        if not self.allows("array-grouping") or any(level.derived for level in levels):
             return 0
         threads = self.optimizer.threads
         places = self.optimizer.array_bytes_max / (threads * STATE_BYTES * max(1, len(scan.measures)))
-        if not self._is_forced("array-grouping"):
+        if not self.is_forced("array-grouping"):
             if (estimates.count_keys(grouping) if grouping else 1) * estimates.count_members(levels) < ARRAY_GROUPS_MIN:
                 return 0
             places = min(places, estimates.count_rows(grouping) / (threads * ROWS_PER_PLACE_MIN))
         bits = min(int(places).bit_length() - 1, ARRAY_BITS[-1])
         return bits if bits in ARRAY_BITS else 0
 
-    def _allows(self, name: Rewrite) -> bool:
-        return self._is_forced(name) or self.optimizer.rewrites.applies(name, pays=self._is_large)
+    def find_texts(self, tree: JoinTree, column: TextColumn) -> frozenset[str] | None:
+        """Return all texts that a column has in some tables, None if they cannot have codes."""
+        table = column.join.table.name
+        is_of_view = tree.without_rule().source(table) == (self.view.sources.get(table) or quote(table))
+        return self.optimizer.texts.find(self.run, self.view, column) if is_of_view else None
 
-    def _is_forced(self, name: Rewrite) -> bool:
+    def estimate(self, scan: Scan) -> ScanEstimates:
+        """Return the estimates for a scan."""
+        return ScanEstimates(self.optimizer.statistics, self.run, scan)
+
+    def allows(self, name: Rewrite) -> bool:
+        """Return whether a rewrite may apply to these rows."""
+        return self.is_forced(name) or self.optimizer.rewrites.applies(name, pays=self._is_large)
+
+    def is_forced(self, name: Rewrite) -> bool:
+        """Return whether a rewrite applies also where it is not expected to be faster."""
         return self.optimizer.rewrites.mode(name) == "always"
 
     @cached_property
     def _is_large(self) -> bool:
         return self.optimizer.statistics.is_large(self.run)
 
-    def _record(self, name: Rewrite, change: str) -> None:
+    def record(self, name: Rewrite, change: str) -> None:
+        """Add a rewrite to those that were applied."""
         self.applied.append(AppliedRewrite(name, change))
+
+
+def list_scans(plan: QueryPlan) -> list[Scan]:
+    """Return the scans of a plan whose cells are all aggregated from rows."""
+    return [scan for cuboid in plan.frames if (scan := _find_scan(plan, cuboid, None))]
 
 
 def _find_scan(plan: QueryPlan, cuboid: Cuboid, within: DateRanges | None) -> Scan | None:

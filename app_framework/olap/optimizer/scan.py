@@ -10,6 +10,7 @@ from app_framework.olap.model.cube_model import AggregateMeasure
 from app_framework.olap.model.dimension import AnyOf, AnyPath, Condition, JoinTree, Level, Path, Predicate, levels_of
 from app_framework.olap.optimizer.date_ranges import DateRanges
 from app_framework.olap.optimizer.grouped_rows import FirstGrouping
+from app_framework.olap.planner.merged_rows import count_bitmap_bytes
 from app_framework.olap.query import In, NotIn
 
 
@@ -87,12 +88,16 @@ class Scan:
         references = (join.reference for join in joins if len(join.path) == 1 and join.reference)
         columns = tuple(dict.fromkeys(name for reference in references for name in reference.source_columns))
         joined = frozenset(join.path for join in joins)
-        merged = tuple(measure for measure in self.measures if measure.stored_state is not None)
-        for measure in (each for each in self.measures if each.stored_state is None):
+        merged = []
+        for measure in self.measures:
+            # A bitmap for each key would take too much memory.
+            if measure.stored_state is not None or (count_bitmap_bytes(measure) and not joins):
+                merged.append(measure)
+                continue
             is_there = all(path in joined if path else name in columns for path, name in measure.columns)
             if not (measure.aggregation.ignores_repetition and measure.columns and is_there):
                 return None
-        return FirstGrouping(columns, levels, merged, joined, tested, self.parts)
+        return FirstGrouping(columns, levels, tuple(merged), joined, tested, self.parts)
 
     def _is_in_joined_tables(self, level: Level) -> bool:
         """Return whether the members and the order of a level depend only on rows that plain keys refer to."""

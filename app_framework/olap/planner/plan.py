@@ -159,6 +159,7 @@ class QueryPlan:
     scans: Mapping[Cuboid, RowSource] | None = None
     array_bits: int = 0
     _roles: CalendarRoles | None = None  # those that it assumes, if they depend on rows
+    _totals_plan: QueryPlan | None = None  # the plan of the totals, if rewrites have added filters for the details
 
     @property
     def common_conditions(self) -> tuple[Condition, ...]:

@@ -20,6 +20,7 @@ Rewrite = Literal[
     "totals-from-cells",
     "array-grouping",
     "member-codes",
+    "top-cells",
 ]
 REWRITES: tuple[Rewrite, ...] = get_args(Rewrite)
 

@@ -11,7 +11,7 @@ equals null.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.quoting import quote
@@ -176,6 +176,8 @@ class _Writer:
     def _cells(self) -> str:
         """Write the aggregation, with one row per combination of members and per total."""
         plan = self._plan
+        if plan._totals_plan is not None:
+            return self._cells_apart(plan._totals_plan)
         cuboid = Cuboid(plan.keys)
         facts = plan.facts_of(cuboid)
         keys = write_group_keys(plan.keys, facts)
@@ -188,6 +190,20 @@ class _Writer:
             columns.append(f"count(*) AS {quote(ROWS)}")  # a formula over constants still needs its total
         source, conditions = self._source_of(cuboid)
         return select_cells(columns, source, conditions, self._grouping_sets(keys) if keys else "")
+
+    def _cells_apart(self, totals_plan: QueryPlan) -> str:
+        """Write the details and the totals, which are aggregated from different rows. Totals lack the last levels."""
+        details = _Writer(replace(self._plan, totals="none", _totals_plan=None), None, False, None)
+        totals = _Writer(totals_plan, None, False, None)
+        bits = quote(GROUPING)
+        lacking = (1 << len(self._plan.keys)) - (1 << len(totals_plan.keys))
+        columns = f"* REPLACE ({bits} + {lacking} AS {bits})" if totals.grouped else f"*, {lacking} AS {bits}"
+        lines = [
+            f"SELECT *, CAST(0 AS BIGINT) AS {bits} FROM (\n{indented(details._cells())}\n)",
+            f"SELECT {columns} FROM (\n{indented(totals._cells())}\n)",
+        ]
+        self.parameters.extend([*details.parameters, *totals.parameters])
+        return "\nUNION ALL BY NAME\n".join(lines)
 
     def _source_of(self, cuboid: Cuboid) -> tuple[str, list[str]]:
         """Write the source of a cuboid, with only the tables that this cuboid reads."""

@@ -22,6 +22,7 @@ from app_framework.olap import (
     UnknownMeasureError,
     UnknownVersionError,
 )
+from app_framework.olap.optimizer.bitmaps import DistinctBitmaps
 from app_framework.olap.partial import (
     PartialAnswer,
     PartialAnswerError,
@@ -32,7 +33,6 @@ from app_framework.olap.partial import (
     Restriction,
 )
 from app_framework.olap.partial.query import CHUNK_BYTES
-from app_framework.olap.planner.bitmaps import DistinctBitmaps
 from app_framework.olap.query import In
 
 SALES = CubeDefinition.of(

@@ -14,10 +14,9 @@ from hypothesis import given, settings, strategies as st
 
 from app_framework.database import Condition, Database, DatabaseLimits, Delete, Insert, Source, Table
 from app_framework.database.database import core_of
-from app_framework.database.engine.duckdb import Cursor
-from app_framework.database.versions.history import DataView
 from app_framework.olap import Cube, CubeDefinition, CubeQuery
-from app_framework.olap.planner.bitmaps import DistinctBitmaps
+from app_framework.olap.optimizer.bitmaps import DistinctBitmaps
+from app_framework.olap.optimizer.optimizer import ScanRewriter
 from app_framework.olap.planner.plan import QueryPlan
 from app_framework.testing import GoldenFiles
 from tests.examples import examples
@@ -123,15 +122,15 @@ def test_values_that_come_between_the_look_and_the_count_are_counted_too(
 ) -> None:
     """The engine refuses to set a bit outside of the bitmap; the statement without bitmaps answers then."""
     (tmp_path / "t.csv").write_text(f"{','.join(COLUMNS)}\n,,,,1,,,\n,,,,2,,,\n")
-    look = DistinctBitmaps.chosen
+    look = DistinctBitmaps.rewrite
     with Database.open(tables=[Table("t", Source.of(csv=tmp_path / "t.csv"), columns=COLUMNS)]) as database:
 
-        def and_commit(self: DistinctBitmaps, plan: QueryPlan, cursor: Cursor, view: DataView) -> QueryPlan:
-            chosen = look(self, plan, cursor, view)
+        def and_commit(self: DistinctBitmaps, plan: QueryPlan, rewriter: ScanRewriter) -> QueryPlan:
+            chosen = look(self, plan, rewriter)
             database.commit([Insert("t", [{"small": 500}])])
             return chosen
 
-        monkeypatch.setattr(DistinctBitmaps, "chosen", and_commit)
+        monkeypatch.setattr(DistinctBitmaps, "rewrite", and_commit)
         cube = in_bitmaps(Cube.of(CUBE, database), database)
         assert cube.query_sync(CubeQuery(measures=["small", "rows"])).rows == [(3, 3)]
 
@@ -152,11 +151,10 @@ def test_bitmaps_are_only_made_where_they_fit(
 ) -> None:
     """What is bounded is their number times their width: cells, threads, and the range of the values."""
     fill(database, rows)
-    plan = Cube.of(CUBE, database).plan(CubeQuery(measures=["big"], levels=levels))
     with patch.object(database, "limits", DatabaseLimits(threads=threads, memory_limit=25_000_000)):
-        chooser = DistinctBitmaps(0, database)
-    chosen = database.submit_job(lambda cursor: chooser.chosen(plan, cursor, DataView(database.version))).result()
-    assert (chosen is not plan) == bitmaps
+        cube = in_bitmaps(Cube.of(CUBE, database), database)
+        sql = explained(cube, CubeQuery(measures=["big"], levels=levels))["sql"]
+    assert ("bitstring_agg" in str(sql)) == bitmaps
 
 
 def test_windows_merge_bitmaps_of_numbered_texts(database: Database) -> None:
