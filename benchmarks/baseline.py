@@ -7,6 +7,7 @@ import shutil
 import subprocess
 from collections.abc import Iterator
 from dataclasses import dataclass
+from importlib.metadata import distributions
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -18,7 +19,7 @@ RELEASE, COMMIT = "0.7.0", "1df27f17"
 
 @dataclass(frozen=True, slots=True)
 class Baseline:
-    """A folder for `PYTHONPATH`, whose framework and starter hide the installed ones."""
+    """A folder for `PYTHONPATH`, whose framework and starters hide the installed ones."""
 
     name: str
     folder: Path
@@ -30,7 +31,9 @@ def open_baseline(checkout: Path | None, cache: Path) -> Iterator[Baseline]:
     name, checkout = ("the baseline", checkout) if checkout else (RELEASE, _extract_release(cache))
     with TemporaryDirectory(prefix="benchmark-baseline-") as folder:
         Path(folder, "app_framework").symlink_to(checkout / "app_framework")
-        announce_starter(checkout / "starters" / "server", Path(folder))
+        for starter in (checkout / "starters").iterdir():  # a framework refuses the starters of a later version
+            if any(distributions(name=f"app-framework-starter-{starter.name}")):
+                announce_starter(starter, Path(folder))
         yield Baseline(name, Path(folder))
 
 

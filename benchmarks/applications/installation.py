@@ -31,5 +31,5 @@ def announce_starter(source: Path, libraries: Path) -> None:
     metadata = f"Metadata-Version: 2.1\nName: {project['name']}\nVersion: {project['version']}\n"
     (starter / "METADATA").write_text(metadata, encoding="utf-8")
     with (starter / "entry_points.txt").open("w", encoding="utf-8") as file:
-        for group, points in project["entry-points"].items():
+        for group, points in project.get("entry-points", {}).items():
             print(f"[{group}]", *(f"{key} = {target}" for key, target in points.items()), sep="\n", file=file)
