@@ -93,13 +93,27 @@ def read_processor_time_s(pid: int) -> float:
     return time.clock_gettime(~pid << 3 | PROCESS_CLOCK)
 
 
-def wait_until_idle(pid: int, *, calm_s: float = 0.15, at_most_s: float = 120) -> None:
-    """Wait until a process has been idle for some time, which means that its background work is done."""
-    deadline_s = time.monotonic() + at_most_s
+def wait_until_idle(pid: int, *, calm_s: float = 0.15, work_s_max: float = 240) -> None:
+    """Wait until a process has been idle for some time, or has used `work_s_max` of processor time.
+
+    Neither depends on the clock, so a process gets its background work done on a busy machine, too.
+    """
+    started_s = read_processor_time_s(pid)
     before_s = -math.inf
-    while (now_s := read_processor_time_s(pid)) - before_s > calm_s * IDLE_SHARE and time.monotonic() < deadline_s:
+    while (now_s := read_processor_time_s(pid)) - started_s < work_s_max:
+        if now_s - before_s <= calm_s * IDLE_SHARE and not _has_runnable_thread(pid):
+            return
         before_s = now_s
         time.sleep(calm_s)
+
+
+def _has_runnable_thread(pid: int) -> bool:
+    """Return whether a process runs, or waits for a processor."""
+    try:
+        threads = [file.read_text(encoding="utf-8") for file in Path(f"/proc/{pid}/task").glob("*/stat")]
+    except OSError:  # a thread has just ended
+        return True
+    return any(thread.rpartition(") ")[2].startswith("R") for thread in threads)
 
 
 def read_peak_memory_mb(pid: int) -> float:

@@ -107,8 +107,8 @@ SECTIONS: Sequence[Section] = (
 A shop has half of {rows} orders, as a star and as one wide table. Each row starts a fresh node with default settings,
 waits until it is idle, and asks it over HTTP. A visit is 30 generated steps of a user who changes one thing at a time.
 No query is sent twice, and the node has seen none of them before. After a step, the user pauses until the node is idle,
-for at most 2 s. All times are processor time, and the mean of the steps is geometric. *All work* also counts what the
-node does in the pauses, such as building aggregates. A first visit has three seeds, each on a fresh node.
+or has worked for 4 s. All times are processor time, and the mean of the steps is geometric. *All work* also counts what
+the node does in the pauses, such as building aggregates. A first visit has three seeds, each on a fresh node.
 
 Three more kinds of visit go to the star. One has 12 steps, and each of its queries also counts the distinct buyers. A
 quick user pauses for 0.5 s, so the time of a step includes any build that runs beside it. The visit to ten times the

@@ -20,8 +20,8 @@ from benchmarks.visits.shop import Shop
 from benchmarks.wire import KeepAlive, post
 
 CUBE = "shop"
-PAUSE_S_MAX = 2.0
-"""How long a user reads an answer. To save time, the pause ends as soon as the node is idle."""
+PAUSE_WORK_S_MAX = 4.0
+"""The processor time of two cores while a user reads an answer. The pause ends earlier if the node is idle."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,7 +73,7 @@ class Node:
 
     def pause(self) -> None:
         """Leave the node alone, as while a user reads an answer."""
-        wait_until_idle(self.pid, at_most_s=PAUSE_S_MAX)
+        wait_until_idle(self.pid, work_s_max=PAUSE_WORK_S_MAX)
 
     def send(self, request: bytes) -> Any:
         """Return the JSON answer to a request."""
