@@ -4,8 +4,9 @@ cache = AnswerCache(bytes_max=64 << 20)
 answer = await cache.get(key, make)     # calls `make` only if the answer is not there
 
 A key contains everything that an answer depends on, also the version of the data. So a change of the data removes
-nothing from the cache. The answers that were not used for the longest time are removed first. Equal queries at the same
-time are answered once. After a commit to other tables, the latest answer moves to the key of the new version.
+nothing from the cache, but the next answer to a query replaces its earlier one. The answers that were not used for the
+longest time are removed first. Equal queries at the same time are answered once. After a commit to other tables, the
+latest answer moves to the key of the new version.
 """
 
 from __future__ import annotations
@@ -165,6 +166,7 @@ class AnswerCache:
             return
         self._remove(key)
         if answer.series:
+            self._remove(self._latest.get(answer.series, ""))
             self._latest[answer.series] = key
         self._kept[key] = answer
         self.size_bytes += answer.size_bytes

@@ -72,6 +72,16 @@ def test_a_kept_answer_is_that_of_the_newest_data(context: ApplicationContext, s
                 assert answer["versions"] == made.versions == {"test": database.version}
 
 
+def test_polling_a_changing_table_does_not_fill_the_cache(context: ApplicationContext) -> None:
+    with Client(context) as client:
+        versions = []
+        for number in range(3):
+            versions.append(context[Database].commit([Insert("sales", [{"id": number}])]).version)
+            assert client.post("/cubes/sales/query", json=QUESTIONS[0]).json()["rows"] == [[number + 1]]
+        assert len(context[AnswerCache]) == 1
+        assert client.post("/cubes/sales/query", json={**QUESTIONS[0], "version": versions[0]}).json()["rows"] == [[1]]
+
+
 @pytest.mark.parametrize("accept", ["application/json", "text/csv", ARROW])
 def test_the_second_answer_is_the_first_one_to_the_letter(context: ApplicationContext, accept: str) -> None:
     with Client(context) as client:
