@@ -13,7 +13,7 @@ from datetime import date, datetime, time
 from decimal import MAX_EMAX, MAX_PREC, MIN_EMIN, ROUND_DOWN, Context, Decimal
 from functools import cache
 from types import MappingProxyType
-from typing import Any, Literal, TypeVar, cast, get_args
+from typing import Any, Literal, TypeGuard, TypeVar, cast, get_args
 from zoneinfo import available_timezones
 
 from app_framework._internal.text.format import seconds_of
@@ -127,7 +127,7 @@ class CubeQuery:
 
     def __post_init__(self) -> None:
         problems = ProblemList()
-        values = _read({part.name: getattr(self, part.name) for part in fields(self)}, problems)
+        values = _read_fields({part.name: getattr(self, part.name) for part in fields(self)}, problems)
         if problems:
             raise QueryError.of(problems)
         for name, value in values.items():
@@ -163,7 +163,8 @@ class CubeQuery:
     @property
     def _filter_values(self) -> int:
         """The number of members in all filters together."""
-        return sum(count_values(each) for filters in (self.where, self.having, *self.any) for each in filters.values())
+        mappings = (self.where, self.having, *self.any)
+        return sum(count_values(filter_) for filters in mappings for filter_ in filters.values())
 
     @property
     def definitions(self) -> Mapping[str, Mapping[str, object]]:
@@ -205,19 +206,19 @@ class CubeQuery:
         """Return the JSON document of this query, without fields that have their default."""
         document: dict[str, object] = {"measures": list(self.measures), "levels": list(self.levels)}
         if self.where:
-            document["where"] = _written(self.filters)
+            document["where"] = _write_filters(self.filters)
         if self.any:
-            document["any"] = [_written(alternative) for alternative in self.alternatives]
+            document["any"] = [_write_filters(alternative) for alternative in self.alternatives]
         if self.define:
             document["define"] = {name: dict(body) for name, body in self.definitions.items()}
         if self.having:
-            document["having"] = _written(self.measure_filters)
+            document["having"] = _write_filters(self.measure_filters)
         if self.order:
             document["order"] = [{"by": order.by, "descending": order.descending} for order in self.orders]
         if self.best is not None:
             document["top"] = {"count": self.best.count, "per": list(self.best.per)}
-        for name, default in (("totals", "none"), ("limit", None), ("offset", 0), ("branch", MASTER), ("fresh", False)):
-            if getattr(self, name) != default:
+        for name in ("totals", "limit", "offset", "branch", "fresh"):
+            if getattr(self, name) != _DEFAULTS[name]:
                 document[name] = getattr(self, name)
         if self.all_members:
             document["all-members"] = list(self.all_members)
@@ -245,7 +246,7 @@ def is_time_zone(name: str) -> bool:
     return is_offset(name) or name in _time_zones()
 
 
-def _written(filters: Mapping[str, Filter]) -> dict[str, object]:
+def _write_filters(filters: Mapping[str, Filter]) -> dict[str, object]:
     return {name: filter_.to_json() for name, filter_ in filters.items()}
 
 
@@ -253,6 +254,7 @@ _DEFAULTS: Mapping[str, object] = {
     part.name.replace("_", "-"): part.default_factory() if callable(part.default_factory) else part.default
     for part in fields(CubeQuery)
 } | {"measures": ()}
+"""The default of each field, by its key in JSON."""
 
 
 def read_query(document: object) -> tuple[CubeQuery, tuple[QueryProblem, ...]]:
@@ -269,9 +271,10 @@ def read_query(document: object) -> tuple[CubeQuery, tuple[QueryProblem, ...]]:
     else:
         document = {}
         problems.append(QueryProblem(INVALID_REQUEST, "", "a query is a JSON object."))
-    query = object.__new__(CubeQuery)
-    given = {**_DEFAULTS, **document}
-    for name, value in _read({name.replace("-", "_"): given[name] for name in _DEFAULTS}, problems).items():
+    completed = {**_DEFAULTS, **document}
+    given = {key.replace("-", "_"): completed[key] for key in _DEFAULTS}
+    query = object.__new__(CubeQuery)  # the constructor would refuse a query with mistakes
+    for name, value in _read_fields(given, problems).items():
         object.__setattr__(query, name, value)
     return query, tuple(problems)
 
@@ -286,7 +289,7 @@ def _refuse_unknown_fields(document: Mapping[object, object], problems: ProblemL
         problems.append(QueryProblem(INVALID_REQUEST, "measures", "`measures` is required."))
 
 
-def _read(given: Mapping[str, object], problems: list[QueryProblem]) -> dict[str, object]:
+def _read_fields(given: Mapping[str, object], problems: list[QueryProblem]) -> dict[str, object]:
     """Return the values of all fields, and add their problems. Fields with a problem get a harmless value."""
     read = _QueryReader(problems)
     values: dict[str, object] = {
@@ -338,99 +341,96 @@ class _QueryReader:
         self._problems = problems
         self._values_left = FILTER_VALUES_MAX
 
-    def names(self, field_: str, value: object, most: int) -> tuple[str, ...]:
-        if not isinstance(value, Sequence) or isinstance(value, str):
+    def names(self, field_: str, value: object, count_max: int) -> tuple[str, ...]:
+        if not _is_sequence(value):
             return self._refuse(field_, f"`{field_}` is a list of names.", ())
-        if len(value) > most:
-            self._problems.append(QueryProblem(INVALID_QUERY, field_, f"`{field_}` names at most {most:,}."))
+        if len(value) > count_max:
+            self._add_invalid(field_, f"`{field_}` names at most {count_max:,}.")
             return ()
         seen: set[str] = set()
         for position, name in enumerate(value):
+            place = f"{field_}[{position}]"
             if not isinstance(name, str):
-                self._refuse(f"{field_}[{position}]", "a name is a text.", None)
-            elif not self._is_short(f"{field_}[{position}]", name):
-                continue
-            elif name in seen:
-                self._problems.append(QueryProblem(INVALID_QUERY, f"{field_}[{position}]", f"{name!r} is named twice."))
-            else:
+                self._refuse(place, "a name is a text.", None)
+            elif self._check_length(place, name):
+                if name in seen:
+                    self._add_invalid(place, f"{name!r} is named twice.")
                 seen.add(name)
         return tuple(name if isinstance(name, str) else "" for name in value)
 
     def coordinates(self, value: object) -> Mapping[str, object]:
         if not isinstance(value, Mapping):
             return self._refuse("coordinates", "`coordinates` maps levels to members.", {})
-        if not self._is_few("coordinates", value) or not all(self._is_short("coordinates", str(n)) for n in value):
+        if not self._check_count("coordinates", value):
             return {}
-        text = "a coordinate is one member, a plain value or null; `where` takes several."
+        if not all(self._check_length("coordinates", str(name)) for name in value):
+            return {}
         members = {str(name): member for name, member in value.items()}
         for name, member in members.items():
             if isinstance(member, Mapping | list | tuple | set | frozenset):
+                text = "a coordinate is one member, a plain value or null; `where` takes several."
                 members[name] = self._refuse(f"coordinates.{name}", text, None)
         return members
 
     def alternatives(self, value: object) -> tuple[Mapping[str, Filter], ...]:
-        if not isinstance(value, Sequence) or isinstance(value, str):
+        if not _is_sequence(value):
             return self._refuse("any", "`any` is a list of alternatives, each written like `where`.", ())
         if len(value) > ALTERNATIVES_MAX:
-            text = f"`any` has at most {ALTERNATIVES_MAX:,} alternatives."
-            self._problems.append(QueryProblem(INVALID_QUERY, "any", text))
+            self._add_invalid("any", f"`any` has at most {ALTERNATIVES_MAX:,} alternatives.")
             return ()
-        for position, each in enumerate(value):
-            if isinstance(each, Mapping) and not each:
-                text = "an alternative without filters would match every row."
-                self._problems.append(QueryProblem(INVALID_QUERY, f"any[{position}]", text))
-        return tuple(self.filters(f"any[{position}]", each, "levels") for position, each in enumerate(value))
+        by_place = {f"any[{position}]": alternative for position, alternative in enumerate(value)}
+        for place, alternative in by_place.items():
+            if isinstance(alternative, Mapping) and not alternative:
+                self._add_invalid(place, "an alternative without filters would match every row.")
+        return tuple(self.filters(place, alternative, "levels") for place, alternative in by_place.items())
 
     def define(self, value: object) -> Mapping[str, Mapping[str, object]]:
         if not isinstance(value, Mapping):
             return self._refuse("define", "`define` maps names to measures, written as in a model.", {})
-        refused = ""
         if len(value) > DEFINED_MAX:
-            refused = f"`define` has at most {DEFINED_MAX:,} measures."
-        elif len(json.dumps([*value.items()], default=str, skipkeys=True)) > DEFINED_CHARS_MAX:
-            refused = f"`define` has at most {DEFINED_CHARS_MAX:,} characters."
-        if refused:
-            self._problems.append(QueryProblem(INVALID_QUERY, "define", refused))
+            self._add_invalid("define", f"`define` has at most {DEFINED_MAX:,} measures.")
             return {}
+        if len(json.dumps([*value.items()], default=str, skipkeys=True)) > DEFINED_CHARS_MAX:
+            self._add_invalid("define", f"`define` has at most {DEFINED_CHARS_MAX:,} characters.")
+            return {}
+        definitions = {}
         for name, body in value.items():
             if not isinstance(name, str) or not isinstance(body, Mapping):
                 self._refuse(f"define.{name}", 'a measure is written as in a model: {"share": "flights"}.', None)
-        measures = {str(name): body for name, body in value.items() if isinstance(body, Mapping)}
-        return MappingProxyType(
-            {
-                name: MappingProxyType({key: _option(each) for key, each in body.items()})
-                for name, body in measures.items()
-            }
-        )
+            if isinstance(body, Mapping):
+                definitions[str(name)] = MappingProxyType({key: _read_option(option) for key, option in body.items()})
+        return MappingProxyType(definitions)
 
-    def filters(self, field_: str, value: object, what: str) -> Mapping[str, Filter]:
+    def filters(self, field_: str, value: object, subject: Literal["levels", "measures"]) -> Mapping[str, Filter]:
         if not isinstance(value, Mapping):
-            return self._refuse(field_, f"`{field_}` maps {what} to filters.", {})
+            return self._refuse(field_, f"`{field_}` maps {subject} to filters.", {})
+        if not self._check_count(field_, value):
+            return {}
         filters: dict[str, Filter] = {}
-        if not self._is_few(field_, value):
-            return filters
         for name, body in value.items():
-            if not self._is_short(field_, str(name)) or not self._has_room(field_, body):
-                continue
-            try:
-                # Cubes replace periods by plain filters before they plan a query.
-                read = read_period(body) if is_period(body) and what == "levels" else read_filter(body)
-                filters[str(name)] = cast("Filter", read)
-            except FilterShapeError as error:
-                self._refuse(f"{field_}.{name}{error.within}", str(error), None, error.near)
-                # Only a path filters a hierarchy. An empty filter is enough to have the name checked.
-                filters[str(name)] = AtPath(()) if isinstance(body, Mapping) and "path" in body else In(())
+            if self._check_length(field_, str(name)) and self._check_filter_values(field_, body):
+                filters[str(name)] = self._read_filter(f"{field_}.{name}", body, allows_period=subject == "levels")
         return MappingProxyType(filters)
 
+    def _read_filter(self, field_: str, body: object, *, allows_period: bool) -> Filter:
+        try:
+            if allows_period and is_period(body):
+                return cast("Filter", read_period(body))  # cubes replace it by plain filters before they plan a query
+            return read_filter(body)
+        except FilterShapeError as error:
+            # An empty filter is enough to have the name checked. Only a path filters a hierarchy.
+            empty = AtPath(()) if isinstance(body, Mapping) and "path" in body else In(())
+            return self._refuse(f"{field_}{error.within}", str(error), empty, error.near)
+
     def order(self, value: object) -> tuple[Order, ...]:
-        if not isinstance(value, Sequence) or isinstance(value, str):
+        if not _is_sequence(value):
             return self._refuse("order", '`order` is a list of {"by": name, "descending": true|false}.', ())
-        if not self._is_few("order", value):
+        if not self._check_count("order", value):
             return ()
-        orders = [self._one_order(f"order[{position}]", item) for position, item in enumerate(value)]
+        orders = [self._read_order(f"order[{position}]", item) for position, item in enumerate(value)]
         return tuple(order for order in orders if order is not None)
 
-    def _one_order(self, field_: str, item: object) -> Order | None:
+    def _read_order(self, field_: str, item: object) -> Order | None:
         if isinstance(item, Order):
             return item
         if not isinstance(item, Mapping) or not isinstance(item.get("by"), str):
@@ -439,7 +439,7 @@ class _QueryReader:
             if key not in ("by", "descending"):
                 near = near_matches(str(key), ("by", "descending"))
                 self._refuse(f"{field_}.{key}", f"an order has no field {str(key)!r}.", None, near)
-        if not self._is_short(f"{field_}.by", str(item["by"])):
+        if not self._check_length(f"{field_}.by", str(item["by"])):
             return None
         descending = item.get("descending", False)
         if not isinstance(descending, bool):
@@ -452,24 +452,23 @@ class _QueryReader:
         if not isinstance(value, Mapping) or not {"count", "per"} <= value.keys():
             return self._refuse("top", '`top` is {"count": number, "per": [level, …]}.', None)
         for key in value.keys() - {"count", "per"}:
-            self._refuse(
-                f"top.{key}", f"`top` has no field {str(key)!r}.", None, near_matches(str(key), ("count", "per"))
-            )
+            near = near_matches(str(key), ("count", "per"))
+            self._refuse(f"top.{key}", f"`top` has no field {str(key)!r}.", None, near)
         per = self.names("top.per", value["per"], LEVELS_MAX)
         if value["per"] in ([], ()):
             text = "`top.per` names at least one level; to keep the first rows of all, use `limit`."
-            self._problems.append(QueryProblem(INVALID_QUERY, "top.per", text))
+            self._add_invalid("top.per", text)
         return Top(self.count("top.count", value["count"]), per)
 
     def time_zone(self, value: object) -> str | None:
         if not isinstance(value, str):
             return self._refuse("time-zone", "`time-zone` is the name of a time zone, such as Europe/Vienna.", None)
-        if not self._is_short("time-zone", value):
+        if not self._check_length("time-zone", value):
             return None
         if not is_time_zone(value):
             text = f"there is no time zone {value!r}; write one such as Europe/Vienna."
             near = near_matches(value, _time_zones())
-            self._problems.append(QueryProblem(INVALID_QUERY, "time-zone", text, near))
+            self._add_invalid("time-zone", text, near)
             return None
         return value
 
@@ -478,38 +477,38 @@ class _QueryReader:
             return value
         near = near_matches(value, choices) if isinstance(value, str) else ()
         text = f"`{field_}` is one of {', '.join(choices)}."
-        self._problems.append(QueryProblem(INVALID_QUERY, field_, text, near))
+        self._add_invalid(field_, text, near)
         return choices[0]
 
     def flag(self, field_: str, value: object) -> bool:
         if not isinstance(value, bool):
-            self._problems.append(QueryProblem(INVALID_QUERY, field_, f"`{field_}` is true or false."))
+            self._add_invalid(field_, f"`{field_}` is true or false.")
         return value is True
 
     def count(self, field_: str, value: object) -> int:
-        if isinstance(value, int) and not isinstance(value, bool) and 0 <= value < 2**63:
+        if _is_integer(value) and 0 <= value < 2**63:
             return value
-        self._problems.append(QueryProblem(INVALID_QUERY, field_, f"`{field_}` is a whole number from 0."))
+        self._add_invalid(field_, f"`{field_}` is a whole number from 0.")
         return 0
 
     def text(self, field_: str, value: object, instead: str) -> str:
         if not isinstance(value, str):
             return self._refuse(field_, f"`{field_}` is a text.", instead)
-        return value if self._is_short(field_, value) else instead
+        return value if self._check_length(field_, value) else instead
 
     def version(self, value: object) -> int | Mapping[str, int] | None:
-        if value is None or (isinstance(value, int) and not isinstance(value, bool)):
+        if value is None or _is_integer(value):
             return value
         return self.versions("version", value, "is a number, or maps nodes to numbers")
 
     def versions(self, field_: str, value: object, form: str) -> Mapping[str, int] | None:
-        if value is None or (isinstance(value, Mapping) and not self._is_few(field_, value)):
+        if value is None:
             return None
-        if isinstance(value, Mapping) and all(
-            isinstance(node, str) and isinstance(number, int) and not isinstance(number, bool)
-            for node, number in value.items()
-        ):
-            return MappingProxyType(dict(value))
+        if isinstance(value, Mapping):
+            if not self._check_count(field_, value):
+                return None
+            if all(isinstance(node, str) and _is_integer(version) for node, version in value.items()):
+                return MappingProxyType(dict(value))
         return self._refuse(field_, f"`{field_}` {form}.", None)
 
     def duration(self, field_: str, value: object) -> float:
@@ -519,41 +518,55 @@ class _QueryReader:
             return self._refuse(field_, text, TIMEOUT_S)
         if not 0 < seconds <= TIMEOUT_MAX_S:
             text = f"`{field_}` is more than nothing and at most {TIMEOUT_MAX_S / 3600:g}h."
-            self._problems.append(QueryProblem(INVALID_QUERY, field_, text))
+            self._add_invalid(field_, text)
         return seconds
 
-    def _has_room(self, field_: str, filter_: object) -> bool:
+    def _check_filter_values(self, field_: str, filter_: object) -> bool:
         """Count the values of a filter before it is read, and refuse the first one that exceeds the limit."""
         if self._values_left < 0:
             return False
         self._values_left -= count_values(filter_)
         if self._values_left < 0:
             text = f"all filters of a query together list at most {FILTER_VALUES_MAX:,} members; filter by ranges."
-            self._problems.append(QueryProblem(INVALID_QUERY, field_, text))
+            self._add_invalid(field_, text)
         return self._values_left >= 0
 
-    def _is_few(self, field_: str, entries: Sized) -> bool:
+    def _check_count(self, field_: str, entries: Sized) -> bool:
+        """Return whether a list or mapping is small enough, and add a problem if not."""
         if len(entries) > ENTRIES_MAX:
-            self._problems.append(
-                QueryProblem(INVALID_QUERY, field_, f"`{field_}` has at most {ENTRIES_MAX:,} entries.")
-            )
-        return len(entries) <= ENTRIES_MAX
+            self._add_invalid(field_, f"`{field_}` has at most {ENTRIES_MAX:,} entries.")
+            return False
+        return True
 
-    def _is_short(self, field_: str, name: str) -> bool:
+    def _check_length(self, field_: str, name: str) -> bool:
+        """Return whether a name is short enough, and add a problem if not."""
         if len(name) > NAME_CHARS_MAX:
-            text = f"a name has at most {NAME_CHARS_MAX:,} characters."
-            self._problems.append(QueryProblem(INVALID_QUERY, field_, text))
-        return len(name) <= NAME_CHARS_MAX
+            self._add_invalid(field_, f"a name has at most {NAME_CHARS_MAX:,} characters.")
+            return False
+        return True
+
+    def _add_invalid(self, field_: str, detail: str, near: tuple[str, ...] = ()) -> None:
+        """Add the problem of a value that a query cannot have."""
+        self._problems.append(QueryProblem(INVALID_QUERY, field_, detail, near))
 
     def _refuse(self, field_: str, detail: str, instead: T, near: tuple[str, ...] = ()) -> T:
+        """Add the problem of a value with the wrong shape, and return `instead`, with which reading goes on."""
         self._problems.append(QueryProblem(INVALID_REQUEST, field_, detail, near))
         return instead
 
 
-def _option(value: object) -> object:
+def _is_sequence(value: object) -> TypeGuard[Sequence[object]]:
+    return isinstance(value, Sequence) and not isinstance(value, str)
+
+
+def _is_integer(value: object) -> TypeGuard[int]:
+    return isinstance(value, int) and not isinstance(value, bool)
+
+
+def _read_option(value: object) -> object:
     """Return a part of a measure as YAML writes it: JSON has exact numbers, and only filters need these."""
     if isinstance(value, list | tuple):
-        return [*map(_option, value)]
+        return [*map(_read_option, value)]
     return float(value) if isinstance(value, Decimal) else value
 
 
@@ -576,7 +589,7 @@ def parse_member(value: object, kind: DataType) -> Member:
     try:
         return parse_value(value, kind)
     except ValueRefusedError:
-        raise MemberError(f"{_shown(value)} is not a member of a level of type {kind.name}") from None
+        raise MemberError(f"{_abbreviate(value)} is not a member of a level of type {kind.name}") from None
 
 
 def in_time_zone(value: object, kind: DataType, zone: str) -> object:
@@ -632,7 +645,7 @@ def is_unicode(text: str) -> bool:
     return True
 
 
-def _shown(value: object) -> str:
+def _abbreviate(value: object) -> str:
     text = repr(value)
     return text if len(text) <= 80 else f"{text[:77]}..."
 
@@ -684,7 +697,9 @@ class Between:
         """
         low: Any = self.low
         high: Any = self.high
-        if member is None or (low is not None and (member < low or (self.above and member == low))):
+        if member is None:
+            return False
+        if low is not None and (member < low or (self.above and member == low)):
             return False
         return high is None or bool(member < high or (member == high and not self.below))
 
@@ -746,7 +761,7 @@ def read_filter(value: object) -> Filter:
         )
     if isinstance(value, Mapping):
         return _read_mapping(value)
-    return In(_members(value, ""))
+    return In(_read_members(value, ""))
 
 
 def is_period(value: object) -> bool:
@@ -779,42 +794,31 @@ def count_values(filter_: object) -> int:
         if isinstance(paths, list | tuple) and len(paths) <= MEMBERS_MAX:
             return sum(len(path) if isinstance(path, list | tuple) else 1 for path in paths)
         filter_ = filter_.get("not")
-    is_list = isinstance(filter_, list | tuple | set | frozenset)
-    return count if is_list and (count := len(cast("Sized", filter_))) <= MEMBERS_MAX else 1
+    if isinstance(filter_, list | tuple | set | frozenset) and len(filter_) <= MEMBERS_MAX:
+        return len(filter_)
+    return 1
 
 
 def _read_mapping(value: Mapping[object, object]) -> Filter:
     keys = {str(key) for key in value}
-    for key in keys - set(_KEYS):
+    if unknown := keys - set(_KEYS):
+        key = unknown.pop()
         raise FilterShapeError(f"a filter has no key {key!r}.", f".{key}", near_matches(key, (*_KEYS, RELATIVE)))
     if keys == {"not"}:
-        return NotIn(_members(value["not"], ".not"))
+        return NotIn(_read_members(value["not"], ".not"))
     if keys and keys <= {"from", "above", "to", "below"}:
-        for inclusive, exclusive in (("from", "above"), ("to", "below")):
-            if {inclusive, exclusive} <= keys:
-                raise FilterShapeError(f"a range has `{inclusive}` or `{exclusive}`, not both.")
-        above = "above" in keys
-        below = "below" in keys
-        low = _bound(value, "above" if above else "from")
-        high = _bound(value, "below" if below else "to")
-        if low is None and high is None:
-            raise FilterShapeError("a range needs a bound: `from`, `above`, `to` or `below`.")
-        return Between(low, high, above and low is not None, below and high is not None)
+        return _read_range(value, keys)
     if keys == {"prefix"}:
-        if not isinstance(value["prefix"], str):
-            raise FilterShapeError("a prefix is a text.", ".prefix")
-        if not is_unicode(value["prefix"]):
-            raise FilterShapeError("a prefix is a text of whole characters.", ".prefix")
-        return StartsWith(value["prefix"])
+        return StartsWith(_read_prefix(value["prefix"]))
     if keys == {"path"}:
-        return AtPath(_paths(value["path"]))
+        return AtPath(_read_paths(value["path"]))
     raise FilterShapeError(f"a filter has exactly one of {', '.join(_KEYS)}; only two bounds go together.")
 
 
 _KEYS = ("not", "from", "above", "to", "below", "prefix", "path")
 
 
-def _members(value: object, within: str) -> tuple[object, ...]:
+def _read_members(value: object, within: str) -> tuple[object, ...]:
     members = tuple(value) if isinstance(value, list | tuple | set | frozenset) else (value,)
     if len(members) > MEMBERS_MAX:
         raise FilterShapeError(f"a filter lists at most {MEMBERS_MAX:,} members.", within)
@@ -824,20 +828,41 @@ def _members(value: object, within: str) -> tuple[object, ...]:
     return members
 
 
-def _bound(value: Mapping[object, object], key: str) -> object:
+def _read_range(value: Mapping[object, object], keys: set[str]) -> Between:
+    for inclusive, exclusive in (("from", "above"), ("to", "below")):
+        if inclusive in keys and exclusive in keys:
+            raise FilterShapeError(f"a range has `{inclusive}` or `{exclusive}`, not both.")
+    low = _read_bound(value, "above" if "above" in keys else "from")
+    high = _read_bound(value, "below" if "below" in keys else "to")
+    if low is None and high is None:
+        raise FilterShapeError("a range needs a bound: `from`, `above`, `to` or `below`.")
+    return Between(low, high, above="above" in keys and low is not None, below="below" in keys and high is not None)
+
+
+def _read_bound(value: Mapping[object, object], key: str) -> object:
     bound = value.get(key)
     if isinstance(bound, Mapping | list | tuple):
         raise FilterShapeError("a bound is a plain value.", f".{key}")
     return bound
 
 
-def _paths(value: object) -> tuple[tuple[object, ...], ...]:
-    if not isinstance(value, Sequence) or isinstance(value, str) or len(value) > MEMBERS_MAX:
+def _read_prefix(prefix: object) -> str:
+    if not isinstance(prefix, str):
+        raise FilterShapeError("a prefix is a text.", ".prefix")
+    if not is_unicode(prefix):
+        raise FilterShapeError("a prefix is a text of whole characters.", ".prefix")
+    return prefix
+
+
+def _read_paths(value: object) -> tuple[tuple[object, ...], ...]:
+    if not _is_sequence(value) or len(value) > MEMBERS_MAX:
         raise FilterShapeError(f"`path` is a list of paths, at most {MEMBERS_MAX:,}.", ".path")
+    paths = []
     for position, path in enumerate(value):
         if not isinstance(path, list | tuple) or not path:
             raise FilterShapeError("a path is a list of members, the coarsest first.", f".path[{position}]")
         for depth, member in enumerate(path):
             if isinstance(member, Mapping | list | tuple):
                 raise FilterShapeError("a member is a plain value or null.", f".path[{position}][{depth}]")
-    return tuple(tuple(path) for path in value)
+        paths.append(tuple(path))
+    return tuple(paths)
