@@ -1,7 +1,7 @@
 """A query cube: a cube without rows that answers from all data cubes of its applications.
 
-This is its public face and its life. `querying` answers its queries, `writing` forwards its writes, and `discovery`
-knows its data cubes.
+This module has its public methods, its start and its stop. `querying` answers its queries, `writing` forwards its
+writes, and `discovery` knows its data cubes.
 """
 
 from __future__ import annotations
@@ -162,8 +162,8 @@ class QueryCube(BaseCube, Forwarder):
         """Give it the database of its node, and a function that returns the data cubes there."""
 
         def is_seen(cube: DataCube) -> bool:
-            is_near = cube.cluster == self.cluster and cube.messenger is self.messenger
-            return is_near and cube.application in self.applications
+            is_reachable = cube.cluster == self.cluster and cube.messenger is self.messenger
+            return is_reachable and cube.application in self.applications
 
         self._own = OwnNode(self.node, database, lambda: [*filter(is_seen, list_cubes())], self.limits)
         self._own.copies = self._shared.comparison if self._shared else None
@@ -183,8 +183,8 @@ class QueryCube(BaseCube, Forwarder):
         async with self._changing:
             if self.state != "closed":
                 return
-            stopped = await self._write(_unless_stopped)
-            if stopped == "stopped":
+            stored_state = await self._store_state(_start_unless_stopped)
+            if stored_state == "stopped":
                 self.state = "stopped"
             else:
                 await self._start()
@@ -199,7 +199,7 @@ class QueryCube(BaseCube, Forwarder):
         """
         async with self._changing:
             if self.state == "started":
-                await self._write(_unless_stopped)
+                await self._store_state(_start_unless_stopped)
 
     async def close(self) -> None:
         """Stop. The required data cubes stay recorded."""
@@ -215,7 +215,7 @@ class QueryCube(BaseCube, Forwarder):
         """
         async with self._changing:
             if self.state != "started":
-                await self._write(lambda _: "started")
+                await self._store_state(lambda _: "started")
                 await self._start()
 
     async def stop_distribution(self) -> None:
@@ -225,7 +225,7 @@ class QueryCube(BaseCube, Forwarder):
             ServiceUnavailableError: the decision could not be stored.
         """
         async with self._changing:
-            await self._write(lambda _: "stopped")
+            await self._store_state(lambda _: "stopped")
             if self.state != "closed":  # `open` reads the record
                 await self._end()
                 self.state = "stopped"
@@ -278,7 +278,8 @@ class QueryCube(BaseCube, Forwarder):
         if self._registry is None:
             return self.state
         view = self._registry.view
-        parts = [self._model, *(f"{name} {outline.digest}" for name, outline in view.topology.outlines.items())]
+        parts = [self._settings_digest]
+        parts += [f"{name} {outline.digest}" for name, outline in view.topology.outlines.items()]
         parts += [f"{id_} {published.turn} {published.masks_version}" for id_, published in view.published.items()]
         return blake2b("\n".join(parts).encode(), digest_size=16).hexdigest()
 
@@ -288,26 +289,30 @@ class QueryCube(BaseCube, Forwarder):
         if (registry := self._registry) is None:
             return ""
         view = registry.view.newest
-        gaps = core_of(self._own.database).sources.condition if self._own and (self._looked_up or self._shared) else ""
+        gaps = ""
+        if self._own and (self._looked_up or self._shared):
+            gaps = core_of(self._own.database).sources.condition
         # The tables of a node are compared only while it answers.
-        silent = [id_ for id_ in view.published.keys() - registry.usable if view.published[id_].contribution.joined]
+        unusable = view.published.keys() - registry.usable
+        silent = [id_ for id_ in unusable if view.published[id_].contribution.joined]
         return f"{view.condition} {sorted(silent)} {gaps}"
 
     def _has_same_rows(self, query: CubeQuery, old: Mapping[str, int], new: Mapping[str, int]) -> bool:
         """Return whether the data cubes have the same rows in two versions; see `olap.freshness.has_same_rows`."""
         if (registry := self._registry) is None:
             return False
-        moved = {node for node in old if old[node] != new[node]}
-        if (own := self._own) and own.name in moved:
+        advanced = {node for node in old if old[node] != new[node]}
+        own = self._own
+        if own and own.name in advanced:
             looked_up = self.tables(query) & own.database.tables.keys()
             if any(own.database.changes(table).last > old[own.name] for table in looked_up):
                 return False
-        cubes = (each.contribution for each in registry.view.newest.published.values())
-        return all(
-            0 < cube.unchanged_since <= old[node] and new[node] <= cube.version
-            for cube in cubes
-            if (node := cube.id.node) in moved
-        )
+        for published in registry.view.newest.published.values():
+            cube = published.contribution
+            node = cube.id.node
+            if node in advanced and not (0 < cube.unchanged_since <= old[node] and new[node] <= cube.version):
+                return False
+        return True
 
     def listen(self) -> CommitListener:
         """Return a listener that receives every admitted version of a data cube."""
@@ -331,7 +336,7 @@ class QueryCube(BaseCube, Forwarder):
 
     def discovery(self) -> dict[str, object]:
         """Describe the model and the data cubes. The model is empty while the query cube is stopped."""
-        known = self._nothing if self._registry is None else self._registry.view.federated.discovery()
+        known = self._describe_empty_model() if self._registry is None else self._registry.view.federated.discovery()
         return {
             **known,
             "aggregations": describe_aggregations(self._aggregations),
@@ -339,34 +344,34 @@ class QueryCube(BaseCube, Forwarder):
             **self.describe(),
         }
 
-    @property
-    def _nothing(self) -> dict[str, object]:
-        """The description of the query cube without a model."""
+    def _describe_empty_model(self) -> dict[str, object]:
         about = {"name": self.name, "caption": self.caption, "description": None, "schema": None, "base": None}
         return {**about, "dimensions": [], "measures": []}
 
     def describe(self) -> dict[str, object]:
         """Describe the applications with their distributing levels, and the state of the data cubes."""
         nodes = self.nodes
-        unchecked = list_unchecked_tables(self._registry.view.newest) if self._registry else []
-        return {
+        description: dict[str, object] = {
             "kind": "query cube",
             "caption": self.caption,
             "state": self.state,
             "data_overlap": self.data_overlap,
             "replication": self.replication,
-            "applications": [
-                {
-                    "name": name,
-                    "distributing_levels": list(levels),
-                    "required_nodes": list(self.required_nodes.get(name, ())),
-                    "data_cubes": [describe_node(node) for node in nodes if node.application == name],
-                }
-                for name, levels in self.applications.items()
-            ],
+            "applications": [self._describe_application(name, nodes) for name in self.applications],
             "problems": list(self.problems),
-            **({"differences": list(self.differences)} if self.differences else {}),
-            **({"unchecked_tables": unchecked} if unchecked else {}),
+        }
+        if self.differences:
+            description["differences"] = list(self.differences)
+        if self._registry and (unchecked := list_unchecked_tables(self._registry.view.newest)):
+            description["unchecked_tables"] = unchecked
+        return description
+
+    def _describe_application(self, name: str, nodes: Iterable[DataNode]) -> dict[str, object]:
+        return {
+            "name": name,
+            "distributing_levels": list(self.applications[name]),
+            "required_nodes": list(self.required_nodes.get(name, ())),
+            "data_cubes": [describe_node(node) for node in nodes if node.application == name],
         }
 
     def versions(self, query: CubeQuery | None = None) -> dict[str, int]:
@@ -500,12 +505,14 @@ class QueryCube(BaseCube, Forwarder):
             raise WriteRefusedError(
                 "Cube rules show you only a part of this cube, so you cannot decide this.", "FORBIDDEN"
             )
-        running = [each.id for id_, each in registry.announced.items() if registry.is_heard(id_)]
-        if node not in (nodes := sorted({each.node for each in running})):
+        running = [announced.id for id_, announced in registry.announced.items() if registry.is_heard(id_)]
+        nodes = sorted({data_cube.node for data_cube in running})
+        if node not in nodes:
             text = f"Node {node!r} has no running data cube of {self.name!r}. These have: {', '.join(nodes) or 'none'}."
             raise WriteRefusedError(text, "CONFLICT")
-        for id_ in (each for each in running if each.node == node):
-            await registry.writes.accept(id_)
+        for data_cube in running:
+            if data_cube.node == node:
+                await registry.writes.accept(data_cube)
 
     async def _send_write(self, write: TableWrite, node: str | None) -> CubeCommit:
         registry = self._started.registry
@@ -552,15 +559,16 @@ class QueryCube(BaseCube, Forwarder):
 
     def _list_used_columns(self, table: str) -> set[str] | None:
         """Return the columns of a table that all data cubes show, None if none has the table."""
-        registry = self._registry
-        published = [each.contribution for each in registry.view.newest.published.values()] if registry else []
-        # Data cubes publish only the columns of their facts.
-        used = [
-            {*(each.outline.columns or ())} - {*each.unused_columns} if each.tables[table] == "facts" else set()
-            for each in published
-            if table in each.tables
-        ]
-        return set.intersection(*used) if used else None
+        if (registry := self._registry) is None:
+            return None
+        shown: list[set[str]] = []
+        for published in registry.view.newest.published.values():
+            cube = published.contribution
+            if cube.tables.get(table) == "facts":
+                shown.append(set(cube.outline.columns or ()) - set(cube.unused_columns))
+            elif table in cube.tables:  # data cubes publish only the columns of their facts
+                shown.append(set())
+        return set.intersection(*shown) if shown else None
 
     def _list_branches(self) -> frozenset[str]:
         """Return the branches beside master that data cubes do not conceal."""
@@ -576,16 +584,35 @@ class QueryCube(BaseCube, Forwarder):
     # -- internals -----------------------------------------------------------------------------------------------------
 
     async def _start(self) -> None:
+        registry = await self._create_registry()
+        async with AsyncExitStack() as running:
+            running.push_async_callback(registry.close)
+            if self._own is not None:
+                await running.enter_async_context(self._own.serve_lookups(registry, self._looked_up, self._guard))
+            await registry.open()
+            self._running = running.pop_all()
+        self._loop = asyncio.get_running_loop()
+        settings = [self.measures, self.replication, self.data_overlap, self.dimensions]
+        settings_json = json.dumps(settings, sort_keys=True, default=str)
+        self._settings_digest = blake2b(settings_json.encode(), digest_size=8).hexdigest()
+        self._runner = QueryRunner(
+            registry, self._dates, self._own, TreeCheck(), self.replication, self._on_incomplete, self._rows_max
+        )
+        self.state = "started"
+
+    async def _end(self) -> None:
+        self._runner = None
+        await self._running.aclose()
+
+    async def _create_registry(self) -> DataCubeRegistry:
         from app_framework.distribution.discovery.data_cube_registry import DataCubeRegistry
         from app_framework.distribution.protocol.data_cube_client import QueryCubeContext
 
         topology = self._create_topology()
-        # The first federated model loads DuckDB. In a thread, the rest of the node does not wait for it.
-        federated_model = (
-            self._federated_model(topology)
-            if self._inline
-            else await asyncio.to_thread(self._federated_model, topology)
-        )
+        if self._inline:
+            federated = self._federated_model(topology)
+        else:  # the first federated model loads DuckDB, and the rest of the node should not wait for it
+            federated = await asyncio.to_thread(self._federated_model, topology)
         context = QueryCubeContext(
             self.name,
             self.node,
@@ -597,34 +624,9 @@ class QueryCube(BaseCube, Forwarder):
             self.name in self._rules.by_cube,
             self._rules.restricts(self.name),
         )
-        registry = DataCubeRegistry(
-            context,
-            topology,
-            federated_model,
-            make_model=self._federated_model,
-            required=self.required_nodes,
+        return DataCubeRegistry(
+            context, topology, federated, make_model=self._federated_model, required=self.required_nodes
         )
-        async with AsyncExitStack() as running:
-            running.push_async_callback(registry.close)
-            if self._own is not None:
-                await running.enter_async_context(self._own.serve_lookups(registry, self._looked_up, self._guard))
-            await registry.open()
-            self._running = running.pop_all()
-        self._loop = asyncio.get_running_loop()
-        model = json.dumps(
-            [self.measures, self.replication, self.data_overlap, self.dimensions],
-            sort_keys=True,
-            default=str,
-        )
-        self._model = blake2b(model.encode(), digest_size=8).hexdigest()
-        self._runner = QueryRunner(
-            registry, self._dates, self._own, TreeCheck(), self.replication, self._on_incomplete, self._rows_max
-        )
-        self.state = "started"
-
-    async def _end(self) -> None:
-        self._runner = None
-        await self._running.aclose()
 
     def _create_topology(self) -> Topology:
         from app_framework.distribution.discovery.view import Topology
@@ -634,35 +636,44 @@ class QueryCube(BaseCube, Forwarder):
     def _federated_model(self, topology: Topology) -> FederatedModel:
         from app_framework.distribution.model.federated_model import FederatedModel
 
-        inherited = self._own.list_measures(topology) if self._own else []
-        loading = self._own.list_cubes() if self._own and self._is_copied and not topology.is_complete else ()
+        own = self._own
+        inherited = own.list_measures(topology) if own else []
+        outlines = dict(topology.outlines)
+        if own and self._is_copied and not topology.is_complete:
+            # Other copies answer while the data cubes of this node are loading, so their models count already.
+            outlines = {cube.application: cube.outline for cube in own.list_cubes()} | outlines
         return FederatedModel.of(
             self.name,
-            {**{each.application: each.outline for each in loading}, **topology.outlines},
+            outlines,
             measures=self.measures,
             dimensions=self.dimensions,
-            limits=self._own.database.limits if self._own else None,
+            limits=own.database.limits if own else None,
             inline=self._inline,
             aggregations=self._aggregations,
             differences=topology.differences,
             inherited=inherited,
-            tables=self._own.define_tables(self._looked_up | list_lookup_tables(inherited)) if self._own else (),
+            tables=own.define_tables(self._looked_up | list_lookup_tables(inherited)) if own else (),
             # The rules may name levels and measures of the applications that are still missing.
             rules=self._rules.by_cube.get(self.name, ()) if topology.is_complete else (),
         )
 
-    async def _write(self, change: Any) -> str:
-        """Store whether this query cube takes part on this node, and return the stored state."""
+    async def _store_state(self, decide: Callable[[str], str]) -> str:
+        """Store whether this query cube takes part on this node, and return the stored state.
+
+        Args:
+            decide: returns the new state for the one that is stored, which is empty at the first start.
+        """
         state = ""
 
-        def written(stored: Entry | None) -> bytes:
+        def write_record(stored: Entry | None) -> bytes:
             nonlocal state
-            state = change(QueryCubeRecord.parse(stored.value).state if stored is not None else "")
+            former_state = "" if stored is None else QueryCubeRecord.parse(stored.value).state
+            state = decide(former_state)
             rules = self._rules.digest(self.name)
             tables = tuple(sorted(self._looked_up))
             return QueryCubeRecord(self.node, self.name, state, tuple(self.applications), rules, tables).to_bytes()
 
-        await change_record(self._store, SubjectNames(self.cluster).query_cube(self.node, self.name), written)
+        await change_record(self._store, SubjectNames(self.cluster).query_cube(self.node, self.name), write_record)
         return state
 
     @property
@@ -682,10 +693,11 @@ class QueryCube(BaseCube, Forwarder):
             return False
 
     def _run_from_thread(self, work: Coroutine[Any, Any, T]) -> T:
-        if self._loop is None or self._is_in_loop():
+        if self._loop is None:
             work.close()
-            if self._loop is None:
-                raise DistributionStoppedError(self.name, stopped=self.state == "stopped")
+            raise DistributionStoppedError(self.name, stopped=self.state == "stopped")
+        if self._is_in_loop():
+            work.close()
             raise ServiceUnavailableError(
                 "This is the event loop of the query cube. Await `query` or `drillthrough` instead."
             )
@@ -758,17 +770,17 @@ class ReadableQueryCube(QueryCube):
         try:
             return without_definitions(super().discovery()) if self._part.is_restricted else super().discovery()
         except ServiceUnavailableError:
-            return {**self._nothing, "model": self.fingerprint, **self.describe()}
+            return {**self._describe_empty_model(), "model": self.fingerprint, **self.describe()}
 
     def describe(self) -> dict[str, object]:
         """Describe the data cubes without the number of their members, and without reasons, which may name them."""
         if not self._part.is_restricted:
             return self._whole.describe()
-        described = {**self._whole.describe(), "problems": []}
-        return without_members(
-            {k: each for k, each in described.items() if k not in ("differences", "unchecked_tables")}
-        )
+        description = {**self._whole.describe(), "problems": []}
+        description.pop("differences", None)
+        description.pop("unchecked_tables", None)
+        return without_members(description)
 
 
-def _unless_stopped(state: str) -> str:
+def _start_unless_stopped(state: str) -> str:
     return state if state == "stopped" else "started"

@@ -13,7 +13,7 @@ import math
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework._internal.marks import BEHIND, REFUSED
@@ -27,6 +27,7 @@ from app_framework.distribution.checks.fact_audit import FactAudit
 from app_framework.distribution.checks.uncounted_rows import UncountedRows
 from app_framework.distribution.discovery.liveness import (
     AnnouncementReceived,
+    ContributionVersion,
     Discovered,
     Event,
     FailQueries,
@@ -94,6 +95,7 @@ SILENT = "it sends no heartbeat"
 DIGEST_BYTES_CACHED = 128 << 20
 COMPARISONS_CACHED = 1_000
 
+T = TypeVar("T")
 MakeModel = Callable[[Topology], "FederatedModel"]
 
 
@@ -230,41 +232,45 @@ class DataCubeRegistry:
 
     def arriving(self, view: View) -> list[str]:
         """Return the nodes of data cubes that are being discovered, if their application has no other data cube yet."""
-        found = {id_ for id_, peer in self.peers.items() if peer.phase == "discovering" and id_ not in view.published}
-        return sorted(
-            {
-                announced.node
-                for id_, announced in self.announced.items()
-                if id_ in found and announced.application not in view.topology.applications
-            }
-        )
+        discovering = {id_ for id_, peer in self.peers.items() if peer.phase == "discovering"}
+        new = [self.announced[id_] for id_ in discovering - view.published.keys() if id_ in self.announced]
+        return sorted({cube.node for cube in new if cube.application not in view.topology.applications})
 
     def why_not(self, data_cube: str) -> str:
         """Return the reason why a data cube cannot be queried now."""
-        if self.view.topology.gate.placement is not None:
-            faults = "; ".join(f"{node} {why}" for node, why in find_faults(self)[1].items())
-            return faults or "a branch of a placed table must be created on each of its nodes, and is lost with a disk"
-        peer = self.peers.get(data_cube)
+        if self._has_placement:
+            _, faults = find_faults(self)
+            if faults:
+                return "; ".join(f"{node} {fault}" for node, fault in faults.items())
+            return "a branch of a placed table must be created on each of its nodes, and is lost with a disk"
         record = self.view.required.get(data_cube)
+        peer = self.peers.get(data_cube)
         if record is not None and record.is_awaited:
-            ids = [
-                id_
-                for id_, announced in self.announced.items()
-                if (announced.node, announced.application) == (record.node, record.application)
-            ]
-            peer = next((self.peers[id_] for id_ in ids if id_ in self.peers), None)
+            peer = self._find_awaited_peer(record)
         if peer is not None and peer.refused:
             return f"it is refused in its present state: {peer.refused}"
-        return SILENT if data_cube in self.view.published else why_undiscovered([record] if record else [])
+        if data_cube in self.view.published:
+            return SILENT
+        return why_undiscovered([record] if record else [])
+
+    def _find_awaited_peer(self, record: RequirementRecord) -> Peer | None:
+        """Return the data cube that a required node has announced. The record names only node and application."""
+        for id_, announced in self.announced.items():
+            if announced.node == record.node and announced.application == record.application and id_ in self.peers:
+                return self.peers[id_]
+        return None
+
+    @property
+    def _has_placement(self) -> bool:
+        return self.view.topology.gate.placement is not None
 
     async def has_changed(self, view: View, data_cubes: Collection[str], timeout_s: float) -> bool:
         """Wait until one of some data cubes has another contribution than in a view. Return whether it has in time."""
-        return await self.wait_until(
-            lambda: any(
-                _find_contribution(self.view.newest, id_) != _find_contribution(view, id_) for id_ in data_cubes
-            ),
-            timeout_s,
-        )
+
+        def differs(id_: str) -> bool:
+            return _find_contribution(self.view.newest, id_) != _find_contribution(view, id_)
+
+        return await self.wait_until(lambda: any(map(differs, data_cubes)), timeout_s)
 
     def list_peers(self) -> list[QueryCubeRecord]:
         """Return the records of this query cube on all nodes."""
@@ -277,30 +283,29 @@ class DataCubeRegistry:
 
     def knows_version(self, node: str, branch: str, version: int) -> bool:
         """Return whether answers have the rows of a version of a node, or say that they lack them."""
-        view = self.view
-        records = [each for each in self._requirements.cubes.values() if each.node == node]
-        ids = {
-            each.id
-            for each in records
-            if each.state == "joined" and each.application in view.topology.gate.applications
-        }
-        ids |= {id_ for id_, each in self.announced.items() if each.node == node}
-        if not ids:  # it has left, or has only tables for lookups
-            return bool(records) or any(each.node == node for each in self.list_peers())
-        return all(self.has_reached(id_, branch, version) for id_ in ids)
+        applications = self.view.topology.gate.applications
+        records = [record for record in self._requirements.cubes.values() if record.node == node]
+        joined = {record.id for record in records if record.state == "joined" and record.application in applications}
+        announced = {id_ for id_, announcement in self.announced.items() if announcement.node == node}
+        if data_cubes := joined | announced:
+            return all(self.has_reached(id_, branch, version) for id_ in data_cubes)
+        # The node has left, or has only tables for lookups.
+        return bool(records) or any(peer.node == node for peer in self.list_peers())
 
     def has_reached(self, data_cube: str, branch: str, version: int) -> bool:
         """Return the same as `knows_version` for one data cube."""
+        if data_cube in self.view.unread:  # answers say that they lack its commits
+            return True
         known = self.view.refused.get(data_cube) or _find_contribution(self.view, data_cube)
-        if known is None or data_cube in self.view.unread:
-            return data_cube in self.view.unread
+        if known is None:
+            return False
         # Master and branches share one sequence of versions, and a contribution has all commits up to that of master.
-        own = [*known.branches.values()] if branch == BRANCH_LEVEL else [known.branches.get(branch, 0)]
-        return max([known.version, *own]) >= version
+        branch_versions = [*known.branches.values()] if branch == BRANCH_LEVEL else [known.branches.get(branch, 0)]
+        return max([known.version, *branch_versions]) >= version
 
     def report_change(self) -> None:
         """Let the continuous queries of all branches run again."""
-        self.feed.tell({self._branch(name) for name in (MASTER, *self.view.newest.topology.branches)})
+        self.feed.tell({self._create_news(branch) for branch in (MASTER, *self.view.newest.topology.branches)})
 
     # -- announcements -------------------------------------------------------------------------------------------------
 
@@ -316,55 +321,56 @@ class DataCubeRegistry:
         if announcement.stored is not None:
             self.writes.note_stored(announcement.id, announcement.stored)
         known = self.view.published.get(id_)
-        self._requirements.note_announced(
-            CubeRecord(
-                announcement.node,
-                announcement.cube,
-                announcement.application,
-                "joined" if announcement.takes_part else "stopped",
-                announcement.turn,
-            )
-        )
-        if not announcement.takes_part:
-            if known is None or known.turn <= announcement.turn:
-                self._leave(announcement.node, announcement.cube)
-                self._tasks.start(
-                    self._requirements.forget(announcement.node, announcement.cube, announcement.turn), "leaving"
-                )
-            return
-        if is_over(self._requirements.cubes.get(id_), announcement.turn):
-            return  # sent before it left
+        self._requirements.note_announced(_record_announcement(announcement))
+        if announcement.takes_part:
+            if not is_over(self._requirements.cubes.get(id_), announcement.turn):  # else it was sent before it left
+                self._note_taking_part(id_, announcement)
+        elif known is None or known.turn <= announcement.turn:
+            self._leave(announcement.node, announcement.cube)
+            self._forget_requirement(announcement.node, announcement.cube, announcement.turn)
+
+    def _note_taking_part(self, id_: str, announcement: Announcement) -> None:
+        """Apply the announcement of a data cube that takes part."""
         before = self.announced.get(id_)
         self.announced[id_] = announcement
         if before is not None and before.trouble and not announcement.trouble:
-            self._try_again()
-        if self.view.topology.gate.placement is not None:  # a copy that still loads is told from a dead one
-            self.beacon.hear(id_)
-            if not announcement.state:
-                self._apply(id_, Lost())
+            self._retry_refused()
         if announcement.state:
             self.beacon.hear(id_)
             self._apply(id_, AnnouncementReceived(announcement.stamp))
-        elif id_ not in self.peers:
-            self.peers[id_] = Peer("refused")  # it has not been able to read its members yet
+        else:  # it has not been able to read its members yet
+            if self._has_placement:  # a copy that still loads cannot be queried, but is not dead
+                self.beacon.hear(id_)
+                self._apply(id_, Lost())
+            self.peers.setdefault(id_, Peer("refused"))
         if announcement.trouble and self.peers[id_].refused != announcement.trouble:
             self.peers[id_] = replace(self.peers[id_], refused=announcement.trouble)
         self._note_unread(id_)
 
+    def _forget_requirement(self, node: str, cube: str, turn: int) -> None:
+        """Record in the background that a data cube is no longer required."""
+        self._tasks.start(self._requirements.forget(node, cube, turn), "leaving")
+
     def _note_unread(self, id_: str) -> None:
         """Let answers say if a data cube may have commits that they lack, because its contribution cannot be read."""
+        unread = self._find_unread(id_)
+        if unread != self.view.unread.get(id_):
+            all_unread = _without(self.view.unread, [id_])
+            if unread is not None:
+                all_unread[id_] = unread
+            self.show(unread=all_unread)
+            self.report_change()
+
+    def _find_unread(self, id_: str) -> UnreadCube | None:
         announced = self.announced.get(id_)
         peer = self.peers.get(id_)
-        unread = None
-        if announced is not None and peer is not None:
-            if announced.trouble or (peer.refused and id_ not in self.view.refused):
-                unread = UnreadCube(announced.node, announced.application, REFUSED)
-            elif id_ in self._unfetched:
-                unread = UnreadCube(announced.node, announced.application, BEHIND)
-        if unread != self.view.unread.get(id_):
-            others = {name: each for name, each in self.view.unread.items() if name != id_}
-            self.show(unread={**others, id_: unread} if unread else others)
-            self.report_change()
+        if announced is None or peer is None:
+            return None
+        if announced.trouble or (peer.refused and id_ not in self.view.refused):
+            return UnreadCube(announced.node, announced.application, REFUSED)
+        if id_ in self._unfetched:
+            return UnreadCube(announced.node, announced.application, BEHIND)
+        return None
 
     def _show_lacking(self, lacking: Mapping[str, WriteRecord]) -> None:
         if lacking != self.view.lacking:
@@ -382,7 +388,7 @@ class DataCubeRegistry:
             known = self.view.published.get(id_) or self.announced.get(id_)
             if known is not None and is_over(cubes.get(id_), known.turn):
                 self._leave(cubes[id_].node, cubes[id_].cube)
-        if self.view.topology.gate.placement is not None:  # queries need parts, and no particular node
+        if self._has_placement:  # queries need parts, and no particular node
             return
         for id_ in required:
             self.peers.setdefault(id_, Peer())
@@ -390,9 +396,9 @@ class DataCubeRegistry:
         for id_ in gone:
             del self.peers[id_]
         if gone:
-            self._try_again()
+            self._retry_refused()
         masks = {id_: cube.masks for id_, cube in cubes.items() if cube.masks}
-        if (dict(required), masks) != (dict(self.view.required), self.view.masks):
+        if dict(required) != dict(self.view.required) or masks != self.view.masks:
             self.show(required=dict(required), masks=masks)
 
     def _leave(self, node: str, cube: str) -> None:
@@ -404,22 +410,20 @@ class DataCubeRegistry:
         self.beacon.forget(id_)
         self.taking_part -= {id_}
         self._cancel_fetch(id_)
-        published = {name: each for name, each in self.view.published.items() if name != id_}
-        required = {name: each for name, each in self.view.required.items() if name != id_}
         if id_ in self.view.published or id_ in self.view.required:
             topology = self.view.topology.left(data_cube)
             self.show(
                 topology=topology,
                 federated=self._admission.federated_model_of(topology),
-                published=published,
-                required=required,
+                published=_without(self.view.published, [id_]),
+                required=_without(self.view.required, [id_]),
             )
             _logger.info("data cube '%s' has left query cube %r", id_, self._query_cube)
         self._admission.forget([id_])
         self._unfetched.discard(id_)
         self._note_unread(id_)
         self.report_change()
-        self._try_again()
+        self._retry_refused()
 
     async def _tick(self) -> None:
         """Look for silent data cubes, and begin the work that is due."""
@@ -464,19 +468,8 @@ class DataCubeRegistry:
     # -- contributions -------------------------------------------------------------------------------------------------
 
     async def _fetch(self, id_: str, fetch: Fetch) -> None:
-        known = self.view.published.get(id_)
         try:
-            if known is not None and (known.stamp.incarnation, known.state) == (
-                fetch.stamp.incarnation,
-                fetch.stamp.state,
-            ):
-                # Only rows have changed, so the members need not be fetched.
-                announced = self.announced.get(id_)
-                since = announced.unchanged_since if announced and announced.stamp == fetch.stamp else 0
-                later = replace(known.contribution, version=fetch.stamp.version, unchanged_since=since)
-                published = replace(known, contribution=later)
-            else:
-                published = await self.newest(id_)
+            published = self._advance_version(id_, fetch.stamp) or await self.newest(id_)
             await self._accept(id_, published)
         except (InvalidContributionError, TooManyMembersError, PartTooLargeError) as error:
             # It would be the same again, until the data cube announces another one.
@@ -487,6 +480,16 @@ class DataCubeRegistry:
             self._unfetched.add(id_)
             self._note_unread(id_)
             self._apply(id_, FetchFailed())
+
+    def _advance_version(self, id_: str, stamp: ContributionVersion) -> Published | None:
+        """Return the known contribution at a later version if only rows have changed, so that nothing is fetched."""
+        known = self.view.published.get(id_)
+        if known is None or known.stamp.incarnation != stamp.incarnation or known.stamp.state != stamp.state:
+            return None
+        announced = self.announced.get(id_)
+        unchanged_since = announced.unchanged_since if announced and announced.stamp == stamp else 0
+        later = replace(known.contribution, version=stamp.version, unchanged_since=unchanged_since)
+        return replace(known, contribution=later)
 
     async def newest(self, id_: str) -> Published:
         """Fetch the newest contribution of a data cube."""
@@ -503,26 +506,30 @@ class DataCubeRegistry:
         before = _find_contribution(self.view.newest, id_)
         if before is not None and before.joined != published.contribution.joined:
             self.changed_s = asyncio.get_running_loop().time()
-        admitted = await self._admission.admit(published)
-        if isinstance(admitted, str):
+        outcome = await self._admission.admit(published)
+        if isinstance(outcome, str):
             branch_members = await self._admission.read_branches(published)
             if self._admission.is_waiting(published):
-                self._refuse(id_, published, admitted, branch_members)
+                self._refuse(id_, published, outcome, branch_members)
             else:
                 self._apply(id_, FetchFailed())
             return
-        for each in admitted:
-            refused = self.peers[each.id].refused is not None
-            self._apply(each.id, Discovered(each.published.stamp))
-            self.feed.tell(self._changed(each.before, each.published))
-            if refused or each.before is None or each.before.masks_version != each.published.masks_version:
-                self._tasks.start(self._acknowledge(each, self.view), f"masks of '{each.id}'")
-        if id_ not in {each.id for each in admitted}:
+        for admitted in outcome:
+            self._note_admitted(admitted)
+        if id_ not in {admitted.id for admitted in outcome}:
             self._apply(id_, FetchFailed())
-        if any(each.has_other_changes for each in admitted):
-            self._try_again()
+        if any(admitted.has_other_changes for admitted in outcome):
+            self._retry_refused()
 
-    def _try_again(self) -> None:
+    def _note_admitted(self, admitted: Admitted) -> None:
+        """Report a new contribution to continuous queries, and confirm it to its data cube if that waits for it."""
+        was_refused = self.peers[admitted.id].refused is not None
+        self._apply(admitted.id, Discovered(admitted.published.stamp))
+        self.feed.tell({self._create_news(branch) for branch in self._list_changed_branches(admitted)})
+        if was_refused or admitted.has_new_masks:
+            self._tasks.start(self._acknowledge(admitted, self.view), f"masks of '{admitted.id}'")
+
+    def _retry_refused(self) -> None:
         """Fetch refused contributions once more, because the reason may be gone."""
         for id_ in tuple(self.peers):
             self._apply(id_, Retry())
@@ -537,12 +544,12 @@ class DataCubeRegistry:
                 branch_members={**self.view.branch_members, **branch_members},
             )
             self.report_change()
-            self._try_again()
+            self._retry_refused()
         self._apply(id_, Refused(published.stamp, reason))
         record = self.view.required.get(id_)
         if record is not None and record.turn < published.turn:
             # It had left, has returned, and does not fit any more. The other data cubes continue to answer without it.
-            self._tasks.start(self._requirements.forget(record.node, record.cube, record.turn), "leaving")
+            self._forget_requirement(record.node, record.cube, record.turn)
         # While an earlier contribution is in use, the data cube is told that its newest masks are not.
         used = {"masks_version": published.masks_version, "not_masked": reason} if self.peers[id_].known else {}
         self._tasks.start(self.client.report(published.contribution.id, refused=reason, **used), f"refusal of '{id_}'")
@@ -573,13 +580,14 @@ class DataCubeRegistry:
 
         Nothing is logged while an application is missing, because its measures may solve them.
         """
-        if self.view.topology.is_complete:
-            problems = {str(each): each.path[0] for each in self.view.federated.problems}
-            for problem in sorted(problems.keys() - self._warned):
-                of_rule = problems[problem] == "security"
-                what = "has a cube rule that does not fit" if of_rule else "lacks one of its own measures"
-                _logger.warning("query cube %r %s: %s", self._query_cube, what, problem)
-            self._warned = frozenset(problems)
+        if not self.view.topology.is_complete:
+            return
+        sections = {str(problem): problem.path[0] for problem in self.view.federated.problems}
+        for problem in sorted(sections.keys() - self._warned):
+            is_of_rule = sections[problem] == "security"
+            summary = "has a cube rule that does not fit" if is_of_rule else "lacks one of its own measures"
+            _logger.warning("query cube %r %s: %s", self._query_cube, summary, problem)
+        self._warned = frozenset(sections)
 
     def _close_old_models(self) -> None:
         """Close the federated models that no query uses any more."""
@@ -603,38 +611,41 @@ class DataCubeRegistry:
             return False
         return True
 
-    def _changed(self, known: Published | None, published: Published) -> set[CommitNews]:
-        after = published.contribution
-        before = known.contribution if known is not None else None
-        names = {name for name, version in after.branches.items() if not before or before.branches.get(name) != version}
-        names |= before.branches.keys() - after.branches.keys() if before else set()
-        if before is None or (before.version, before.masks, before.behind) != (
-            after.version,
-            after.masks,
-            after.behind,
-        ):
-            names |= {MASTER, *self.view.topology.branches}
-        return {self._branch(name) for name in names}
+    def _list_changed_branches(self, admitted: Admitted) -> set[str]:
+        """Return the branches, including master, in which a new contribution may change answers."""
+        after = admitted.published.contribution
+        all_branches = {MASTER, *self.view.topology.branches}
+        if admitted.before is None:
+            return all_branches | after.branches.keys()
+        before = admitted.before.contribution
+        names = before.branches.keys() | after.branches.keys()
+        changed = {name for name in names if before.branches.get(name) != after.branches.get(name)}
+        if before.version != after.version or before.masks != after.masks or before.behind != after.behind:
+            changed |= all_branches
+        return changed
 
-    def _branch(self, name: str) -> CommitNews:
-        versions = [self.view.newest.version_of(id_, name) for id_ in self.view.published]
-        return CommitNews(name, max(versions, default=0), None)
+    def _create_news(self, branch: str) -> CommitNews:
+        versions = [self.view.newest.version_of(id_, branch) for id_ in self.view.published]
+        return CommitNews(branch, max(versions, default=0), None)
 
     async def _find_differing(self, admitted: Admitted, view: View) -> list[object]:
         """Return the members that a data cube has just masked, and whose new owner has other rows."""
-        cube = admitted.published.contribution
-        found = list[object]()
         if admitted.before is None or view.topology.gate.data_overlap:
-            return found
-        reader = DigestReader(self, asyncio.get_running_loop().time() + self.context.limits.mask_s / 2)
+            return []
+        cube = admitted.published.contribution
+        former_masks = admitted.before.contribution.masks
+        deadline_s = asyncio.get_running_loop().time() + self.context.limits.mask_s / 2
+        reader = DigestReader(self, deadline_s)
+        members: list[object] = []
         for level in view.topology.applications[cube.application].levels:
-            masked = cube.masks.get(level, frozenset()).difference(admitted.before.contribution.masks.get(level, ()))
-            found += map(
-                member_json, sort_members(await UncountedRows(reader, view).find_differing(cube, level, masked))
+            newly_masked = cube.masks.get(level, frozenset()).difference(former_masks.get(level, ()))
+            differing = await UncountedRows(reader, view).find_differing(cube, level, newly_masked)
+            members += map(member_json, sort_members(differing))
+        if members:
+            _logger.warning(
+                "data cube '%s' has masked %d members whose new owner has other rows", cube.id, len(members)
             )
-        if found:
-            _logger.warning("data cube '%s' has masked %d members whose new owner has other rows", cube.id, len(found))
-        return found[:MEMBERS_LISTED_MAX]
+        return members[:MEMBERS_LISTED_MAX]
 
     async def _acknowledge(self, admitted: Admitted, view: View) -> None:
         """Confirm masks to a data cube after all queries that did not know them have ended."""
@@ -660,6 +671,20 @@ def _find_contribution(view: View, data_cube: str) -> Contribution | None:
     return view.published[data_cube].contribution if data_cube in view.published else None
 
 
+def _record_announcement(announcement: Announcement) -> CubeRecord:
+    return CubeRecord(
+        announcement.node,
+        announcement.cube,
+        announcement.application,
+        "joined" if announcement.takes_part else "stopped",
+        announcement.turn,
+    )
+
+
+def _without(by_id: Mapping[str, T], ids: Collection[str]) -> dict[str, T]:
+    return {id_: value for id_, value in by_id.items() if id_ not in ids}
+
+
 BranchMembers = dict[tuple[str, str], Mapping[str, "Members"]]
 
 
@@ -679,6 +704,11 @@ class Admitted:
     def has_other_changes(self) -> bool:
         """True if anything but the rows has changed."""
         return self.before is None or self.before.state != self.published.state
+
+    @property
+    def has_new_masks(self) -> bool:
+        """True if the data cube is new, or has changed its masks."""
+        return self.before is None or self.before.masks_version != self.published.masks_version
 
 
 class Admission:
@@ -701,33 +731,35 @@ class Admission:
         Raises:
             ServiceUnavailableError: the decision cannot be stored now, or the members on branches could not be fetched.
         """
-        id_ = str(published.contribution.id)
-        context = self._registry.context
-        self._keep(published)
-        if unknown := await self._find_masked(published):
-            return str(unknown)
+        self._add_waiting(published)
+        if refusal := await self._check_new_masks(published):
+            return str(refusal)
         async with self._one_by_one:
-            if self._waiting.get(id_) is not published:
+            if self._waiting.get(str(published.contribution.id)) is not published:
                 return []  # it was admitted together with another one, or there is a newer one
-            together = self._claimed(published) or self._fitting(published)
+            together = self._check_claims(published) or self._find_fitting(published)
             if isinstance(together, Refusal):
                 if self._has_equal_rights(together):
-                    await write_requirement(context.store, context.subjects, context.name, self._record(published))
+                    await self._store(self._create_record(published))
                 return str(together)
             branch_members: BranchMembers = {}
-            for each in together:
-                branch_members |= await self._branch_members(each)
-            records = [self._record(each) for each in together if not each.contribution.edition]
+            for candidate in together:
+                branch_members |= await self._fetch_branch_members(candidate)
+            records = [self._create_record(candidate) for candidate in together if not candidate.contribution.edition]
             for record in records:
                 if self._has_changed(record):
-                    await write_requirement(context.store, context.subjects, context.name, record)
+                    await self._store(record)
             return self._make_visible(together, branch_members)
+
+    async def _store(self, record: RequirementRecord) -> None:
+        context = self._registry.context
+        await write_requirement(context.store, context.subjects, context.name, record)
 
     async def read_branches(self, refused: Published) -> BranchMembers:
         """Return the members on the branches of a refused commit, because queries read them anyway."""
         known = self._registry.view.published.get(str(refused.contribution.id))
         is_read = known is not None and known.stamp.incarnation == refused.stamp.incarnation
-        return await self._branch_members(refused) if is_read and refused.contribution.branches else {}
+        return await self._fetch_branch_members(refused) if is_read and refused.contribution.branches else {}
 
     def is_waiting(self, published: Published) -> bool:
         """Return whether the data cube of a refused contribution has not been admitted meanwhile."""
@@ -735,10 +767,10 @@ class Admission:
 
     def forget(self, data_cubes: Collection[str]) -> None:
         """Forget the waiting contributions of data cubes that have left or were admitted."""
-        self._waiting = {id_: each for id_, each in self._waiting.items() if id_ not in data_cubes}
+        self._waiting = _without(self._waiting, data_cubes)
         refused = self._registry.view.refused
         if refused.keys() & data_cubes:
-            self._registry.show(refused={id_: each for id_, each in refused.items() if id_ not in data_cubes})
+            self._registry.show(refused=_without(refused, data_cubes))
 
     def federated_model_of(self, topology: Topology) -> FederatedModel:
         """Return the federated model of a topology. It is the current one if nothing visible has changed.
@@ -752,17 +784,20 @@ class Admission:
             return self._registry.view.federated
         return self._make_model(topology)
 
-    def _claimed(self, published: Published) -> Refusal | None:
+    def _check_claims(self, published: Published) -> Refusal | None:
         """Return the refusal of a new data cube with members of a required one that is not discovered yet."""
         new = published.contribution
         view = self._registry.view
-        claims = () if str(new.id) in view.required or view.topology.gate.data_overlap else view.undiscovered
-        for record in claims:
-            if record.application == new.application:
-                for level, members in (record.members or {}).items():
-                    both = frozenset(map(member_json, new.answered(level, record.labels))).intersection(members)
-                    if both := both.difference(view.masks.get(record.id, {}).get(level, ())):
-                        return view.topology.gate.duplicate(new, DataCubeId(record.node, record.cube), level, both)
+        if str(new.id) in view.required or view.topology.gate.data_overlap:
+            return None
+        for record in view.undiscovered:
+            if record.application != new.application:
+                continue
+            masks = view.masks.get(record.id, {})
+            for level, recorded in (record.members or {}).items():
+                offered = frozenset(map(member_json, new.answered(level, record.labels)))
+                if duplicates := offered.intersection(recorded).difference(masks.get(level, ())):
+                    return view.topology.gate.duplicate(new, DataCubeId(record.node, record.cube), level, duplicates)
         return None
 
     def _has_equal_rights(self, refusal: Refusal) -> bool:
@@ -777,7 +812,7 @@ class Admission:
             and str(refusal.other) not in registry.required_before
         )
 
-    async def _find_masked(self, published: Published) -> Refusal | None:
+    async def _check_new_masks(self, published: Published) -> Refusal | None:
         """Fetch the newest contributions of the other data cubes if more members are masked: they may have moved there.
 
         Returns:
@@ -788,31 +823,38 @@ class Admission:
         """
         contribution = published.contribution
         registry = self._registry
-        before = registry.view.published.get(str(contribution.id))
-        masks = before.contribution.masks if before else contribution.masks
-        if contribution._masks_at_most(masks):
+        before = _find_contribution(registry.view, str(contribution.id)) or contribution
+        if contribution._masks_at_most(before.masks):
             return None
         for id_, announced in tuple(registry.announced.items()):
             if announced.application != contribution.application or announced.id == contribution.id:
                 continue
-            try:
-                newest = await registry.newest(id_) if registry.is_heard(id_) else None
-                known = registry.view.published.get(id_)
-                if newest is not None and (known is None or newest.stamp != known.stamp):
-                    self._keep(newest)
-            except (UserError, FrameworkError):
-                # Without heartbeats, queries that need it are refused.
-                if id_ in registry.view.published and registry.is_heard(id_):
-                    raise
+            await self._fetch_newer(id_)
             if announced.trouble and id_ in registry.view.published:
                 reason = f"its masked members may be on '{id_}', whose newest members are not known:"
                 return Refusal(contribution.id, registry.context.name, "NOT_TAKEN_OVER", reason, announced.trouble)
         return None
 
-    def _keep(self, published: Published) -> None:
+    async def _fetch_newer(self, id_: str) -> None:
+        """Let the newest contribution of a data cube wait for its admission, unless it is in use already."""
+        registry = self._registry
+        try:
+            if registry.is_heard(id_):
+                newest = await registry.newest(id_)
+                known = registry.view.published.get(id_)
+                if known is None or newest.stamp != known.stamp:
+                    self._add_waiting(newest)
+        except (UserError, FrameworkError):
+            # Without heartbeats, queries that need it are refused.
+            if id_ in registry.view.published and registry.is_heard(id_):
+                raise
+
+    def _add_waiting(self, published: Published) -> None:
         """Keep a contribution until it is admitted, unless a newer one is known."""
         id_ = str(published.contribution.id)
-        if not any(_is_older(published, each.get(id_)) for each in (self._waiting, self._registry.view.published)):
+        waiting = self._waiting.get(id_)
+        in_use = self._registry.view.published.get(id_)
+        if not _is_older(published, waiting) and not _is_older(published, in_use):
             self._waiting[id_] = published
 
     def _make_visible(self, several: Sequence[Published], branch_members: BranchMembers) -> list[Admitted] | str:
@@ -823,102 +865,100 @@ class Admission:
         view = self._registry.view
         if any(map(self._registry.is_gone, several)):
             return []  # the next announcement causes another attempt
-        topology = self._joined(view.topology, several)
+        topology = self._join(view.topology, several)
         if isinstance(topology, Refusal):
             return str(topology)
         try:
             federated = self.federated_model_of(topology)
         except ModelError as error:
             return str(error)
-        admitted = [Admitted(each, view.published.get(str(each.contribution.id))) for each in several]
-        required = [each for each in admitted if not each.published.contribution.edition]
+        new = {str(published.contribution.id): published for published in several}
+        records = {
+            id_: self._create_record(published, topology)
+            for id_, published in new.items()
+            if not published.contribution.edition
+        }
+        unchanged = view.published.keys() - new.keys()
+        unchanged_members = {
+            (id_, branch): held for (id_, branch), held in view.branch_members.items() if id_ in unchanged
+        }
         self._registry.show(
             topology=topology,
             federated=federated,
-            published={**view.published, **{each.id: each.published for each in admitted}},
-            required={**view.required, **{each.id: self._record(each.published, topology) for each in required}},
-            branch_members={
-                key: held
-                for key, held in view.branch_members.items()
-                if key[0] in view.published.keys() - {each.id for each in admitted}
-            }
-            | branch_members,
+            published={**view.published, **new},
+            required={**view.required, **records},
+            branch_members=unchanged_members | branch_members,
         )
-        self.forget([each.id for each in admitted])
-        return admitted
+        self.forget([*new])
+        return [Admitted(published, view.published.get(id_)) for id_, published in new.items()]
 
-    def _joined(self, topology: Topology, several: Sequence[Published]) -> Topology | Refusal:
+    def _join(self, topology: Topology, several: Sequence[Published]) -> Topology | Refusal:
         """Return a topology in which these contributions replace the earlier ones of their data cubes."""
         if len(several) > 1:
-            for each in several:
-                topology = topology.left(each.contribution.id)
-        for each in several:
-            record = self._registry.view.required.get(str(each.contribution.id))
-            required = record is not None and record.turn == each.turn
-            joined = topology.joined(each.contribution, required=required)
+            for published in several:
+                topology = topology.left(published.contribution.id)
+        for published in several:
+            record = self._registry.view.required.get(str(published.contribution.id))
+            is_required = record is not None and record.turn == published.turn
+            joined = topology.joined(published.contribution, required=is_required)
             if isinstance(joined, Refusal):
                 return joined
             topology = joined
         return topology
 
-    def _fitting(self, published: Published) -> Sequence[Published] | Refusal:
+    def _find_fitting(self, published: Published) -> Sequence[Published] | Refusal:
         """Return the contributions that have to be admitted together, this one included, or the reason for none.
 
         Each further one is the newest of a data cube that conflicts in its earlier state, or that has members which the
         others give up.
         """
         together = {str(published.contribution.id): published}
-        before = self._registry.view.topology
-        first: Refusal | None = None
-        while True:
-            topology = self._joined(before, tuple(together.values()))
-            if isinstance(topology, Refusal):
-                problem: Refusal | None = topology
-            else:
-                waiting = (each.contribution for id_, each in self._waiting.items() if id_ not in together)
-                problem = topology.lost(before, waiting)
-            if problem is None:
-                return tuple(together.values())
-            first = first or problem
-            other = str(problem.other)
+        first_conflict: Refusal | None = None
+        while (conflict := self._find_conflict(together)) is not None:
+            first_conflict = first_conflict or conflict
+            other = str(conflict.other)
             if other in together or other not in self._waiting:
-                return first.because_of(problem)
+                return first_conflict.because_of(conflict)
             together[other] = self._waiting[other]
+        return tuple(together.values())
 
-    async def _branch_members(self, published: Published) -> BranchMembers:
+    def _find_conflict(self, together: Mapping[str, Published]) -> Refusal | None:
+        """Return why some contributions cannot be admitted without a further one, None if they can."""
+        before = self._registry.view.topology
+        after = self._join(before, tuple(together.values()))
+        if isinstance(after, Refusal):
+            return after
+        others = _without(self._waiting, together)
+        return after.lost(before, (published.contribution for published in others.values()))
+
+    async def _fetch_branch_members(self, published: Published) -> BranchMembers:
         """Return the members that a data cube holds on its branches. Only those of changed branches are fetched."""
+        levels = [level.name for level in self._list_levels(published)]
+        if not levels:
+            return {}
         view = self._registry.view.newest
         contribution = published.contribution
         id_ = str(contribution.id)
-        before = view.published.get(str(contribution.id))
-        kept: BranchMembers = {}
-        levels = [level.name for level in self._levels(published)]
-        if levels:
-            for branch, version in contribution.branches.items():
-                same = before is not None and before.contribution.branches.get(branch) == version
-                held = view.branch_members.get((id_, branch)) if same else None
-                kept[id_, branch] = held or await self._registry.client.members(contribution, levels, branch, version)
-        return kept
+        before = _find_contribution(view, id_)
+        members: BranchMembers = {}
+        for branch, version in contribution.branches.items():
+            is_unchanged = before is not None and before.branches.get(branch) == version
+            known = view.branch_members.get((id_, branch)) if is_unchanged else None
+            members[id_, branch] = known or await self._registry.client.members(contribution, levels, branch, version)
+        return members
 
-    def _levels(self, published: Published, topology: Topology | None = None) -> Sequence[DistributingLevel]:
+    def _list_levels(self, published: Published, topology: Topology | None = None) -> Sequence[DistributingLevel]:
         """Return the distributing levels of a data cube."""
         if topology is None:
-            alone = self._joined(self._registry.view.topology, [published])
+            alone = self._join(self._registry.view.topology, [published])
             topology = self._registry.view.topology if isinstance(alone, Refusal) else alone
         name = published.contribution.application
         return distributing_levels(topology.applications[name], topology.gate.applications[name])
 
-    def _record(self, published: Published, topology: Topology | None = None) -> RequirementRecord:
+    def _create_record(self, published: Published, topology: Topology | None = None) -> RequirementRecord:
+        """Return the record that makes a data cube a required one."""
         contribution = published.contribution
-        view = self._registry.view
-        labels = {level.name: level.label for level in self._levels(published, topology)}
-        before = view.published.get(str(contribution.id))
-        written = view.required.get(str(contribution.id))
-        same = before is not None and all(before.contribution.held(each) is contribution.held(each) for each in labels)
-        if written is not None and written.members is not None and same:
-            members: Mapping[str, tuple[object, ...]] = written.members
-        else:
-            members = {each: tuple(sorted(map(member_json, contribution.held(each)), key=repr)) for each in labels}
+        labels = {level.name: level.label for level in self._list_levels(published, topology)}
         return RequirementRecord(
             contribution.id.node,
             contribution.id.cube,
@@ -926,10 +966,23 @@ class Admission:
             published.turn,
             contribution.incarnation,
             contribution.version,
-            members,
+            self._list_recorded_members(contribution, labels),
             labels,
             tuple(sorted({*contribution.outline.measure, *contribution.outline.levels})),
         )
+
+    def _list_recorded_members(
+        self, contribution: Contribution, levels: Collection[str]
+    ) -> Mapping[str, tuple[object, ...]]:
+        """Return the members of each level as a record has them. They are sorted again only if they have changed."""
+        view = self._registry.view
+        id_ = str(contribution.id)
+        before = _find_contribution(view, id_)
+        stored = view.required.get(id_)
+        is_unchanged = before is not None and all(before.held(level) is contribution.held(level) for level in levels)
+        if is_unchanged and stored is not None and stored.members is not None:
+            return stored.members
+        return {level: tuple(sorted(map(member_json, contribution.held(level)), key=repr)) for level in levels}
 
     def _has_changed(self, record: RequirementRecord) -> bool:
         """Return whether the stored record of a data cube has to be written again."""
