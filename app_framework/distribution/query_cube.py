@@ -339,7 +339,7 @@ class QueryCube(BaseCube, Forwarder):
         known = self._describe_empty_model() if self._registry is None else self._registry.view.federated.discovery()
         return {
             **known,
-            "aggregations": describe_aggregations(self._aggregations),
+            "aggregations": describe_aggregations(self._aggregations, known),
             "model": self.fingerprint,
             **self.describe(),
         }

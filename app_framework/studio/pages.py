@@ -255,7 +255,7 @@ def describe_fields(cube: Mapping[str, Any], traits: FieldTraits) -> dict[str, A
             for dimension in cube["dimensions"]
         ],
         "measures": [describe_measure(measure) for measure in cube["measures"]],
-        "aggregations": cube.get("aggregations") or describe_aggregations(AGGREGATIONS),  # a user's cube has none
+        "aggregations": cube.get("aggregations") or describe_aggregations(AGGREGATIONS, cube),  # for user code
         "dates": [
             {
                 "name": names[date.level],

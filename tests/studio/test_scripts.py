@@ -119,7 +119,7 @@ def test_the_page_reads_formulas_with_the_aggregations_of_the_node(is_older_node
     norm = replace(AGGREGATIONS["avg"], name="norm")
     cube = {**CUBE, "open_columns": [{"path": ["shops", "area"], "family": "integer"}]}
     if not is_older_node:
-        cube["aggregations"] = describe_aggregations(AGGREGATIONS.plus(norm))
+        cube["aggregations"] = describe_aggregations(AGGREGATIONS.plus(norm), {"measures": []})
     changed = ["sum(area)", "MEAN (area)", "median(area)", "count(area)", "norm(area)"]
     unchanged = ["max(area)", "count( DISTINCT area)", "count_distinct(area)"]
     code = """formulas.map((formula) => {

@@ -264,7 +264,7 @@ class Measure(Shown):
 
 
 class AggregationTraits(TypedDict):
-    """The traits of the aggregations that a cube knows, which are the `kind` of its measures."""
+    """The traits of the aggregations that formulas can call, or that are the `kind` of a measure."""
 
     additive: Annotated[list[str], about("Those whose total is the sum of the cells.")]
     changed_by_repetition: Annotated[list[str], about("Those whose result may change if a join repeats a row.")]

@@ -28,7 +28,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from decimal import Decimal
 from types import MappingProxyType
-from typing import Literal
+from typing import Any, Literal
 
 from app_framework.database.model.datatype import BIGINT, DOUBLE, DataType
 from app_framework.database.model.quoting import quote
@@ -749,12 +749,17 @@ def list_row_functions(aggregations: Aggregations) -> dict[str, str]:
     return {"average": AVG.name, "mean": AVG.name} | {name.lower(): name for name in names}
 
 
-def describe_aggregations(aggregations: Aggregations) -> dict[str, object]:
-    """Return the traits of aggregations for the description of a cube, so that clients need no lists of their own."""
+def describe_aggregations(aggregations: Aggregations, description: Mapping[str, Any]) -> dict[str, object]:
+    """Return the traits of the aggregations that formulas can call or that the measures of a cube have.
+
+    They complete the `description` of that cube, so that clients need no lists of their own.
+    """
+    functions = list_row_functions(aggregations)
+    usable = {*functions.values(), *(measure["kind"] for measure in description["measures"])} & aggregations.keys()
     return {
-        "additive": sorted(ADDITIVE),
-        "changed_by_repetition": sorted(name for name in aggregations if aggregations[name].changed_by_repetition),
-        "in_row_formulas": list_row_functions(aggregations),
+        "additive": sorted(usable & ADDITIVE),
+        "changed_by_repetition": sorted(name for name in usable if aggregations[name].changed_by_repetition),
+        "in_row_formulas": functions,
     }
 
 

@@ -62,8 +62,8 @@ def test_a_formula_calls_an_own_aggregation_only_if_it_is_declared_for_formulas(
         cube.query_sync(CubeQuery(["own"], define={"own": {"formula": "mode(amount)"}}))
 
 
-def test_the_description_of_a_cube_has_the_traits_of_all_its_aggregations(sales: Database) -> None:
+def test_the_description_of_a_cube_has_the_traits_of_its_aggregations(sales: Database) -> None:
     traits = cube_of(sales).discovery()["aggregations"]
-    assert traits["additive"] == ["count", "long", "short", "square_sum", "sum", "sum_product"]
+    assert traits["additive"] == ["count", "sum"]
     assert {"norm", "mode", "sum", "max"} & {*traits["changed_by_repetition"]} == {"norm", "mode", "sum"}
     assert [traits["in_row_formulas"].get(name) for name in ("norm", "mode", "mean")] == ["norm", None, "avg"]
