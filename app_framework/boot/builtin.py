@@ -28,7 +28,7 @@ from app_framework.boot.actuator.wiring import BeansEndpoint, ConditionsEndpoint
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.boot.config.environment import Environment
 from app_framework.boot.context import ApplicationContext
-from app_framework.boot.decorators import BackgroundTaskMark, auto_configuration, bean
+from app_framework.boot.decorators import BackgroundTaskMarker, auto_configuration, bean
 from app_framework.boot.events import Events
 from app_framework.boot.graph.conditions import on_missing_component, on_module, on_property
 from app_framework.boot.management.availability import Availability
@@ -318,7 +318,7 @@ class SchedulingAutoConfiguration:
     ) -> TaskSupervisor:
         """Run `@background_task` methods until the application stops."""
         return TaskSupervisor(
-            lambda: context.marked_methods(BackgroundTaskMark),
+            lambda: context.marked_methods(BackgroundTaskMarker),
             clock,
             events,
             lambda: context.request_stop(exit_code=1),

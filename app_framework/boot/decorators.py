@@ -26,11 +26,11 @@ T = TypeVar("T")
 C = TypeVar("C", bound=type[Any])
 F = TypeVar("F", bound=Callable[..., Any])
 
-_MARK = "__app_framework_mark__"
+_MARKERS_ATTRIBUTE = "__app_framework_mark__"
 
 
 @dataclass(frozen=True, slots=True)
-class ComponentMark:
+class ComponentMarker:
     """The arguments of `@component` and `@bean`."""
 
     conditions: tuple[Condition, ...] = ()
@@ -42,7 +42,7 @@ class ComponentMark:
 
 
 @dataclass(frozen=True, slots=True)
-class BeanMark(ComponentMark):
+class BeanMarker(ComponentMarker):
     """Mark of a factory method or function that returns a component."""
 
     background: bool = False
@@ -52,21 +52,21 @@ class BeanMark(ComponentMark):
 
 
 @dataclass(frozen=True, slots=True)
-class FunctionMark:
+class FunctionMarker:
     """Base of marks for functions that can be sources themselves, and not only methods of components."""
 
     decorator: ClassVar[str] = ""  # its name, for warnings
 
 
 @dataclass(frozen=True, slots=True)
-class ConfigurationMark:
+class ConfigurationMarker:
     """Mark of a user's class whose `@bean` methods create components."""
 
     conditions: tuple[Condition, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
-class AutoConfigurationMark(ConfigurationMark):
+class AutoConfigurationMarker(ConfigurationMarker):
     """Mark of a starter's class, which is evaluated after all of the user's sources."""
 
     id: str = ""
@@ -80,21 +80,21 @@ class AutoConfigurationMark(ConfigurationMark):
 
 
 @dataclass(frozen=True, slots=True)
-class FailureAnalyzerMark:
+class FailureAnalyzerMarker:
     """Mark of a method that explains one type of error."""
 
 
 @dataclass(frozen=True, slots=True)
-class RequirementReaderMark:
+class RequirementReaderMarker:
     """Mark of a method that reads which components a ready-made source, such as a router, requires when it is used."""
 
 
 @dataclass(frozen=True, slots=True)
-class ConfigurationCheckMark:
+class ConfigurationCheckMarker:
     """Mark of a method that finds configuration mistakes which property models cannot detect."""
 
 
-class MethodMark:
+class MethodMarker:
     """Base of marks for methods that the framework calls. Their parameters receive components.
 
     Attributes:
@@ -112,7 +112,7 @@ class MethodMark:
 
 
 @dataclass(frozen=True, slots=True)
-class ListenerMark(MethodMark):
+class ListenerMarker(MethodMarker):
     """Mark of a component's method that receives the events of its first parameter's type."""
 
     given = 1
@@ -121,7 +121,7 @@ class ListenerMark(MethodMark):
 
 
 @dataclass(frozen=True, slots=True)
-class ScheduledMark(MethodMark):
+class ScheduledMark(MethodMarker):
     """Mark of a component's method that runs on a schedule."""
 
     schedule: Schedule
@@ -153,7 +153,7 @@ class ScheduledMark(MethodMark):
 
 
 @dataclass(frozen=True, slots=True)
-class BackgroundTaskMark(MethodMark):
+class BackgroundTaskMarker(MethodMarker):
     """Mark of a component's method that runs in the background, with its policy for failures."""
 
     max_restarts: int | None
@@ -161,7 +161,7 @@ class BackgroundTaskMark(MethodMark):
     stop_node: bool
 
     @classmethod
-    def of(cls, max_restarts: int | None, delay: str | float | timedelta, stop_node: bool) -> BackgroundTaskMark:
+    def of(cls, max_restarts: int | None, delay: str | float | timedelta, stop_node: bool) -> BackgroundTaskMarker:
         """Return the mark for the arguments of `@background_task`.
 
         Raises:
@@ -178,7 +178,7 @@ class BackgroundTaskMark(MethodMark):
 
 
 @dataclass(frozen=True, slots=True)
-class RunnerMark(MethodMark):
+class RunnerMarker(MethodMarker):
     """Mark of a component's method that runs once, after the start and before the application is ready."""
 
     order: int = 0
@@ -216,7 +216,9 @@ def component(
         order: its position in an injected list, smallest first.
         provides: the type by which it is found, if that is not the class itself.
     """
-    return _decorate(ComponentMark, arguments, name=name, primary=primary, scope=scope, order=order, provides=provides)
+    return _decorate(
+        ComponentMarker, arguments, name=name, primary=primary, scope=scope, order=order, provides=provides
+    )
 
 
 @overload
@@ -270,7 +272,7 @@ def bean(
             have it. With a condition that does not match, they get it without the optional components of a node.
     """
     return _decorate(
-        BeanMark,
+        BeanMarker,
         arguments,
         name=name,
         primary=primary,
@@ -291,7 +293,7 @@ def configuration(*conditions: Condition) -> Callable[[C], C]: ...
 @explain_arguments
 def configuration(*arguments: Any) -> Any:
     """Mark a user's class whose `@bean` methods create components."""
-    return _decorate(ConfigurationMark, arguments)
+    return _decorate(ConfigurationMarker, arguments)
 
 
 def auto_configuration(
@@ -319,7 +321,7 @@ def auto_configuration(
     """
 
     def decorate(cls: C) -> C:
-        record = AutoConfigurationMark(
+        record = AutoConfigurationMarker(
             conditions=conditions,
             id=_auto_configuration_id(cls.__name__),
             properties=tuple(properties),
@@ -343,7 +345,7 @@ def failure_analyzer(method: F) -> F:
     The type of its first parameter is the error that it explains. It may also take the `Environment`.
     It returns a `FailureAnalysis`, or None to leave the error to the next analyzer.
     """
-    return mark(method, FailureAnalyzerMark())
+    return mark(method, FailureAnalyzerMarker())
 
 
 def requirement_reader(method: F) -> F:
@@ -352,7 +354,7 @@ def requirement_reader(method: F) -> F:
     It is called with each instance among the sources and returns `Requirement` values. Missing components are then
     reported with all other mistakes in the component graph, before any component is created.
     """
-    return mark(method, RequirementReaderMark())
+    return mark(method, RequirementReaderMarker())
 
 
 def configuration_check(method: F) -> F:
@@ -362,7 +364,7 @@ def configuration_check(method: F) -> F:
     error. ``af config check`` runs it. A start does not need it, because creating the components finds the same
     mistakes and more.
     """
-    return mark(method, ConfigurationCheckMark())
+    return mark(method, ConfigurationCheckMarker())
 
 
 @explain_arguments
@@ -373,7 +375,7 @@ def on_event(method: F) -> F:
             "@on_event has no arguments. The type of the method's parameter selects the events, such as "
             "`event: app_framework.boot.Ready`"
         )
-    return mark(method, ListenerMark())
+    return mark(method, ListenerMarker())
 
 
 @overload
@@ -385,7 +387,7 @@ def runner(target: Any = None, /, *, order: int = 0) -> Any:
     """Mark a method of a component that runs once, after all components have started and before traffic is accepted."""
 
     def decorate(method: F) -> F:
-        return mark(method, RunnerMark(order))
+        return mark(method, RunnerMarker(order))
 
     return decorate(target) if target is not None else decorate
 
@@ -457,7 +459,7 @@ def background_task(
         TypeError: when the method is not an ``async def``.
         ValueError: when the policy is not valid.
     """
-    record = BackgroundTaskMark.of(max_restarts, delay, stop_node)
+    record = BackgroundTaskMarker.of(max_restarts, delay, stop_node)
 
     def decorate(method: F) -> F:
         if not inspect.iscoroutinefunction(getattr(method, "__func__", method)):
@@ -471,35 +473,37 @@ def background_task(
 
 
 def mark(function: F, record: object) -> F:
-    """Add a record to a function, so that `mark_of` and `marked_attributes` find it, and return the function."""
+    """Add a record to a function, so that `marker_of` and `marked_attributes` find it, and return the function."""
     target = function.__func__ if isinstance(function, staticmethod | classmethod) else function
-    others = (each for each in marks_of(target) if each != record and not getattr(each, "is_implied", False))
-    setattr(target, _MARK, (record, *others))
+    others = (each for each in markers_of(target) if each != record and not getattr(each, "is_implied", False))
+    setattr(target, _MARKERS_ATTRIBUTE, (record, *others))
     return function
 
 
-def marks_of(target: object) -> tuple[object, ...]:
+def markers_of(target: object) -> tuple[object, ...]:
     """Return the records that decorators stored on this target itself, the outermost first."""
     if isinstance(target, staticmethod | classmethod):
         target = target.__func__
-    records = vars(target).get(_MARK) if isinstance(target, type) else getattr(target, _MARK, None)
+    records = (
+        vars(target).get(_MARKERS_ATTRIBUTE) if isinstance(target, type) else getattr(target, _MARKERS_ATTRIBUTE, None)
+    )
     return records if isinstance(records, tuple) else ()
 
 
-def effective_marks(target: object) -> list[object]:
+def effective_markers(target: object) -> list[object]:
     """Return the records of a target that count: all schedules and function marks, and the outermost of other kinds."""
-    records = marks_of(target)
+    records = markers_of(target)
     kinds = [type(each) for each in records]
     return [
         each
         for at, each in enumerate(records)
-        if isinstance(each, ScheduledMark | FunctionMark) or type(each) not in kinds[:at]
+        if isinstance(each, ScheduledMark | FunctionMarker) or type(each) not in kinds[:at]
     ]
 
 
-def mark_of(target: object, kind: type[T]) -> T | None:
+def marker_of(target: object, kind: type[T]) -> T | None:
     """Return the outermost record of a kind on this target itself, or None if there is none."""
-    for each in marks_of(target):
+    for each in markers_of(target):
         if isinstance(each, kind):
             return each
     return None
@@ -507,19 +511,19 @@ def mark_of(target: object, kind: type[T]) -> T | None:
 
 def marked_attributes(cls: type, kind: type[T]) -> list[tuple[str, T]]:
     """Return the methods of a class, including inherited ones, that have a mark of this kind, by name."""
-    return [(name, mark) for name, mark in _marks(cls) if isinstance(mark, kind)]
+    return [(name, mark) for name, mark in _list_markers(cls) if isinstance(mark, kind)]
 
 
 @functools.lru_cache(maxsize=1_024)  # a start looks for four kinds of marks in every component
-def _marks(cls: type) -> tuple[tuple[str, object], ...]:
+def _list_markers(cls: type) -> tuple[tuple[str, object], ...]:
     """Return all marks of the methods of a class.
 
     Only class dictionaries are read, because reading the attributes of an instance would call its properties.
     """
     members = {name: value for base in reversed(cls.__mro__[:-1]) for name, value in vars(base).items()}
     # Asking the placeholder of a model's validator for any attribute makes pydantic build it.
-    marked = sorted(name for name, value in members.items() if not name.startswith("__pydantic_") and marks_of(value))
-    return tuple((name, each) for name in marked for each in effective_marks(members[name]))
+    marked = sorted(name for name, value in members.items() if not name.startswith("__pydantic_") and markers_of(value))
+    return tuple((name, each) for name in marked for each in effective_markers(members[name]))
 
 
 def snake_case(name: str) -> str:
@@ -541,7 +545,7 @@ def _decorate(kind: type[Any], arguments: tuple[Any, ...], **fields: Any) -> Any
     conditions = () if bare else arguments
 
     def decorate(target: Any) -> Any:
-        makes = BeanMark if kind is ComponentMark and not isinstance(target, type) else kind
+        makes = BeanMarker if kind is ComponentMarker and not isinstance(target, type) else kind
         return mark(target, makes(conditions=conditions, **fields))
 
     return decorate(arguments[0]) if bare else decorate

@@ -16,7 +16,7 @@ from typing import Any, Protocol, Self, TypeVar, cast
 
 from app_framework._internal.error_monitors import report_error
 from app_framework.boot.autowiring.annotations import read_signature
-from app_framework.boot.decorators import ListenerMark, mark, mark_of
+from app_framework.boot.decorators import ListenerMarker, mark, marker_of
 from app_framework.boot.origin import describe
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -122,8 +122,8 @@ def after_commit(method: F) -> F:
         return None if is_deferred(functools.partial(asyncio.to_thread, call) if in_thread else call) else call()
 
     delayed = call_later if inspect.iscoroutinefunction(method) else call_blocking_later
-    if mark_of(method, object) is None and len(read_signature(method).parameters) == 2:
-        mark(delayed, ListenerMark(is_implied=True))
+    if marker_of(method, object) is None and len(read_signature(method).parameters) == 2:
+        mark(delayed, ListenerMarker(is_implied=True))
     return cast(F, delayed)
 
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from app_framework._internal.wrong_names import refuse_attribute
 from app_framework.boot.autowiring.methods import read_event_type
-from app_framework.boot.decorators import ListenerMark, marked_attributes
+from app_framework.boot.decorators import ListenerMarker, marked_attributes
 
 E = TypeVar("E")
 
@@ -62,7 +62,7 @@ class Events:
         self._listeners.append((kind, listener))
 
     def listen_with(
-        self, component: object, find: Callable[[str, ListenerMark], Callable[[Any], Any]] | None = None
+        self, component: object, find: Callable[[str, ListenerMarker], Callable[[Any], Any]] | None = None
     ) -> None:
         """Add every `@on_event` method of a component.
 
@@ -70,7 +70,7 @@ class Events:
             component: the component.
             find: returns the function to call for a method that also receives components.
         """
-        for name, mark in marked_attributes(type(component), ListenerMark):
+        for name, mark in marked_attributes(type(component), ListenerMarker):
             listener = find(name, mark) if find is not None else getattr(component, name)
             self.listen(read_event_type(type(component), name), listener)
 

@@ -18,7 +18,7 @@ class Named:
     name: str
 
 
-class AutowiredMark:
+class AutowiredMarker:
     """The metadata of ``Autowired[T]``. With FastAPI, it is inside of a `Depends`."""
 
     __slots__ = ()
@@ -29,7 +29,7 @@ def is_autowired(hint: Any) -> bool:
     if isinstance(text := getattr(hint, "__forward_arg__", hint), str):
         return re.match(r"['\"]?(\w+\.)*Autowired\[", text) is not None
     marks = getattr(getattr(hint, "__value__", hint), "__metadata__", ())
-    return any(isinstance(getattr(each, "dependency", each), AutowiredMark) for each in marks)
+    return any(isinstance(getattr(each, "dependency", each), AutowiredMarker) for each in marks)
 
 
 class Lazy(Generic[T]):

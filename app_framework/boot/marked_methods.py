@@ -14,7 +14,7 @@ from app_framework.boot.autowiring.factories import by_keywords
 from app_framework.boot.autowiring.methods import InvalidListenerError, method_parameters, read_event_type
 from app_framework.boot.autowiring.parameters import Parameter
 from app_framework.boot.context_state import ContextState
-from app_framework.boot.decorators import ListenerMark, MethodMark, RunnerMark, marked_attributes
+from app_framework.boot.decorators import ListenerMarker, MethodMarker, RunnerMarker, marked_attributes
 from app_framework.boot.graph.assembly import Requirement, method_requirements
 from app_framework.boot.graph.definition import Definition
 from app_framework.boot.graph.wiring import Binding
@@ -51,7 +51,7 @@ class MarkedMethods:
     def add_listeners(self, name: str, component: object) -> None:
         """Add the listeners of a new component. What they require may be created later."""
 
-        def find(attribute: str, mark: ListenerMark) -> Callable[[Any], Any]:
+        def find(attribute: str, mark: ListenerMarker) -> Callable[[Any], Any]:
             def listener(event: Any) -> Any:
                 return self.inject(name, attribute, mark)(event)
 
@@ -75,14 +75,14 @@ class MarkedMethods:
             if inspect.isawaitable(answer := method(event, **arguments)):
                 await answer
 
-        for attribute, mark in marked_attributes(cls, ListenerMark):
+        for attribute, mark in marked_attributes(cls, ListenerMarker):
             with contextlib.suppress(UnresolvableHintError, InvalidListenerError):  # the wiring has the warning
                 required = method_requirements(definition, cls, attribute, mark)
                 self._state.events.listen(read_event_type(cls, attribute), partial(deliver, attribute, required))
 
     async def run_runners(self) -> None:
         """Call the methods with `@runner`, in their order."""
-        found = self.find(RunnerMark)
+        found = self.find(RunnerMarker)
         for full_name, _, run in sorted(found, key=lambda each: (each[1].order, each[0])):
             name, _, method = full_name.rpartition(".")
             try:
@@ -98,7 +98,7 @@ class MarkedMethods:
         """Return a method of a component that receives the components that its parameters require."""
         component = self._state.store.get(name)
         method: Callable[..., Any] = getattr(component, attribute)
-        if not isinstance(mark, MethodMark):
+        if not isinstance(mark, MethodMarker):
             return method
         required = method_requirements(self._state.assembly.definitions[name], type(component), attribute, mark)
         if not required:

@@ -17,7 +17,7 @@ from pkgutil import resolve_name
 
 from app_framework._internal.installation import ENTRY_POINT_GROUP, FRAMEWORK, install_command
 from app_framework._internal.recent import RecentValues
-from app_framework.boot.decorators import AutoConfigurationMark, mark_of
+from app_framework.boot.decorators import AutoConfigurationMarker, marker_of
 from app_framework.boot.version_ranges import is_compatible, read_requirement
 from app_framework.errors import FrameworkError
 
@@ -66,7 +66,7 @@ class AutoConfiguration:
 
     id: str  # the name that ``before``, ``after`` and ``exclude`` use
     target: type  # the class
-    mark: AutoConfigurationMark  # the arguments of its decorator
+    mark: AutoConfigurationMarker  # the arguments of its decorator
     distributions: tuple[str, ...] = ()  # the distributions that announce it; none for the framework's own
 
 
@@ -135,7 +135,7 @@ def auto_configuration_of(
     Raises:
         TypeError: when the class has no `@auto_configuration`.
     """
-    mark = mark_of(target, AutoConfigurationMark)
+    mark = marker_of(target, AutoConfigurationMarker)
     if mark is None:
         raise TypeError(f"{target.__module__}.{target.__qualname__} is not marked with @auto_configuration")
     return AutoConfiguration(name or mark.id, target, mark, tuple(distributions))
@@ -283,7 +283,7 @@ def _load(point: _EntryPoint, owners: Sequence[Starter], problems: list[StarterP
     name = owners[0].distribution
     try:
         target = point.load()
-        if isinstance(target, type) and mark_of(target, AutoConfigurationMark) is not None:
+        if isinstance(target, type) and marker_of(target, AutoConfigurationMarker) is not None:
             auto = auto_configuration_of(target, point.name, [each.distribution for each in owners])
             return [auto, *filter(_is_feature, with_included([auto])[1:])]
     except Exception as error:  # a starter's module may raise anything while it is imported

@@ -363,7 +363,7 @@ class DatabaseCore:
         last, reason = history.find_last_violation(self.snapshots.kept)
         if last:
             self.writer.drop_versions(cursor, last)
-            _logger.info("the versions up to %d are no longer kept, because %s", last, reason)
+            _logger.info("the versions up to %d are no longer retained, because %s", last, reason)
         self.references = self.writer.references = checked
 
     def open_file_reader(self) -> FileReader:

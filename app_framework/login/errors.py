@@ -32,7 +32,7 @@ class ProviderAwayError(ServiceUnavailableError):
             _logger.warning("the identity provider %s cannot be used, because %s. %s", issuer, refusal, advice)
         else:
             super().__init__("The identity provider is not responding. Try again later.")
-            _logger.warning("the identity provider %s does not answer: %r", issuer, reason)
+            _logger.warning("the identity provider %s does not respond: %r", issuer, reason)
 
 
 def describe_refusal(response: Mapping[str, Any]) -> str:

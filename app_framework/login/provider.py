@@ -182,7 +182,9 @@ class IdentityProvider:
             response = await self._client.get(address, headers={"Authorization": f"Bearer {access_token}"})
             if response.is_client_error and response.status_code not in (408, 429):
                 # Entra ID and AD FS answer so if `scopes` names an API, because the token is then for that API.
-                _logger.warning("%s answers %d, so only the ID token describes the user", address, response.status_code)
+                _logger.warning(
+                    "%s responds with %d, so only the ID token describes the user", address, response.status_code
+                )
                 return None
             if not response.raise_for_status().headers.get("content-type", "").startswith("application/jwt"):
                 return _json_object(response)
@@ -276,7 +278,7 @@ class IdentityProvider:
             self._file.parent.mkdir(parents=True, exist_ok=True)
             replace_file(self._file, text.encode(), is_durable=False)
         except OSError as error:
-            _logger.warning("the keys of the identity provider are not kept for an offline start: %s", error)
+            _logger.warning("the keys of the identity provider are not cached for an offline start: %s", error)
 
     def __repr__(self) -> str:
         return f"<IdentityProvider {self.issuer}>"

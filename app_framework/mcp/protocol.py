@@ -49,7 +49,9 @@ class McpReply:
         return cls(status, {"jsonrpc": "2.0", "id": id_, "error": error})
 
 
-async def answer(message: object, headers: Iterable[tuple[str, str]], tools: Sequence[Tool], call: Call) -> McpReply:
+async def handle_message(
+    message: object, headers: Iterable[tuple[str, str]], tools: Sequence[Tool], call: Call
+) -> McpReply:
     """Return the answer to a message.
 
     Args:

@@ -11,7 +11,7 @@ from fastapi import APIRouter
 from starlette.requests import Request
 from starlette.responses import Response
 
-from app_framework.mcp.protocol import PARSE_ERROR, McpReply, answer
+from app_framework.mcp.protocol import PARSE_ERROR, McpReply, handle_message
 from app_framework.mcp.tools import TOOLS, CubeTools
 from app_framework.olap import Manager
 from app_framework.olap.http.section import CubePages
@@ -40,7 +40,9 @@ async def answer_assistant(
     except ValueError as error:
         reply = McpReply.error(400, None, PARSE_ERROR, f"the body is not JSON: {error}")
     else:
-        reply = await while_connected(request, answer(message, request.headers.items(), TOOLS, partial(_call, tools)))
+        reply = await while_connected(
+            request, handle_message(message, request.headers.items(), TOOLS, partial(_call, tools))
+        )
     if reply.message is None:
         return Response(status_code=reply.status)
     return Response(dumps(reply.message), reply.status, media_type="application/json")

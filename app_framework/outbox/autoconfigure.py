@@ -24,7 +24,7 @@ from app_framework.boot.context import core_of
 from app_framework.errors import FrameworkError
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.properties import MessagingProperties
-from app_framework.messaging.typed.autoconfigure import list_marks
+from app_framework.messaging.typed.autoconfigure import list_markers
 from app_framework.messaging.typed.declarations import read_switched_off
 from app_framework.messaging.typed.messages import Messages
 
@@ -53,7 +53,7 @@ def has_durable_events(context: ConditionContext) -> Outcome:
     """Match if the application has durable events, and a database for them."""
     environment = context.environment
     is_wanted = environment.get("messaging.forward") or environment.contains("messaging.durable.deliver")
-    if not (is_wanted or any(each.durable for each in list_marks(context.definitions)) or read_switched_off(context)):
+    if not (is_wanted or any(each.durable for each in list_markers(context.definitions)) or read_switched_off(context)):
         return Outcome(False, "found no durable listener, and no messaging.forward")
     is_supported = str(environment.get("sql.url")).startswith(("sqlite", "postgres"))
     if not (is_supported and context.find("app_framework.sql.database:SqlDatabase")):

@@ -22,7 +22,7 @@ from app_framework.security.principal import Role
 from app_framework.security.protected_data import ProtectedData
 
 _TO_READ = (ANYONE, Role.READER)
-DECISIONS_MAX = 4_096
+REQUIREMENTS_CACHED = 4_096
 """The number of requests, by method and path, whose requirements are remembered."""
 REMEMBERED_PATH_MAX = 512
 
@@ -92,7 +92,7 @@ class NodeRules(_SelectedRules):
         self._built_in = _SelectedRules(self, ())
         self._reach_of = reach_of
         self._read_version = read_version if self._given or self._restricted else lambda: None
-        self._decide_once = lru_cache(DECISIONS_MAX)(self._decide)
+        self._decide_once = lru_cache(REQUIREMENTS_CACHED)(self._decide)
         self._admin_rules = {path.rpartition("/")[2]: AccessRule(f"{path}/**", Role.ADMIN) for path in admin_paths}
         self.protected = ProtectedData(rules.protected.rules, rules.protected._tables, _RulesOfNode(self), declarations)
 

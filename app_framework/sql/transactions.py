@@ -48,11 +48,11 @@ AnySession: TypeAlias = AsyncSession | Session
 
 _logger = getLogger(__name__)
 
-REPEATABLE = {"40001", "40P01"}
+RETRYABLE = {"40001", "40P01"}
 """The SQLSTATE of errors after which a transaction can be repeated: serialization failure and deadlock."""
 READS_ONLY = "__reads_only__"
 """The attribute of a function with `@transactional(read_only=True)`."""
-FIRST_PAUSE_S = 0.02
+FIRST_BACKOFF_S = 0.02
 """The longest pause before the first repetition. It doubles with each one."""
 CLOSE_AGAIN_S = 0.01
 CLOSED_WITHIN_S = 30.0
@@ -351,7 +351,7 @@ async def _wait_for_outcome() -> None:
     if found is None or _is_committing.get():
         return
     while found.whole.is_over and not (found.whole._has_ended or found.has_failed) and time.monotonic() < until_s:
-        await _pause()
+        await _wait_to_close_again()
 
 
 def current_owners() -> tuple[object, ...]:
@@ -473,7 +473,7 @@ class RequestTransaction:
     def __init__(self, *, may_write: bool = True, is_repeatable: bool = False) -> None:
         self._transaction = Transaction(is_unit=True)
         self._transaction.may_write = may_write
-        self._is_repeatable = is_repeatable
+        self._is_retryable = is_repeatable
         self._request = CURRENT_WORK.get()
         while isinstance(work := self._request(), Transaction | LazyWork):  # one of middleware ends by itself
             self._request = work.outer if isinstance(work, LazyWork) else work._outer_work
@@ -530,19 +530,19 @@ class RequestTransaction:
 
     async def _end(self, error: BaseException | None) -> None:
         transaction = self._transaction
-        if self._must_repeat() and isinstance(error, Exception | None):
+        if self._must_retry() and isinstance(error, Exception | None):
             await transaction.end(error or transaction.conflict)
             raise RepeatRequestError from error or transaction.conflict
         try:
             await transaction.end(error)
         except BusyDatabaseError as conflict:  # the commit has sent the first write
-            if self._must_repeat():
+            if self._must_retry():
                 raise RepeatRequestError from conflict
             raise
 
-    def _must_repeat(self) -> bool:
+    def _must_retry(self) -> bool:
         has_effects = self._transaction.has_commits or self._transaction.checkpoints.has_committed_calls
-        return self._is_repeatable and self._transaction.conflict is not None and not has_effects
+        return self._is_retryable and self._transaction.conflict is not None and not has_effects
 
 
 @overload
@@ -574,24 +574,24 @@ def transactional(method: Any = None, /, *, new: bool = False, read_only: bool =
 
         @functools.wraps(function)
         async def run(*args: Any, **kwargs: Any) -> Any:
-            for pause_s in _pauses(retries):
+            for pause_s in _list_backoffs(retries):
                 try:
                     async with transaction(new=own, read_only=read_only):
                         return await function(*args, **kwargs)
                 except (DBAPIError, EndedTransactionError) as error:
-                    if pause_s is None or not _is_repeatable(error):
+                    if pause_s is None or not _is_retryable(error):
                         raise
                 await asyncio.sleep(pause_s)
             raise AssertionError("the last attempt returns or raises")
 
         @functools.wraps(function)
         def run_in_thread(*args: Any, **kwargs: Any) -> Any:
-            for pause_s in _pauses(retries):
+            for pause_s in _list_backoffs(retries):
                 try:
                     with transaction(new=own, read_only=read_only):
                         return function(*args, **kwargs)
                 except (DBAPIError, EndedTransactionError) as error:
-                    if pause_s is None or not _is_repeatable(error):
+                    if pause_s is None or not _is_retryable(error):
                         raise
                 time.sleep(pause_s)
             raise AssertionError("the last attempt returns or raises")
@@ -603,16 +603,16 @@ def transactional(method: Any = None, /, *, new: bool = False, read_only: bool =
     return decorate if method is None else decorate(method)
 
 
-def _pauses(retries: int) -> Iterator[float | None]:
+def _list_backoffs(retries: int) -> Iterator[float | None]:
     """Yield the pause after each attempt; None after the last one."""
-    for delay_s in islice(backoff(FIRST_PAUSE_S, math.inf), retries):
+    for delay_s in islice(backoff(FIRST_BACKOFF_S, math.inf), retries):
         yield random.uniform(0, delay_s)  # noqa: S311
     yield None
 
 
-def _is_repeatable(error: DBAPIError | EndedTransactionError) -> bool:
+def _is_retryable(error: DBAPIError | EndedTransactionError) -> bool:
     cause = error.orig if isinstance(error, DBAPIError) else error.__cause__
-    return isinstance(error, BusyDatabaseError) or getattr(cause, "sqlstate", None) in REPEATABLE
+    return isinstance(error, BusyDatabaseError) or getattr(cause, "sqlstate", None) in RETRYABLE
 
 
 def blocking_session(session: AnySession) -> FollowedSession:
@@ -643,13 +643,13 @@ async def _close(session: AnySession) -> None:
     followed = blocking_session(session)
     followed.is_sealed = True
     while followed.sending and time.monotonic() < until_s:
-        await _pause()
+        await _wait_to_close_again()
     while True:
         try:
             await _run(session, Session.close)
         except IllegalStateChangeError:
             if time.monotonic() < until_s:
-                await _pause()
+                await _wait_to_close_again()
                 continue
             _logger.exception("a session could not be closed, because other code is using it")
         except Exception as error:  # the connection is lost, so the database has rolled back
@@ -657,7 +657,7 @@ async def _close(session: AnySession) -> None:
         return
 
 
-async def _pause() -> None:
+async def _wait_to_close_again() -> None:
     if _on_event_loop():
         await asyncio.sleep(CLOSE_AGAIN_S)
     else:

@@ -59,7 +59,7 @@ TIME_ZONES = (OWN_ZONE, OWN_ZONE, {"time-zone": "Asia/Kathmandu"}, {"time-zone":
 STATEMENT_S = 10.0
 """The longest time for one naive statement, so that a single question cannot use up the time of all."""
 
-ANSWER_S, HURRIED_S = 0.4, 2.0
+MEAN_QUERY_S, HURRIED_S = 0.4, 2.0
 """The mean time for an answer beyond which a timed verification hurries, and its longest statement then."""
 
 LOADING_S = 60.0
@@ -151,7 +151,7 @@ class Verification:
     @contextmanager
     def _keeping_pace(self) -> Iterator[None]:
         """Compare fewer rows and laws of an answer while a few slow ones would use up the time of all others."""
-        is_late = time.monotonic() - self._asking > (self._report.answers + 1) * ANSWER_S
+        is_late = time.monotonic() - self._asking > (self._report.answers + 1) * MEAN_QUERY_S
         self._is_hurried = is_late and self._queries_max == math.inf
         self._raw.limit_time(HURRIED_S if self._is_hurried else STATEMENT_S)
         yield

@@ -123,11 +123,11 @@ async def read_allowed(
     registry: EndpointRegistry, endpoint_id: str, request: EndpointRequest, access: AccessCheck
 ) -> EndpointResponse:
     """Return the answer of an endpoint without the parts that cube rules keep from the sender."""
-    answer = await registry.read(endpoint_id, request)
+    response = await registry.read(endpoint_id, request)
     if endpoint_id != HEALTH:
-        return _allowed(answer, access)
+        return _allowed(response, access)
     hidden = _list_revealing_components(registry) if access.is_restricted else ()
-    return replace(answer, body=_allowed_health(answer.body, (request.selector or "").split("/"), access, hidden))
+    return replace(response, body=_allowed_health(response.body, (request.selector or "").split("/"), access, hidden))
 
 
 def _writer(registry: EndpointRegistry, endpoint_id: str) -> Handler:
@@ -163,14 +163,14 @@ def roles_of(request: Request) -> frozenset[str] | None:
     return principal.roles if principal and principal.roles else None  # a user of the application is a stranger here
 
 
-def _allowed(answer: EndpointResponse, access: AccessCheck) -> EndpointResponse:
+def _allowed(response: EndpointResponse, access: AccessCheck) -> EndpointResponse:
     """Remove the cubes that the sender of the request may not see from the list `cubes` of an answer."""
-    body: dict[str, object] = answer.body if isinstance(answer.body, dict) else {}
+    body: dict[str, object] = response.body if isinstance(response.body, dict) else {}
     cubes = body.get("cubes")
     if not isinstance(cubes, dict):
-        return answer
+        return response
     shown = {name: cube for name, cube in cubes.items() if access.may_inspect(name)}
-    return replace(answer, body={**body, "cubes": shown})
+    return replace(response, body={**body, "cubes": shown})
 
 
 def _list_revealing_components(registry: EndpointRegistry) -> Collection[str]:
@@ -195,9 +195,9 @@ def _allowed_health(report: Any, steps: Sequence[str], access: AccessCheck, hidd
     return shown
 
 
-def _response(answer: EndpointResponse) -> Response:
-    if answer.text is not None:
-        return Response(answer.text, answer.status, _NO_STORE, answer.media_type)
-    if answer.body is None:
-        return Response(status_code=answer.status, headers=_NO_STORE)
-    return Response(dumps(answer.body), answer.status, _NO_STORE, answer.media_type)
+def _response(response: EndpointResponse) -> Response:
+    if response.text is not None:
+        return Response(response.text, response.status, _NO_STORE, response.media_type)
+    if response.body is None:
+        return Response(status_code=response.status, headers=_NO_STORE)
+    return Response(dumps(response.body), response.status, _NO_STORE, response.media_type)

@@ -40,7 +40,7 @@ from app_framework.web.routing import FastPath, HeadRequests, LaterRoutes, NodeR
 from app_framework.web.scope_keys import REQUEST_CONTEXT
 from app_framework.web.serving.request_log import route_template
 from app_framework.web.serving.request_middleware import (
-    ANSWERED,
+    HANDLED_ERRORS,
     BehindMiddleware,
     MiddlewareSettings,
     RequestMiddleware,
@@ -105,8 +105,8 @@ def build_api(
             *([Middleware(FastPath, shortcuts)] if shortcuts else []),
         ],
         exception_handlers={
-            RequestValidationError: _answer,
-            HTTPException: _answer_http,
+            RequestValidationError: _handle_error,
+            HTTPException: _handle_http_error,
             # Errors that only a handler for `Exception` fits are answered by the request middleware, which logs them.
             **{error: handler for error, handler in handlers.by_type.items() if error is not Exception},
         },
@@ -158,12 +158,12 @@ def _add_own_routes(api: FastAPI, owners: Owners, handlers: ExceptionHandlers) -
     for mounted in (each.app for each in owners.tree if isinstance(each.app, Starlette)):
         if isinstance(mounted, FastAPI):
             describe_in_thread(mounted)
-        for error, handler in ({Exception: _answer} | handlers.by_type).items():
+        for error, handler in ({Exception: _handle_error} | handlers.by_type).items():
             if error is not Exception or 500 not in mounted.exception_handlers:  # both keys mean the same
                 mounted.exception_handlers.setdefault(error, handler)
         # Its own handler for `Exception` would answer 500.
         if not mounted.exception_handlers.keys() & {BodyTooLargeError, RequestError, UserError}:
-            mounted.exception_handlers[BodyTooLargeError] = _answer
+            mounted.exception_handlers[BodyTooLargeError] = _handle_error
 
 
 class _SharedMount(BaseRoute):
@@ -222,7 +222,7 @@ class _Api(FastAPI):
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Stop an answered error behind the wrappers of FastAPI, such as Sentry's. The server would log it again."""
         answered: list[Exception] = []
-        scope[ANSWERED] = answered
+        scope[HANDLED_ERRORS] = answered
         try:
             await super().__call__(scope, receive, send)
         except Exception as error:
@@ -247,11 +247,11 @@ def _docs_router(context: ApplicationContext, api: _Api) -> APIRouter:
     return docs_router(context, lambda: api.descriptions, api.owners)
 
 
-async def _answer(_request: Request, error: Exception) -> Response:
+async def _handle_error(_request: Request, error: Exception) -> Response:
     return problem_of(error).response()
 
 
-async def _answer_http(request: Request, error: Exception) -> Response:
+async def _handle_http_error(request: Request, error: Exception) -> Response:
     """Convert the 404 and 405 of the router to problems with the requested path and similar paths."""
     problem = problem_of(error)
     if problem.status == 404 and "endpoint" not in request.scope:

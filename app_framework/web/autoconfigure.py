@@ -211,7 +211,7 @@ class WebAutoConfiguration(RequestComponents):
         from app_framework.web.application.ownership import Owners
         from app_framework.web.serving.guard import LoopbackGuard, RequestGuard
         from app_framework.web.serving.handler_threads import limit_threads
-        from app_framework.web.serving.request_context import is_unanswered
+        from app_framework.web.serving.request_context import is_before_response
         from app_framework.web.serving.request_middleware import MiddlewareSettings
 
         inner = actuator_rules(registry.base_path, registry.endpoints, registry.additional_paths)
@@ -272,7 +272,7 @@ class WebAutoConfiguration(RequestComponents):
                 (context.definitions[name].provides.for_request for name in context.wiring.in_every_unit), None
             ),
         )
-        threads = limit_threads(properties.threads.max, properties.threads.max_queue_capacity, is_unanswered)
+        threads = limit_threads(properties.threads.max, properties.threads.max_queue_capacity, is_before_response)
         if metrics is not None:
             _register_thread_metrics(metrics, threads)
         app = WebApp(context, routes, settings, docs=properties.docs, telemetry=properties.telemetry)

@@ -21,7 +21,7 @@ from app_framework.boot import ApplicationContext, RequestScope, Requirement
 from app_framework.boot.autowiring.annotations import read_signature
 from app_framework.boot.autowiring.forms import resolve_quoted
 from app_framework.boot.autowiring.parameters import read_parameter
-from app_framework.boot.injection import AutowiredMark
+from app_framework.boot.injection import AutowiredMarker
 from app_framework.boot.origin import describe, locate
 from app_framework.errors import FrameworkError
 from app_framework.web.scope_keys import REQUEST_CONTEXT
@@ -58,12 +58,12 @@ else:
             try:
                 from fastapi import Depends
             except ModuleNotFoundError:  # jobs and commands need no web server
-                return Annotated[wanted, AutowiredMark()]
+                return Annotated[wanted, AutowiredMarker()]
 
             return Annotated[wanted, Depends(Resolver(wanted))]
 
 
-class Resolver(AutowiredMark):
+class Resolver(AutowiredMarker):
     """Finds what one parameter of a handler receives. FastAPI calls it as a dependency.
 
     Args:

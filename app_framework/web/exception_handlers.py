@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
 from app_framework._internal.wrong_names import explain_arguments
 from app_framework.boot.autowiring.annotations import read_signature
-from app_framework.boot.decorators import FunctionMark, mark, marked_attributes, marks_of
+from app_framework.boot.decorators import FunctionMarker, mark, marked_attributes, markers_of
 from app_framework.boot.origin import describe, locate
 from app_framework.errors import FrameworkError, UserError
 
@@ -32,7 +32,7 @@ WEBSOCKET_FAILED = 1011
 
 
 @dataclass(frozen=True, slots=True)
-class ExceptionHandlerMark(FunctionMark):
+class ExceptionHandlerMarker(FunctionMarker):
     """The arguments of `@exception_handler`."""
 
     decorator = "@exception_handler"
@@ -76,7 +76,7 @@ def exception_handler(*errors: type[Exception], status: int = 500, code: str = "
         names = [name for name in read_signature(function).parameters if name != "self"]
         if len(names) not in (1, 2):
             raise TypeError(f"{describe(function)} must take the error, or the request and the error, not {names}")
-        return mark(function, ExceptionHandlerMark(errors, status, code))
+        return mark(function, ExceptionHandlerMarker(errors, status, code))
 
     return decorate
 
@@ -112,7 +112,7 @@ class ExceptionHandlers:
         return None
 
 
-def _functions(context: ApplicationContext) -> Iterator[tuple[Callable[..., Any], ExceptionHandlerMark]]:
+def _functions(context: ApplicationContext) -> Iterator[tuple[Callable[..., Any], ExceptionHandlerMarker]]:
     """Yield the marked functions among the sources, and the marked methods of components."""
     created = set(context.wiring.order)
     for definition in context.definitions.values():
@@ -120,16 +120,16 @@ def _functions(context: ApplicationContext) -> Iterator[tuple[Callable[..., Any]
             continue
         value = context.store.get(definition.name)
         if inspect.isfunction(value):
-            yield from ((value, each) for each in marks_of(value) if isinstance(each, ExceptionHandlerMark))
-        for name, marked in marked_attributes(type(value), ExceptionHandlerMark):
+            yield from ((value, each) for each in markers_of(value) if isinstance(each, ExceptionHandlerMarker))
+        for name, marked in marked_attributes(type(value), ExceptionHandlerMarker):
             yield getattr(value, name), marked
 
 
-def _handler_of(function: Callable[..., Any], marked: ExceptionHandlerMark) -> Handler:
+def _handler_of(function: Callable[..., Any], marked: ExceptionHandlerMarker) -> Handler:
     """Return a function that calls a handler with the parameters that it takes, and completes its answer."""
     takes_request = len(read_signature(function).parameters) == 2
 
-    async def answer(connection: HTTPConnection, error: Exception) -> Response:
+    async def handle(connection: HTTPConnection, error: Exception) -> Response:
         from starlette.concurrency import run_in_threadpool
         from starlette.exceptions import WebSocketException
         from starlette.websockets import WebSocket, WebSocketState
@@ -143,10 +143,10 @@ def _handler_of(function: Callable[..., Any], marked: ExceptionHandlerMark) -> H
             raise WebSocketException(WEBSOCKET_FAILED) from error  # it is open, so no response can be sent
         return _response(answered, error, marked)
 
-    return answer
+    return handle
 
 
-def _response(answered: object, error: Exception, marked: ExceptionHandlerMark) -> Response:
+def _response(answered: object, error: Exception, marked: ExceptionHandlerMarker) -> Response:
     """Return the response for what a handler returned.
 
     Raises:

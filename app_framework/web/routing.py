@@ -78,7 +78,7 @@ class FastPath:
         if scope["type"] == "http" and scope[REQUEST_CONTEXT].destination.is_node:
             for route in self._routes:
                 if (parameters := route.match(scope)) is not None:
-                    response = await route.answer(scope, receive, parameters)
+                    response = await route.respond(scope, receive, parameters)
                     await response(scope, receive, send)
                     return
         await self._app(scope, receive, send)
@@ -103,7 +103,7 @@ class _Route:
         found = self._pattern.match(path) if path.startswith(self._before) else None
         return found.groupdict() if found else None
 
-    async def answer(self, scope: Scope, receive: Receive, parameters: Mapping[str, str]) -> Response:
+    async def respond(self, scope: Scope, receive: Receive, parameters: Mapping[str, str]) -> Response:
         """Return the response of the handler."""
         if self._handler is None:
             self._handler = self._load()

@@ -183,7 +183,7 @@ def test_nodes_that_start_beside_one_with_another_history_name_it_once(
     assert f"Start {b} ({b.url}). {c} cannot store" in caplog.text, "a recovery from the third would lose decisions"
     distribution.start(b)
     distribution.advance(10)
-    assert sum(each.startswith(f"{c} cannot store decisions") for each in caplog.messages) == 2
+    assert sum(each.startswith(f"{c} cannot store cluster metadata") for each in caplog.messages) == 2
 
 
 @pytest.mark.slow

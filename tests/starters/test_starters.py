@@ -19,7 +19,7 @@ import pytest
 from packaging.requirements import Requirement
 
 import app_framework
-from app_framework.boot.decorators import AutoConfigurationMark, mark_of
+from app_framework.boot.decorators import AutoConfigurationMarker, marker_of
 from app_framework.boot.starters import auto_configuration_of, with_included
 from tests.examples import sample
 
@@ -102,7 +102,7 @@ def test_an_entry_point_leads_to_an_auto_configuration(name: str) -> None:
     for value in auto_configurations(name).values():
         module, _, attribute = value.partition(":")
         target = getattr(importlib.import_module(module), attribute)
-        assert mark_of(target, AutoConfigurationMark) is not None
+        assert marker_of(target, AutoConfigurationMarker) is not None
 
 
 @pytest.mark.parametrize("name", NAMES)

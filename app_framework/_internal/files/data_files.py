@@ -48,7 +48,7 @@ def delete_data(path: PurePath, evidence: Evidence | None, *, remove: Callable[[
         remove: deletes an item that needs more than the file system does, such as one in a bucket.
     """
     if evidence is None or not evidence.covers(path):
-        _logger.warning("%s is kept, because no deletion of it is recorded", path)
+        _logger.warning("%s is retained, because no deletion of it is recorded", path)
         return False
     _logger.debug("%s is deleted (%s)", path, evidence.reason)
     with suppress(FileNotFoundError):

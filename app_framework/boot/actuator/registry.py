@@ -136,8 +136,8 @@ class EndpointRegistry:
         request = request or EndpointRequest()
         if request.selector and endpoint.selectors is None:
             raise UnknownNameError("endpoint", f"{id}/{request.selector}", self.endpoints)
-        answer = endpoint.read(request)
-        return self._masked(await answer if inspect.isawaitable(answer) else answer)
+        response = endpoint.read(request)
+        return self._masked(await response if inspect.isawaitable(response) else response)
 
     async def write(self, id: str, request: EndpointRequest) -> EndpointResponse:  # noqa: A002
         """Return the response of an endpoint to a write request.
@@ -148,8 +148,8 @@ class EndpointRegistry:
         endpoint = self._exposed(id)
         if not self.can_write(id):
             raise WriteRefusedError(f"the endpoint {id!r} is read-only here (management.endpoint.{id}.access)")
-        answer = endpoint.write(request)
-        return self._masked(await answer if inspect.isawaitable(answer) else answer)
+        response = endpoint.write(request)
+        return self._masked(await response if inspect.isawaitable(response) else response)
 
     def summary(self) -> str:
         """Return base path and exposed ids for the startup summary: ``/actuator [health, info]``."""
@@ -176,10 +176,10 @@ class EndpointRegistry:
             key = f"endpoint.{id}.access" if id in self._access.by_id else "endpoints.access.default"
         return f"Set `management.{key}` to `{Access.UNRESTRICTED if self._is_exposed(id) else Access.READ_ONLY}`."
 
-    def _masked(self, answer: EndpointResponse) -> EndpointResponse:
+    def _masked(self, response: EndpointResponse) -> EndpointResponse:
         """Mask known secrets, as a safeguard for endpoints that do not do so themselves."""
-        text = None if answer.text is None else self._redactor.mask(answer.text)
-        return EndpointResponse(self._redactor.mask_value(answer.body), answer.status, text, answer.media_type)
+        text = None if response.text is None else self._redactor.mask(response.text)
+        return EndpointResponse(self._redactor.mask_value(response.body), response.status, text, response.media_type)
 
     def __repr__(self) -> str:
         return f"<EndpointRegistry {len(self.endpoints)} endpoints, exposed {self.summary() or 'none'}>"

@@ -23,12 +23,12 @@ class UnresolvableHintError(Exception):
     target: object  # the class or function with the hint
     name: str  # the undefined name; empty if the hint has another mistake
     module: str  # the module of the hint, which may be that of a base class
-    mistake: str = ""  # the other mistake
+    other_error: str = ""  # the other mistake
 
     @property
     def reason(self) -> str:
         """The mistake, as half a sentence."""
-        return self.mistake or f"{self.name!r} is not defined there"
+        return self.other_error or f"{self.name!r} is not defined there"
 
     def __str__(self) -> str:
         return f"{describe(self.target)} has a type hint that cannot be resolved: {self.reason}"

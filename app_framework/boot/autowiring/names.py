@@ -6,7 +6,7 @@ from collections.abc import Container
 from dataclasses import dataclass, replace
 from itertools import chain, count
 
-from app_framework.boot.decorators import ComponentMark, mark_of, snake_case
+from app_framework.boot.decorators import ComponentMarker, marker_of, snake_case
 from app_framework.boot.graph.definition import Definition, Definitions, FactoryKind
 
 
@@ -40,7 +40,7 @@ def add_namesake(definition: Definition, other: Definition, definitions: Definit
 
 
 def _is_named_after_function(definition: Definition) -> bool:
-    mark = mark_of(definition.target, ComponentMark)
+    mark = marker_of(definition.target, ComponentMarker)
     return mark is not None and mark.name is None and not isinstance(definition.target, type)
 
 
@@ -48,7 +48,7 @@ def _is_elsewhere(definition: Definition, other: Definition) -> bool:
     """Return whether two components got their name independently of each other."""
     if _is_named_after_function(other):
         return _place(definition) != _place(other)
-    is_chosen = (mark_of(other.target, ComponentMark) or ComponentMark()).name is not None
+    is_chosen = (marker_of(other.target, ComponentMarker) or ComponentMarker()).name is not None
     return not is_chosen and getattr(definition.target, "__module__", "") != getattr(other.target, "__module__", "")
 
 

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any, get_args, get_origin
 from app_framework.boot.autowiring.annotations import UnresolvableHintError, read_annotations, read_hints
 from app_framework.boot.autowiring.class_cache import cached_by_class
 from app_framework.boot.autowiring.forms import alternatives, unwrap
-from app_framework.boot.autowiring.idle_marks import idle_marks_of_component
+from app_framework.boot.autowiring.idle_markers import idle_markers_of_component
 from app_framework.boot.autowiring.matching import Fit
 from app_framework.boot.autowiring.methods import InvalidListenerError, method_parameters, read_event_type
 from app_framework.boot.autowiring.names import DuplicateName, add_namesake, add_under_free_name
@@ -29,18 +29,18 @@ from app_framework.boot.config.properties import ConfigProperties, is_model
 from app_framework.boot.config.property_source import segments
 from app_framework.boot.config.shape import Shape, model_of_key, shape_of_models
 from app_framework.boot.decorators import (
-    BackgroundTaskMark,
-    BeanMark,
-    ConfigurationCheckMark,
-    FailureAnalyzerMark,
-    ListenerMark,
-    MethodMark,
-    RequirementReaderMark,
-    RunnerMark,
+    BackgroundTaskMarker,
+    BeanMarker,
+    ConfigurationCheckMarker,
+    FailureAnalyzerMarker,
+    ListenerMarker,
+    MethodMarker,
+    RequirementReaderMarker,
+    RunnerMarker,
     ScheduledMark,
-    mark_of,
     marked_attributes,
-    marks_of,
+    marker_of,
+    markers_of,
     snake_case,
 )
 from app_framework.boot.graph.conditions import Condition, ConditionContext, Outcome, in_order
@@ -191,7 +191,7 @@ class Assembly:
             candidate = each.completed()
             _define(candidate, complete)
             cls = candidate.definition.provided_class
-            if any(marked_attributes(cls, kind) for kind in (ScheduledMark, BackgroundTaskMark, RunnerMark)):
+            if any(marked_attributes(cls, kind) for kind in (ScheduledMark, BackgroundTaskMarker, RunnerMarker)):
                 reason = (
                     "methods that run from the start, such as those with @scheduled, need a component without `late`"
                 )
@@ -209,7 +209,7 @@ def property_models(
     for auto in auto_configurations:
         found.update(dict.fromkeys(auto.mark.properties))
         found.update(dict.fromkeys(_models_in_hints(auto.target)))
-    readers = [read for auto in auto_configurations for read in _marked(auto.target, RequirementReaderMark)]
+    readers = [read for auto in auto_configurations for read in _marked(auto.target, RequirementReaderMarker)]
     for source in _readable(sources, auto_configurations):
         definitions = [candidate.definition for candidate in candidates_of(source)]
         notes = Assembly()
@@ -268,7 +268,7 @@ def assemble(
     assembly.requirements = _requirements(assembly.definitions.values(), assembly.requirement_readers, assembly)
     for definition in assembly.definitions.values():  # also those of other people's starters
         if not str(getattr(definition.target, "__module__", "")).startswith("app_framework."):
-            assembly.warnings += idle_marks_of_component(definition)
+            assembly.warnings += idle_markers_of_component(definition)
     assembly.warnings += find_spring_habits([each for each in assembly.definitions.values() if not is_ours(each)])
     _bind_properties(assembly, environment)
     if assembly.late and any(map(assembly.late_ones, (*_required_types(assembly), *(overrides or ())))):
@@ -319,12 +319,12 @@ def _requirements(
     for each in definitions:
         cls = each.provided_class
         seen = set()
-        for name, mark in marked_attributes(cls, MethodMark):
+        for name, mark in marked_attributes(cls, MethodMarker):
             if (name, mark.given, mark.is_unit) in seen:  # it has several schedules
                 continue
             seen.add((name, mark.given, mark.is_unit))
             try:
-                if isinstance(mark, ListenerMark):
+                if isinstance(mark, ListenerMarker):
                     read_event_type(cls, name)
                 found += method_requirements(each, cls, name, mark)
                 for wanted in mark.requires:
@@ -339,7 +339,7 @@ def _requirements(
     return found
 
 
-def method_requirements(component: Definition, cls: type, name: str, mark: MethodMark) -> list[Requirement]:
+def method_requirements(component: Definition, cls: type, name: str, mark: MethodMarker) -> list[Requirement]:
     """Return what the parameters of a marked method require, without those that it is given when it is called."""
     parameters = method_parameters(cls, name, mark.given)
     if not parameters:
@@ -410,7 +410,7 @@ def _decide_source(source: Candidate | ConfigurationSource, assembly: Assembly, 
     entry = _entry(source.name, source.conditions, context, source.target)
     assembly.report.add(entry)
     if entry.matched:
-        assembly.analyzers += _marked(source.target, FailureAnalyzerMark)
+        assembly.analyzers += _marked(source.target, FailureAnalyzerMarker)
     for candidate in source.candidates:
         if conditions := (*source.conditions, *candidate.conditions):
             assembly.conditional.append((candidate.definition, conditions))
@@ -425,9 +425,9 @@ def _decide_auto_configuration(auto: AutoConfiguration, assembly: Assembly, cont
     configuration, *beans = read_beans(auto.target, auto.id)
     if not blocked_by:
         _define(configuration, assembly)
-        assembly.analyzers += _marked(auto.target, FailureAnalyzerMark)
-        assembly.requirement_readers += _marked(auto.target, RequirementReaderMark)
-        assembly.checks += _marked(auto.target, ConfigurationCheckMark)
+        assembly.analyzers += _marked(auto.target, FailureAnalyzerMarker)
+        assembly.requirement_readers += _marked(auto.target, RequirementReaderMarker)
+        assembly.checks += _marked(auto.target, ConfigurationCheckMarker)
     for candidate in beans:
         _decide(f"{auto.id}.{candidate.definition.name}", candidate, assembly, context, blocked_by=blocked_by)
 
@@ -605,7 +605,7 @@ def _marked(target: type, kind: type[Any]) -> list[Callable[..., Any]]:
 
     They must work before any component exists.
     """
-    methods = [each for each in _marked_members(target) if mark_of(each, kind)]
+    methods = [each for each in _marked_members(target) if marker_of(each, kind)]
     if not methods:
         return []
     instance: object = object.__new__(target)
@@ -616,7 +616,7 @@ def _marked(target: type, kind: type[Any]) -> list[Callable[..., Any]]:
 def _marked_members(target: type) -> tuple[Any, ...]:
     """Return the members of a class that have another mark than `@bean`."""
     members = (each for base in reversed(target.__mro__[:-1]) for each in vars(base).values())
-    return tuple(each for each in members if not all(isinstance(mark, BeanMark) for mark in marks_of(each)))
+    return tuple(each for each in members if not all(isinstance(mark, BeanMarker) for mark in markers_of(each)))
 
 
 def _required_types(assembly: Assembly) -> Iterator[Any]:

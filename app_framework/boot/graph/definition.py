@@ -22,7 +22,7 @@ from app_framework.boot.autowiring.forms import (
 )
 from app_framework.boot.autowiring.matching import Fit, compare, is_named, loaded_class
 from app_framework.boot.autowiring.parameters import Parameter
-from app_framework.boot.decorators import BeanMark, FunctionMark, MethodMark, mark_of, marked_attributes
+from app_framework.boot.decorators import BeanMarker, FunctionMarker, MethodMarker, marked_attributes, marker_of
 from app_framework.boot.injection import Named, Scope
 from app_framework.boot.origin import Origin, locate, type_name
 
@@ -205,7 +205,7 @@ class ProviderDefinition(Definition):
     @property
     def is_active(self) -> bool:
         """Whether its class has work to do even if nobody injects it, such as listeners or schedules."""
-        is_marked = any(marked_attributes(self.provided_class, kind) for kind in (MethodMark, FunctionMark))
+        is_marked = any(marked_attributes(self.provided_class, kind) for kind in (MethodMarker, FunctionMarker))
         return is_marked or self.satisfies("app_framework.boot.lifecycle:Lifecycle")
 
     def _has_methods_of(self, protocol: type) -> bool:
@@ -274,7 +274,7 @@ def is_ours(definition: Definition) -> bool:
 def _takes_no_arguments(cls: type, name: str) -> bool:
     """Return whether a class has a method that can be called without arguments, and is not a bean."""
     method = getattr(cls, name, None)
-    if not callable(method) or isinstance(method, type) or mark_of(method, BeanMark) is not None:
+    if not callable(method) or isinstance(method, type) or marker_of(method, BeanMarker) is not None:
         return False
     code = getattr(method, "__code__", None)
     if code is None:

@@ -23,15 +23,15 @@ from app_framework.boot.autowiring.annotations import (
 from app_framework.boot.autowiring.class_cache import cached_by_class
 from app_framework.boot.autowiring.factories import adapt, by_keywords, is_disguised, kind_of, provided_type
 from app_framework.boot.autowiring.forms import NONE, unwrap_optional
-from app_framework.boot.autowiring.idle_marks import idle_marks_of_module
+from app_framework.boot.autowiring.idle_markers import idle_markers_of_module
 from app_framework.boot.autowiring.parameters import Parameter, read_parameter
 from app_framework.boot.decorators import (
-    BeanMark,
-    ComponentMark,
-    ConfigurationMark,
-    FunctionMark,
-    mark_of,
+    BeanMarker,
+    ComponentMarker,
+    ConfigurationMarker,
+    FunctionMarker,
     marked_attributes,
+    marker_of,
     snake_case,
 )
 from app_framework.boot.graph.conditions import Condition
@@ -143,7 +143,7 @@ def read_scanned(
     seen = {id(each) for each in listed}
     wanted = frozenset(instance_types)
     for module in modules:
-        warnings += idle_marks_of_module(module)
+        warnings += idle_markers_of_module(module)
         for name, attribute in list(vars(module).items()):
             if id(attribute) in seen:
                 continue
@@ -164,7 +164,7 @@ def read_beans(owner: type, owner_id: str | None = None) -> tuple[Candidate, ...
         owner_id: the id, if it is an auto-configuration. What its type hints name is loaded when a bean is used.
     """
     owner_name = f"{owner_id or snake_case(owner.__name__)}_configuration".replace("-", "_")
-    own = replace(mark_of(owner, ComponentMark) or ComponentMark(name=owner_name), conditions=())
+    own = replace(marker_of(owner, ComponentMarker) or ComponentMarker(name=owner_name), conditions=())
     beans = _bean_methods(owner, owner, None) if owner_id is None else _auto_configured_beans(owner, owner_id)
     return (_class_candidate(owner, own, owner_id), *beans)
 
@@ -193,7 +193,7 @@ def _read_module(
 def _read_names(
     module: types.ModuleType, instance_types: frozenset[str], warnings: list[str]
 ) -> Iterator[Candidate | ConfigurationSource]:
-    warnings += idle_marks_of_module(module)
+    warnings += idle_markers_of_module(module)
     for name, attribute in list(vars(module).items()):
         if _is_marked_in(module, attribute):
             yield _read_source(attribute)
@@ -203,7 +203,7 @@ def _read_names(
 
 def _is_marked_in(module: types.ModuleType, attribute: object) -> bool:
     """Return whether something is a marked class or function that a module defines, and does not only import."""
-    is_marked = any(mark_of(attribute, kind) for kind in (ComponentMark, ConfigurationMark, FunctionMark))
+    is_marked = any(marker_of(attribute, kind) for kind in (ComponentMarker, ConfigurationMarker, FunctionMarker))
     return is_marked and getattr(attribute, "__module__", None) == module.__name__
 
 
@@ -224,10 +224,10 @@ def _read_source(source: object) -> Candidate | ConfigurationSource:
     cls = get_origin(source) or source
     if isinstance(cls, type):
         return _read_class(source, cls)
-    if isinstance(source, types.FunctionType) or (callable(source) and mark_of(source, BeanMark) is not None):
-        if isinstance(source, types.FunctionType) and mark_of(source, FunctionMark) is not None:
+    if isinstance(source, types.FunctionType) or (callable(source) and marker_of(source, BeanMarker) is not None):
+        if isinstance(source, types.FunctionType) and marker_of(source, FunctionMarker) is not None:
             return Candidate(value_definition(source.__name__, source))
-        bean = mark_of(source, BeanMark)
+        bean = marker_of(source, BeanMarker)
         if bean is None:
             raise InvalidSourceError(source, "a function must be marked with @bean")
         return _bean_candidate(source, bean, None)
@@ -240,19 +240,19 @@ def _read_source(source: object) -> Candidate | ConfigurationSource:
 
 def _read_class(source: Any, cls: type) -> Candidate | ConfigurationSource:
     """Read a class, which may be given with type arguments: ``Repository[User]``."""
-    configuration = mark_of(cls, ConfigurationMark)
-    mark = mark_of(cls, ComponentMark) or ComponentMark()
+    configuration = marker_of(cls, ConfigurationMarker)
+    mark = marker_of(cls, ComponentMarker) or ComponentMarker()
     if configuration is not None:
         conditions = (*configuration.conditions, *mark.conditions)
         return ConfigurationSource(snake_case(cls.__name__), cls, conditions, read_beans(cls))
     candidate = _class_candidate(source, mark, None)
-    if not marked_attributes(cls, BeanMark):
+    if not marked_attributes(cls, BeanMarker):
         return candidate
     candidates = (replace(candidate, conditions=()), *_bean_methods(cls, candidate.definition.provides, None))
     return ConfigurationSource(candidate.definition.name, cls, mark.conditions, candidates)
 
 
-def _class_candidate(source: Any, mark: ComponentMark, owner: str | None) -> Candidate:
+def _class_candidate(source: Any, mark: ComponentMarker, owner: str | None) -> Candidate:
     cls = get_origin(source) or source
     problem = None
     try:
@@ -288,10 +288,10 @@ def _auto_configured_beans(cls: type, owner_id: str) -> tuple[Candidate, ...]:
 
 def _bean_methods(cls: type, provided: Any, owner_id: str | None) -> Iterator[Candidate]:
     """Yield the beans of a class. A method of a subclass replaces the one that it overrides."""
-    is_configuration = owner_id is not None or mark_of(cls, ConfigurationMark) is not None
+    is_configuration = owner_id is not None or marker_of(cls, ConfigurationMarker) is not None
     methods = {name: attribute for base in reversed(cls.__mro__[:-1]) for name, attribute in vars(base).items()}
     for name, attribute in methods.items():
-        mark = mark_of(attribute, BeanMark)
+        mark = marker_of(attribute, BeanMarker)
         if mark is None:
             continue
         is_bound = isinstance(attribute, staticmethod | classmethod)
@@ -316,7 +316,7 @@ def _dispensable(read: Callable[[], Candidate], function: Callable[..., Any]) ->
 
 def _bean_candidate(
     function: Callable[..., Any],
-    mark: BeanMark,
+    mark: BeanMarker,
     owner: str | None,
     cls: type | None = None,
     receiver: Any = None,

@@ -17,7 +17,7 @@ from app_framework.boot.autowiring.factories import kind_of, provided_type
 from app_framework.boot.autowiring.matching import compare
 from app_framework.boot.autowiring.parameters import Parameter
 from app_framework.boot.autowiring.selection import ComponentChoice, select
-from app_framework.boot.decorators import ListenerMark, marked_attributes
+from app_framework.boot.decorators import ListenerMarker, marked_attributes
 from app_framework.boot.events import Events
 from app_framework.boot.graph.assembly import Assembly, Requirement
 from app_framework.boot.graph.definition import Definition, Definitions, ProviderDefinition, is_ours
@@ -109,7 +109,7 @@ def _connect(assembly: Assembly) -> tuple[Wiring, list[WiringProblem]]:
     problems: list[WiringProblem] = [*assembly.problems, *matcher.problems, *_wider_scopes(wiring), *cycles]
     short_lived = [each for each in definitions.values() if each.scope != "application"]
     order = _without_idle_providers(wiring, order, [each for _, each in required])
-    listeners = tuple(each.name for each in short_lived if marked_attributes(each.provided_class, ListenerMark))
+    listeners = tuple(each.name for each in short_lived if marked_attributes(each.provided_class, ListenerMarker))
     return Wiring(
         definitions,
         bindings,

@@ -94,7 +94,7 @@ class SourceText:
         """Yield the marked classes and functions, and the routers."""
         for node in _list_statements(self._tree.body):
             if isinstance(node, ast.ClassDef | _Function):
-                yield from self._read_marks(node)
+                yield from self._read_markers(node)
             elif isinstance(node, ast.Assign | ast.AnnAssign) and _is_call_of(node.value, ROUTER):
                 target = node.targets[0] if isinstance(node, ast.Assign) else node.target
                 if isinstance(target, ast.Name):
@@ -149,13 +149,13 @@ class SourceText:
         included = (each.args[0] for each in calls if _is_call_of(each, "include_router") and each.args)
         return any(_read_dotted(each).partition(".")[0] not in known for each in included)
 
-    def _read_marks(self, node: ast.ClassDef | _Function) -> Iterator[Declared]:
+    def _read_markers(self, node: ast.ClassDef | _Function) -> Iterator[Declared]:
         names = [self._name_decorator(each) for each in node.decorator_list]
         if own := next((each for each in names if each in _DECORATORS), ""):
             yield Declared(self._file, node.name, node.decorator_list[0].lineno, f"@{own}")
         elif isinstance(node, ast.ClassDef) and "auto_configuration" not in names:
             for method in (each for each in node.body if isinstance(each, _Function)):
-                for each in self._read_marks(method):
+                for each in self._read_markers(method):
                     yield Declared(self._file, node.name, each.line, each.decorator, method.name)
 
     def _name_decorator(self, node: ast.expr) -> str:

@@ -8,12 +8,12 @@ from collections.abc import Iterable, Iterator, Sequence
 from enum import Enum
 
 from app_framework.boot.autowiring.forms import alternatives, class_of, unwrap
-from app_framework.boot.autowiring.idle_marks import find_dropped_marks
+from app_framework.boot.autowiring.idle_markers import find_dropped_markers
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.boot.config.environment import Environment
 from app_framework.boot.config.errors import is_ignored, offer_to_ignore
 from app_framework.boot.config.properties import is_model
-from app_framework.boot.decorators import ComponentMark, ScheduledMark, mark_of, marked_attributes
+from app_framework.boot.decorators import ComponentMarker, ScheduledMark, marked_attributes, marker_of
 from app_framework.boot.graph.assembly import Assembly, PlainParameter
 from app_framework.boot.graph.conditions import Condition, ProfileCondition, PropertyCondition, list_parts
 from app_framework.boot.graph.container import ComponentStore
@@ -66,7 +66,7 @@ def inspect_created(assembly: Assembly, store: ComponentStore, environment: Envi
         if is_bean and not is_ours(definition) and store.has(name):
             component = store.get(name)
             if type(component) is not definition.provided_class:
-                warnings += find_dropped_marks(type(component), definition.provided_class)
+                warnings += find_dropped_markers(type(component), definition.provided_class)
             required = (each for read in assembly.requirement_readers for each in read(component))
             plain = [each for each in required if isinstance(each, PlainParameter)]
             warnings += _find_uninjected(plain, assembly.definitions.values())
@@ -85,7 +85,7 @@ def _find_uninjected(parameters: Iterable[PlainParameter], definitions: Iterable
     for parameter in parameters:
         for cls in (class_of(unwrap(each)[0]) for each in alternatives(parameter.type)):
             is_value = cls.__module__.partition(".")[0] in sys.stdlib_module_names or issubclass(cls, Enum)
-            if is_model(cls) or mark_of(cls, ComponentMark) is not None or (cls in provided and not is_value):
+            if is_model(cls) or marker_of(cls, ComponentMarker) is not None or (cls in provided and not is_value):
                 what = "the configured settings" if is_model(cls) else "the component"
                 yield (
                     f"the parameter `{parameter.name}` of {parameter.asker} ({parameter.place}) does not receive "

@@ -12,16 +12,16 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from types import CodeType, FunctionType, ModuleType
 from typing import Any
 
-from app_framework.boot.autowiring.idle_marks import idle_marks_of_module, name_decorator
+from app_framework.boot.autowiring.idle_markers import idle_markers_of_module, name_decorator
 from app_framework.boot.config.errors import offer_to_ignore
 from app_framework.boot.decorators import (
-    AutoConfigurationMark,
-    ComponentMark,
-    ConfigurationMark,
-    FunctionMark,
-    MethodMark,
-    mark_of,
-    marks_of,
+    AutoConfigurationMarker,
+    ComponentMarker,
+    ConfigurationMarker,
+    FunctionMarker,
+    MethodMarker,
+    marker_of,
+    markers_of,
 )
 from app_framework.boot.graph.definition import Definition, FactoryKind
 from app_framework.boot.graph.scanning import Scan, import_scanned, is_left_out
@@ -67,7 +67,7 @@ def find_unreached(
             continue
         if file.module is not None:
             found += _search_module(file, file.module, reach)
-            yield from idle_marks_of_module(file.module) if file.module not in read else ()
+            yield from idle_markers_of_module(file.module) if file.module not in read else ()
         elif may_declare(file.text) and not _has_other_application(file, home):
             found += [each for each in SourceText(file).list_declared() if each.name not in reach.names]
     found = [each for each in found if not (_has_other_application(each.file, home) or _works_by_hand(each, files))]
@@ -106,7 +106,7 @@ class _Reach:
             return True
         if not isinstance(target, type):
             return False
-        is_returned = mark_of(target, ComponentMark) is None and not self._returned.isdisjoint(target.__mro__[1:-1])
+        is_returned = marker_of(target, ComponentMarker) is None and not self._returned.isdisjoint(target.__mro__[1:-1])
         return is_returned or target.__name__ in self.names or any(map(self.has, type.__subclasses__(target)))
 
     def _add_with_parts(self, instance: object) -> None:
@@ -149,9 +149,13 @@ def _search_members(
             yield from _search_members(file, vars(target), module, f"{name}.", reach)
         elif prefix:
             continue  # the class only refers to it
-        if reach.has(target) or mark_of(target, AutoConfigurationMark) is not None:
+        if reach.has(target) or marker_of(target, AutoConfigurationMarker) is not None:
             continue
-        own = [each for each in marks_of(target) if isinstance(each, ComponentMark | ConfigurationMark | FunctionMark)]
+        own = [
+            each
+            for each in markers_of(target)
+            if isinstance(each, ComponentMarker | ConfigurationMarker | FunctionMarker)
+        ]
         if own:
             yield Declared(file, name, locate(target).line or 1, name_decorator(own[0]))
         elif isinstance(target, type) and not inspect.isabstract(target):
@@ -160,8 +164,8 @@ def _search_members(
 
 def _search_methods(file: OwnFile, cls: type) -> Iterator[Declared]:
     for name, method in vars(cls).items():
-        marks = marks_of(method) if issubclass(type(method), FunctionType | staticmethod | classmethod) else ()
-        for mark in (each for each in marks if isinstance(each, ComponentMark | MethodMark | FunctionMark)):
+        marks = markers_of(method) if issubclass(type(method), FunctionType | staticmethod | classmethod) else ()
+        for mark in (each for each in marks if isinstance(each, ComponentMarker | MethodMarker | FunctionMarker)):
             yield Declared(file, cls.__qualname__, locate(method).line or 1, name_decorator(mark), name)
 
 

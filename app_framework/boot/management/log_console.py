@@ -9,33 +9,33 @@ import sys
 from app_framework.boot.management.redaction import Redactor
 
 
-class KeptHandler(logging.Handler):
+class DelegatingHandler(logging.Handler):
     """Writes the records of one application through a handler of the process, with its level and filters.
 
     Args:
-        kept: the handler of the process.
+        delegate: the handler of the process.
         structured: the formatter that `logging.structured` asks for; None keeps the handler's own.
         redactor: masks secrets in every line.
     """
 
-    def __init__(self, kept: logging.Handler, structured: logging.Formatter | None, redactor: Redactor) -> None:
+    def __init__(self, delegate: logging.Handler, structured: logging.Formatter | None, redactor: Redactor) -> None:
         super().__init__()
-        self._kept = kept
+        self._delegate = delegate
         self._structured = structured
         self._redactor = redactor
 
     def emit(self, record: logging.LogRecord) -> None:
         """Write a record. The handler has our formatter only meanwhile, because applications can share it."""
-        if record.levelno < self._kept.level:
+        if record.levelno < self._delegate.level:
             return
-        self._kept.acquire()
-        own = self._kept.formatter
+        self._delegate.acquire()
+        own = self._delegate.formatter
         try:
-            self._kept.formatter = self.formatter or self._structured or self._mask(own or logging.Formatter())
-            self._kept.handle(record)
+            self._delegate.formatter = self.formatter or self._structured or self._mask(own or logging.Formatter())
+            self._delegate.handle(record)
         finally:
-            self._kept.formatter = own
-            self._kept.release()
+            self._delegate.formatter = own
+            self._delegate.release()
 
     def _mask(self, formatter: logging.Formatter) -> logging.Formatter:
         masked = copy.copy(formatter)  # handlers may use more of it than `format`

@@ -150,7 +150,7 @@ class LogProcess:
         for name in _FOREIGN:
             logger = logging.getLogger(name or None)
             aside = [handler for handler in logger.handlers if writes_to_console(handler)]
-            if name and any(map(is_customised, aside)):  # those of root come back inside of a `KeptHandler`
+            if name and any(map(is_customised, aside)):  # those of root come back inside of a `DelegatingHandler`
                 continue
             if not aside and (logger.propagate or name in ("", "uvicorn.access")):  # `--no-access-log` stays in force
                 continue

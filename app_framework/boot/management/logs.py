@@ -25,7 +25,7 @@ from app_framework._internal.system.locks import lock_for_renaming
 from app_framework._internal.text.progress import clear
 from app_framework.boot.management import defaults
 from app_framework.boot.management.log_buffer import LogBuffer
-from app_framework.boot.management.log_console import KeptHandler
+from app_framework.boot.management.log_console import DelegatingHandler
 from app_framework.boot.management.log_context import LogOwner, current_log_owner, set_log_owner
 from app_framework.boot.management.log_format import LEVELS, StructuredFormat, level_name, make_formatter, parse_level
 from app_framework.boot.management.log_process import (
@@ -270,7 +270,7 @@ class LoggingSystem:
         """Return the console handlers that the process has customised, or else ours."""
         formatter = make_formatter(self._console, self.owner, self.redactor)
         if customised := list_customised_consoles():
-            return [KeptHandler(each, formatter if self._console else None, self.redactor) for each in customised]
+            return [DelegatingHandler(each, formatter if self._console else None, self.redactor) for each in customised]
         handler = _ConsoleHandler()
         handler.setFormatter(formatter)
         return [handler]

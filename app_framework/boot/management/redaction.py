@@ -112,13 +112,13 @@ def known_secrets(environment: Environment) -> frozenset[str]:
                 continue
             written = leaf.plain()
             used = environment.get(path)
-            found.update(str(value) for value in (written, used) if _is_telling(value))
+            found.update(str(value) for value in (written, used) if _is_distinctive(value))
             if isinstance(written, str) and isinstance(used, str) and "${" in written:
                 found.update(_fillings(written, used))
     return frozenset(found)
 
 
-def _is_telling(value: object) -> bool:
+def _is_distinctive(value: object) -> bool:
     """Return whether a value is unusual enough to mask. Masking ``10`` or ``true`` would make the log unreadable."""
     if isinstance(value, str):
         return len(value) >= _TEXT_LENGTH_MIN and "${" not in value
@@ -133,7 +133,7 @@ def _fillings(written: str, used: str) -> frozenset[str]:
     if values is None:
         return frozenset()
     found = zip(names, values.groups(), strict=True)
-    return frozenset(value for name, value in found if is_secret_name(name) and _is_telling(value))
+    return frozenset(value for name, value in found if is_secret_name(name) and _is_distinctive(value))
 
 
 def redacted_failure(report: FailureReport, environment: Environment | None) -> FailureReport:

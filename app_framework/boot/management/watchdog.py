@@ -32,7 +32,7 @@ class Event(Enum):
     """The events that change the state of the watchdog."""
 
     TICK = "the interval is over"
-    ANSWER = "the loop has answered"
+    RESPONSE = "the loop has answered"
 
 
 class Action(Enum):
@@ -64,8 +64,8 @@ def step(state: LagState, event: Event, now_s: float) -> tuple[LagState, tuple[A
     >>> [action.name for action in actions]
     ['SEND_REQUEST']
     """
-    if event is Event.ANSWER:
-        return _answered(state, now_s)
+    if event is Event.RESPONSE:
+        return _record_response(state, now_s)
     state = replace(_without_pause(state, now_s), ticked_at_s=now_s)
     if state.requested_at_s is None:
         return replace(state, requested_at_s=now_s), (Action.SEND_REQUEST,)
@@ -75,7 +75,7 @@ def step(state: LagState, event: Event, now_s: float) -> tuple[LagState, tuple[A
     return state, ()
 
 
-def _answered(state: LagState, now_s: float) -> tuple[LagState, tuple[Action, ...]]:
+def _record_response(state: LagState, now_s: float) -> tuple[LagState, tuple[Action, ...]]:
     if state.requested_at_s is None:
         return state, ()
     answered = replace(state, requested_at_s=None, lag_s=now_s - state.requested_at_s, alarmed=False)
@@ -175,7 +175,7 @@ class Watchdog:
     def _send_request(self) -> None:
         assert self._loop is not None
         try:
-            self._loop.call_soon_threadsafe(self._happened, Event.ANSWER)
+            self._loop.call_soon_threadsafe(self._happened, Event.RESPONSE)
         except RuntimeError:  # The event loop is closed, so there is nothing left to watch.
             self._stopping.set()
 

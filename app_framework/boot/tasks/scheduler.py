@@ -170,11 +170,11 @@ class Scheduler(Lifecycle):
 
     def _begin(self) -> None:
         for task in self.tasks:
-            self._loops.append(asyncio.create_task(self._repeat(task), name=f"scheduled {task.name}"))
+            self._loops.append(asyncio.create_task(self._run_on_schedule(task), name=f"scheduled {task.name}"))
             if task.mark.once_per_cluster and task.mark.retry and self._claims is not None:
                 self._loops.append(asyncio.create_task(self._look_after(task), name=f"look after {task.name}"))
 
-    async def _repeat(self, task: ScheduledTask) -> None:
+    async def _run_on_schedule(self, task: ScheduledTask) -> None:
         mark = task.mark
         shared = mark.once_per_cluster and self._claims is not None
         clock = self._claims.clock if shared and self._claims is not None else self._clock

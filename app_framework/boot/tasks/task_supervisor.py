@@ -16,7 +16,7 @@ from app_framework._internal.clock import Clock
 from app_framework._internal.concurrency.background import is_cancelling
 from app_framework._internal.current_user import CURRENT_USER, NoUser
 from app_framework._internal.error_monitors import report_error
-from app_framework.boot.decorators import BackgroundTaskMark
+from app_framework.boot.decorators import BackgroundTaskMarker
 from app_framework.boot.events import Events, Ready
 from app_framework.boot.lifecycle import Lifecycle
 from app_framework.boot.management.health import Health, error_text
@@ -60,7 +60,7 @@ class BackgroundTask:
 
     name: str
     work: Callable[[], Awaitable[object]]
-    mark: BackgroundTaskMark
+    mark: BackgroundTaskMarker
     state: TaskState = TaskState.WAITING
     since: datetime | None = None
     failures: int = 0
@@ -99,7 +99,7 @@ class TaskSupervisor(Lifecycle):
 
     def __init__(
         self,
-        marked: Callable[[], Sequence[tuple[str, BackgroundTaskMark, Callable[[], Awaitable[object]]]]],
+        marked: Callable[[], Sequence[tuple[str, BackgroundTaskMarker, Callable[[], Awaitable[object]]]]],
         clock: Clock,
         events: Events,
         stop_node: Callable[[], object],
@@ -148,7 +148,7 @@ class TaskSupervisor(Lifecycle):
         """
         if self._is_stopping:
             raise FrameworkError(f"the background task {name!r} cannot start, because the application is stopping")
-        task = BackgroundTask(name, work, BackgroundTaskMark.of(max_restarts, delay, stop_node))
+        task = BackgroundTask(name, work, BackgroundTaskMarker.of(max_restarts, delay, stop_node))
         ended = [each for each in self.tasks if each.state in (TaskState.ENDED, TaskState.FAILED)]
         for each in ended[: max(0, len(ended) - ENDED_MAX + 1)]:
             self.tasks.remove(each)

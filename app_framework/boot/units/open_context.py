@@ -17,7 +17,7 @@ from app_framework.boot.autowiring.methods import InvalidListenerError, read_eve
 from app_framework.boot.autowiring.parameters import Parameter
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.boot.context import ApplicationContext
-from app_framework.boot.decorators import BeanMark, ListenerMark, mark_of, marked_attributes
+from app_framework.boot.decorators import BeanMarker, ListenerMarker, marked_attributes, marker_of
 from app_framework.boot.graph.assembly import method_requirements
 from app_framework.boot.graph.conditions import Condition, ConditionContext
 from app_framework.boot.graph.container import ComponentStore, NodeOnlyError
@@ -201,7 +201,7 @@ class OpenContext(ApplicationContext):
         if is_ours(definition) and self._find_node_path(name):
             return
 
-        async def deliver(attribute: str, mark: ListenerMark, event: object) -> None:
+        async def deliver(attribute: str, mark: ListenerMarker, event: object) -> None:
             if _factory.get() in self._creating.intersection(self._list_missing([name])):
                 return  # as in a node, where a listener does not exist before its dependencies
             await self._require([name])
@@ -212,7 +212,7 @@ class OpenContext(ApplicationContext):
                 if inspect.isawaitable(answer):
                     await answer
 
-        for attribute, mark in marked_attributes(cls, ListenerMark):
+        for attribute, mark in marked_attributes(cls, ListenerMarker):
             with contextlib.suppress(UnresolvableHintError, InvalidListenerError):  # the wiring has the warning
                 self.events.listen(read_event_type(cls, attribute), partial(deliver, attribute, mark))
         if definition.scope != "application":
@@ -220,7 +220,7 @@ class OpenContext(ApplicationContext):
 
     def _add_undeclared_listeners(self, name: str, component: object) -> None:
         """Add the listeners of a bean whose return annotation names only a base class without any."""
-        if not marked_attributes(self.definitions[name].provided_class, ListenerMark):
+        if not marked_attributes(self.definitions[name].provided_class, ListenerMarker):
             self._core.methods.add_listeners(name, component)
 
 
@@ -236,5 +236,5 @@ class _OnDemandStore(ComponentStore):
 
 
 def _read_node_only(definition: Definition) -> bool | Condition:
-    mark = mark_of(definition.target, BeanMark)
+    mark = marker_of(definition.target, BeanMarker)
     return mark is not None and definition.kind is not FactoryKind.VALUE and mark.node_only  # a value overrides it

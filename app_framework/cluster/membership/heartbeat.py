@@ -20,7 +20,7 @@ from app_framework.messaging.bus import NO_HEADERS
 from app_framework.messaging.messenger import Messenger
 
 HEARTBEAT_BYTES_MAX = 4096
-TROUBLE = "Trouble"
+ERROR_HEADER = "Trouble"
 """The header with the trouble of the sender."""
 HEARS = "Hears"
 """The header with the nodes whose heartbeats the sender receives."""
@@ -55,7 +55,7 @@ class Heartbeat:
 
     def headers(self) -> dict[str, str]:
         """Return the headers of the message."""
-        headers = {TROUBLE: json.dumps(self.trouble)} if self.trouble else {}
+        headers = {ERROR_HEADER: json.dumps(self.trouble)} if self.trouble else {}
         return headers | {HEARS: json.dumps(self.hears)}
 
     @classmethod
@@ -63,21 +63,21 @@ class Heartbeat:
         """Return the heartbeat in a message; None if it is something else. Fields of newer versions are ignored."""
         if len(data) > HEARTBEAT_BYTES_MAX:
             return None
-        return _decode(data, headers.get(TROUBLE, '""'), headers.get(HEARS, "[]"))
+        return _decode(data, headers.get(ERROR_HEADER, '""'), headers.get(HEARS, "[]"))
 
 
 _FIELDS = tuple(field.name for field in fields(Heartbeat))
-_KEPT = 64
+_CACHE_SIZE = 64
 """The number of heartbeats whose conversions are cached. Most are the same as the last one of their node."""
 
 
-@lru_cache(_KEPT)
+@lru_cache(_CACHE_SIZE)
 def _encode(heartbeat: Heartbeat) -> bytes:
     sent = {name: getattr(heartbeat, name) for name in _FIELDS if name not in ("trouble", "hears")}
     return json.dumps(sent, separators=(",", ":")).encode()
 
 
-@lru_cache(_KEPT)
+@lru_cache(_CACHE_SIZE)
 def _decode(data: bytes, trouble: str, hears: str) -> Heartbeat | None:
     try:
         known = {name: value for name, value in json.loads(data).items() if name in _FIELDS}

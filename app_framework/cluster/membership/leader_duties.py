@@ -135,7 +135,7 @@ class LeaderDuties:
         try:
             await StoreMigration(self._session, self._clock).run()
         except (FrameworkError, OSError) as error:
-            _logger.warning("the decisions stay in SQLite for now: %s", brief(error))
+            _logger.warning("the cluster metadata stays in SQLite for now: %s", brief(error))
             await asyncio.sleep(MOVE_RETRY_S)
         self._settled = False
 
@@ -237,4 +237,4 @@ class LeaderDuties:
 
 
 def _reached(step: str) -> None:
-    _logger.debug("migration of the decisions reached step: %s", step)
+    _logger.debug("migration of the cluster metadata reached step: %s", step)

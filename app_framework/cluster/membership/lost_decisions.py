@@ -224,7 +224,7 @@ class StoreComparison:
                     if (known := self._known()) is not None:
                         self._report(await bring_back(store, known, self._node))
             except (FrameworkError, UserError, OSError) as error:
-                _logger.debug("the decisions are compared later: %s", error)
+                _logger.debug("the cluster metadata is compared later: %s", error)
                 await asyncio.sleep(RETRY_S)
                 continue
             finally:
@@ -237,12 +237,12 @@ class StoreComparison:
     def _report(self, returned: Returned) -> None:
         if returned.count or returned.others:
             _logger.warning(
-                "node %s started from an old snapshot, which lacked decisions of the cluster; it has %d of them again",
+                "node %s started from an old snapshot, which lacked cluster metadata; it has %d entries again",
                 self._founder, returned.count,
             )  # fmt: skip
         if returned.others:
             _logger.warning(
-                "%d decisions have changed there since, and their other values are kept in %s",
+                "%d entries have changed there since, and their other values are saved in %s",
                 len(returned.others), self._keep(returned.others),
             )  # fmt: skip
 

@@ -314,7 +314,9 @@ class ClusterSession:
             f"{DIVERGED}, as after a restore of old snapshots. Stop the node. Then run 'af cluster replace {option}' "
             f"to follow the majority, or 'af cluster recover {option}' to rebuild the cluster from this node"
         )
-        _logger.error("this node refuses decisions, because %s", _with_line_breaks(self.status.divergence))
+        _logger.error(
+            "this node refuses changes of the cluster metadata, because %s", _with_line_breaks(self.status.divergence)
+        )
         self._stopping = True
         self.registry_store.follower.stop()
         self.election.dispatch(RegistryRead(self.election.state.term, None, "", 0, None, member=False))
@@ -418,7 +420,7 @@ class ClusterSession:
         if member is not None and (trouble := heartbeat.trouble) != self._logged_errors.get(member.id, ""):
             self._logged_errors[member.id] = trouble
             if trouble.startswith(STOPPED_VOTER):
-                _logger.warning("%s cannot store decisions, because %s", member.id, _with_line_breaks(trouble))
+                _logger.warning("%s cannot store cluster metadata, because %s", member.id, _with_line_breaks(trouble))
         self.heartbeats.record_clock(heartbeat.id, message.headers)
         self.heartbeats.record(heartbeat)
         if heartbeat.uid == identity.founder_uid:
@@ -448,10 +450,11 @@ class ClusterSession:
             names = [each.name for each in servers if each.node == self.me.identity.name]
             trouble = await self.backend.mend_servers(names)
             if trouble.startswith(STOPPED_VOTER) and trouble != self.status.disk_error:
-                _logger.warning("this node cannot store decisions, because %s", _with_line_breaks(trouble))
+                _logger.warning("this node cannot store cluster metadata, because %s", _with_line_breaks(trouble))
             elif trouble and not self.status.disk_error:
                 _logger.error(
-                    "this node cannot store decisions: %s. Free up disk space; it recovers automatically", trouble
+                    "this node cannot store cluster metadata: %s. Free up disk space; it recovers automatically",
+                    trouble,
                 )
             self.status.disk_error = trouble
             self._prune_routes()
@@ -492,7 +495,9 @@ class ClusterSession:
             await asyncio.to_thread(write_snapshot, self.me.folder.snapshot_path, *known)
         except (ClusterDataError, OSError) as error:
             if not self._snapshot_failed:
-                _logger.error("the copy of the decisions cannot be written, keeping the previous one: %s", brief(error))
+                _logger.error(
+                    "the copy of the cluster metadata cannot be written, keeping the previous one: %s", brief(error)
+                )
             self._snapshot_failed = True
             self._snapshot_due.set()
         else:

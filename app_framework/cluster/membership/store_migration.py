@@ -141,4 +141,4 @@ class StoreMigration:
             await copy(KEY)
 
     def _reached(self, step: str) -> None:
-        _logger.debug("migration of the decisions reached step: %s", step)
+        _logger.debug("migration of the cluster metadata reached step: %s", step)

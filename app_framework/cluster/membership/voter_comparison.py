@@ -107,5 +107,5 @@ async def retry(work: Callable[[], Awaitable[T]]) -> T:
         try:
             return await work()
         except UNREACHABLE as error:
-            _logger.debug("the decisions are compared later: %s", error)
+            _logger.debug("the cluster metadata is compared later: %s", error)
             await asyncio.sleep(RETRY_S)

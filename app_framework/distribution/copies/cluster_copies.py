@@ -22,12 +22,12 @@ from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.copies.cube import CopiedCube
 from app_framework.distribution.copies.cube_copies import CubeCopies
 from app_framework.distribution.copies.messages import NodeStatus, Read, Request, read_answer
-from app_framework.distribution.copies.service import answer_call
+from app_framework.distribution.copies.service import handle_forwarded_read
 from app_framework.distribution.errors import ForwardedError, InvalidContributionError, PartTooLargeError
 from app_framework.distribution.placement.copies import ABSENT
 from app_framework.distribution.protocol.contribution import DataCubeId
 from app_framework.distribution.protocol.data_cube_client import DataCubeClient, DataCubeFailedError, QueryCubeContext
-from app_framework.distribution.protocol.data_cube_requests import ANSWERS
+from app_framework.distribution.protocol.data_cube_requests import REPLIES
 from app_framework.distribution.protocol.json_documents import read_json, write_json
 from app_framework.distribution.protocol.subjects import SubjectNames
 from app_framework.errors import ServiceUnavailableError
@@ -105,7 +105,9 @@ class ClusterCopies:
         self._loop, self._client = asyncio.get_running_loop(), DataCubeClient(context, lambda _: None)
         running = self._running
         tasks = BackgroundTasks("whole copies")
-        service = await messenger.serve(subjects.of_data(self.node, SERVICE, ENDPOINT), partial(answer_call, self))
+        service = await messenger.serve(
+            subjects.of_data(self.node, SERVICE, ENDPOINT), partial(handle_forwarded_read, self)
+        )
         running.push_async_callback(service.unsubscribe)
         running.push_async_callback(lambda: self._send(replace(self.read_status(), versions={}, cubes={})))
         running.push_async_callback((await messenger.subscribe(subjects.announcements, self._receive)).unsubscribe)
@@ -178,7 +180,7 @@ class ClusterCopies:
 
     def _notify_listeners(self) -> None:
         for name, copies in self.cubes.items():
-            status = None if (is_here := copies.answers_here()) else copies.find_serving_node()
+            status = None if (is_here := copies.serves_here()) else copies.find_serving_node()
             state, versions = ((status.node, status.cubes[name]), status.versions) if status else (is_here, {})
             (old_state, old), self._reported[name] = self._reported.get(name, (None, {})), (state, versions)
             branches = sorted({MASTER, *self.database.branches, *old, *versions})
@@ -229,7 +231,7 @@ class ClusterCopies:
 
     async def _request(self, node: str, data: bytes, timeout_s: float) -> tuple[Mapping[str, Any], bytes]:
         assert self._client is not None, "no node is known before `open`"
-        message = await ANSWERS.pack(self.messenger, [data])
+        message = await REPLIES.pack(self.messenger, [data])
         pieces = await self._client.send(DataCubeId(node, SERVICE), ENDPOINT, message, timeout_s)
         head, body = read_answer(b"".join(pieces))
         if "status" in head:

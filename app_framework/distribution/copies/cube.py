@@ -23,7 +23,7 @@ _AWAITED = ("query", "query_arrow", "query_stream", "drillthrough")
 
 def _route_member(name: str) -> Any:
     """Return a property with a member of the cube that answers ordinary requests now."""
-    return property(lambda cube: getattr(cube._local if cube._copies.answers_here() else cube._remote, name))
+    return property(lambda cube: getattr(cube._local if cube._copies.serves_here() else cube._remote, name))
 
 
 class CopiedCube(CubeProxy):
@@ -64,7 +64,7 @@ class CopiedCube(CubeProxy):
 
     def _af_read(self, method: str, /, *args: Any, **kwargs: Any) -> Any:
         if (parameter := READS[method]) is None:
-            return getattr(self._local if self._copies.answers_here() else self._remote, method)(*args, **kwargs)
+            return getattr(self._local if self._copies.serves_here() else self._remote, method)(*args, **kwargs)
         read = find_request(method, args, kwargs)
         kwargs.pop(parameter, None)
         if method in _AWAITED and read is not None and read.fresh:
@@ -85,7 +85,7 @@ class CopiedCube(CubeProxy):
         copies = self._copies
         # A marked answer is better than none, if this thread cannot wait for a current copy.
         must_stay = method.endswith("_sync") and not copies.cluster.can_block and copies.is_caught_up
-        if copies.answers_here(read) or (must_stay and copies.node in copies.list_allowed(read)):
+        if copies.serves_here(read) or (must_stay and copies.node in copies.list_allowed(read)):
             return getattr(self._local, method)(read and keep_own_version(read, copies.node), *args, **kwargs)
         return getattr(self._remote, method)(read, *args, **kwargs)
 
@@ -99,7 +99,7 @@ class CopiedCube(CubeProxy):
         return cast("Any", self._local)._open_batch(queries) if all(map(self._reads_here, queries)) else None
 
     def _reads_here(self, query: Read | None = None) -> bool:
-        return self._copies.answers_here(query) and (
+        return self._copies.serves_here(query) and (
             query is None or keep_own_version(query, self._copies.node) is query
         )
 

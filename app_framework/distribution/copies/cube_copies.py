@@ -115,7 +115,7 @@ class CubeCopies:
         """Whether this node has read all sources of the cube since its start."""
         return self._find_state() in STATES[:2]
 
-    def answers_here(self, read: Read | None = None) -> bool:
+    def serves_here(self, read: Read | None = None) -> bool:
         """Return whether this node answers a request by itself. If it is behind, a current copy is preferred."""
         state = self._find_state()
         if state not in STATES[:2] or (read is not None and self.node not in self.list_allowed(read)):

@@ -16,7 +16,7 @@ from app_framework.distribution.copies.messages import (
 )
 from app_framework.distribution.errors import PartTooLargeError
 from app_framework.distribution.placement.copies import LOADING
-from app_framework.distribution.protocol.data_cube_requests import ANSWERS
+from app_framework.distribution.protocol.data_cube_requests import REPLIES
 from app_framework.distribution.protocol.json_documents import write_json
 from app_framework.errors import ServiceUnavailableError
 from app_framework.olap.errors import QueryError
@@ -29,9 +29,9 @@ if TYPE_CHECKING:
     from app_framework.messaging import Call
 
 
-async def answer_call(cluster: CopyHost, call: Call) -> bytes:
+async def handle_forwarded_read(cluster: CopyHost, call: Call) -> bytes:
     """Answer a forwarded read with the local cube. It is never forwarded again."""
-    data = b"".join([piece async for piece in ANSWERS.unpack(cluster.messenger, call.data)])
+    data = b"".join([piece async for piece in REPLIES.unpack(cluster.messenger, call.data)])
     is_long = len(data) > LONG_BYTES
     request = await run_aside(lambda: Request.parse(data), if_long=is_long)
     copies = cluster.cubes.get(request.cube)
@@ -43,7 +43,7 @@ async def answer_call(cluster: CopyHost, call: Call) -> bytes:
         pieces = await _read(copies, request, is_long=is_long)
     except QueryError as error:
         pieces = [write_problems(error)]
-    return await ANSWERS.pack(cluster.messenger, pieces)
+    return await REPLIES.pack(cluster.messenger, pieces)
 
 
 async def _read(copies: CubeCopies, request: Request, *, is_long: bool) -> list[bytes]:

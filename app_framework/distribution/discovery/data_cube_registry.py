@@ -443,7 +443,7 @@ class DataCubeRegistry:
         self.peers[id_] = after
         for effect in effects:
             if isinstance(effect, FailQueries):
-                _logger.warning("data cube '%s' does not answer query cube %r", id_, self._query_cube)
+                _logger.warning("data cube '%s' does not respond to query cube %r", id_, self._query_cube)
                 self.client.fail_queries(id_)
             elif isinstance(effect, Fetch):
                 self._cancel_fetch(id_)

@@ -13,10 +13,10 @@ from app_framework.distribution.discovery.liveness import ContributionVersion
 from app_framework.distribution.errors import InvalidContributionError, PartTooLargeError
 from app_framework.distribution.protocol.contribution import path_levels
 from app_framework.distribution.protocol.data_cube_requests import (
-    ANSWERS,
     HAS_RULES,
     INCARNATION,
     REFRESH,
+    REPLIES,
     ContributionRequest,
 )
 from app_framework.distribution.protocol.json_documents import read_json, write_json
@@ -320,11 +320,11 @@ class DataCubeClient:
     ) -> list[bytes]:
         """Return the answer to a request, after `reply_s` at most for the reply and `timeout_s` for its download."""
         reply = await self._request(data_cube, endpoint, data, reply_s, headers)
-        if reply[:1] not in (ANSWERS.inline, ANSWERS.ticket):
+        if reply[:1] not in (REPLIES.inline, REPLIES.ticket):
             raise InvalidContributionError("a reply begins with neither 0 nor 1")
         pieces = []
         size = 0
-        async with aclosing(ANSWERS.unpack(self.context.messenger, reply, timeout_s=timeout_s)) as coming:
+        async with aclosing(REPLIES.unpack(self.context.messenger, reply, timeout_s=timeout_s)) as coming:
             async for piece in coming:
                 size += len(piece)
                 if size > self._limits.bytes_max:

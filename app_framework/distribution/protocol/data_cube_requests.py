@@ -16,7 +16,7 @@ INCARNATION = "Af-Incarnation"
 """The header with the incarnation of the data cube that a request is for."""
 HAS_RULES = "Af-Cube-Rules"
 """The header of a query cube that has cube rules. Data cubes with rules refuse all others."""
-ANSWERS = Packing(ticket=b"\1", inline=b"\0")
+REPLIES = Packing(ticket=b"\1", inline=b"\0")
 ENDPOINTS = ("contribution", "partial", "rows", "told")
 REFRESH = "refresh"
 """The endpoint that reads the sources of a data cube, and answers with its version."""

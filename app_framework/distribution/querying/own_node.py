@@ -79,7 +79,7 @@ class OwnNode:
                 context = registry.context
                 service = TableService(self.database, tables, context.messenger, guard, context.limits)
                 branches = BranchService(self.database, context.messenger, guard)
-                for endpoint, answer in ((WRITE, service.answer), (BRANCH, branches.answer)):
+                for endpoint, answer in ((WRITE, service.handle), (BRANCH, branches.handle)):
                     subject = context.subjects.of_data(self.name, context.name, endpoint)
                     stack.push_async_callback((await context.messenger.serve(subject, answer)).unsubscribe)
             if tables or self.copies:

@@ -12,11 +12,11 @@ from app_framework.database.feeding.refresh import refresh_tables
 from app_framework.distribution.checks.digests import is_digest_request
 from app_framework.distribution.errors import OtherIncarnationError, PartTooLargeError, RulesMissingError
 from app_framework.distribution.protocol.data_cube_requests import (
-    ANSWERS,
     ENDPOINTS,
     HAS_RULES,
     INCARNATION,
     REFRESH,
+    REPLIES,
     AdmissionReport,
     ContributionRequest,
 )
@@ -115,9 +115,9 @@ class DataCubeService:
             self._partial,
             self._rows,
             self._receive_report,
-            self._writes.answer,
+            self._writes.handle,
             self._refresh,
-            self._branches.answer,
+            self._branches.handle,
         )
         for endpoint, handler in zip((*ENDPOINTS, WRITE, REFRESH, BRANCH), handlers, strict=True):
             subject = subjects.of_data(self._id.node, self._id.cube, endpoint)
@@ -133,13 +133,13 @@ class DataCubeService:
         if self._publisher.current is None:
             raise ServiceUnavailableError(f"The contribution of data cube '{self._id}' is not known yet.")
         since = read_json(ContributionRequest, call.data, "a request for a contribution").since
-        return await ANSWERS.pack(self._messenger, self._publisher.pieces(since))
+        return await REPLIES.pack(self._messenger, self._publisher.pieces(since))
 
     async def _partial(self, call: Call) -> bytes:
         with answer_span(self._id, "query", call.headers.get(TRACEPARENT)) as span:
             answer = await self._handle_query(call)
             span.note(answer_attributes(answer))
-            return await ANSWERS.pack(self._messenger, answer.chunks())
+            return await REPLIES.pack(self._messenger, answer.chunks())
 
     async def _handle_query(self, call: Call) -> PartialAnswer:
         from app_framework.olap.partial import PartialQuery
@@ -156,7 +156,7 @@ class DataCubeService:
 
     async def _rows(self, call: Call) -> bytes:
         with answer_span(self._id, "drillthrough", call.headers.get(TRACEPARENT)) as span:
-            return await ANSWERS.pack(self._messenger, await self._read_rows(call, span))
+            return await REPLIES.pack(self._messenger, await self._read_rows(call, span))
 
     async def _read_rows(self, call: Call, span: Span) -> list[bytes]:
         from app_framework.distribution.serving.row_reading import DataCubeRowReader, RowsQuery
@@ -179,7 +179,7 @@ class DataCubeService:
     async def _refresh(self, call: Call) -> bytes:
         self._check(call)
         await refresh_tables(self._database, self._publisher.contribution.tables, call.remaining_s)
-        return await ANSWERS.pack(self._messenger, [b"%d" % self._database.version])
+        return await REPLIES.pack(self._messenger, [b"%d" % self._database.version])
 
     async def _receive_report(self, call: Call) -> bytes:
         report = read_json(AdmissionReport, call.data, "a report of a query cube")

@@ -17,7 +17,7 @@ from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.errors import WriteRefusedError, WriteUnavailableError
 from app_framework.distribution.protocol.contribution import DataCubeId
 from app_framework.distribution.protocol.data_cube_client import DataCubeClient, DataCubeFailedError, QueryCubeContext
-from app_framework.distribution.protocol.data_cube_requests import ANSWERS
+from app_framework.distribution.protocol.data_cube_requests import REPLIES
 from app_framework.distribution.protocol.json_documents import Whole, read_json, write_json
 from app_framework.distribution.protocol.subjects import SubjectNames
 from app_framework.distribution.querying.scatter_gather import all_of
@@ -87,7 +87,7 @@ class SharedTables:
         branches = BranchService(own.database, messenger, self._guard)
         own.open(subjects)
         self._running.push_async_callback(own.close)
-        for endpoint, answer in ((WRITE, tables.answer), (BRANCH, branches.answer), (_COMPARE, self._handle_step)):
+        for endpoint, answer in ((WRITE, tables.handle), (BRANCH, branches.handle), (_COMPARE, self._handle_step)):
             service = await messenger.serve(subjects.of_data(own.node, _NAME, endpoint), answer)
             self._running.push_async_callback(service.unsubscribe)
         context = QueryCubeContext(_NAME, own.node, subjects, messenger, own.store, own.limits, AGGREGATIONS)
@@ -173,7 +173,7 @@ class SharedTables:
             reply = await asyncio.shield(self.comparison.publish())
         else:
             await self.comparison.release(step.branch, step.change, step.revisions)
-        return await ANSWERS.pack(self._messenger, [b"%d" % reply])
+        return await REPLIES.pack(self._messenger, [b"%d" % reply])
 
 
 async def _call(client: DataCubeClient, nodes: Collection[str], step: _Step, timeout_s: float) -> dict[str, int]:

@@ -10,7 +10,7 @@ from app_framework.client.cube_writes import BranchChange
 from app_framework.database.database import core_of
 from app_framework.database.feeding.refresh import refresh_tables
 from app_framework.database.model.schema import is_elsewhere
-from app_framework.distribution.protocol.data_cube_requests import ANSWERS
+from app_framework.distribution.protocol.data_cube_requests import REPLIES
 from app_framework.distribution.protocol.json_documents import read_json, write_json
 from app_framework.distribution.writing.table_write import Caller
 from app_framework.olap.scenarios.local_branches import apply_change
@@ -54,10 +54,10 @@ class BranchService:
     guard: WriteGuard
     concealed: Collection[str] = ()
 
-    async def answer(self, call: Call) -> bytes:
+    async def handle(self, call: Call) -> bytes:
         """Carry out one step."""
         reply = await self._apply(read_json(BranchRequest, call.data, "a change of a branch"), call.remaining_s)
-        return await ANSWERS.pack(self.messenger, iter([write_json(asdict(reply))]))
+        return await REPLIES.pack(self.messenger, iter([write_json(asdict(reply))]))
 
     async def _apply(self, request: BranchRequest, timeout_s: float) -> BranchReply:
         change = request.change

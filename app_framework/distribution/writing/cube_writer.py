@@ -24,7 +24,7 @@ from app_framework.distribution.discovery.write_record import MissedWrites
 from app_framework.distribution.errors import NoOwnerError, PartlyWrittenError, WriteRefusedError, WriteUnavailableError
 from app_framework.distribution.protocol.contribution import DataCubeId
 from app_framework.distribution.protocol.data_cube_client import DataCubeClient, DataCubeFailedError
-from app_framework.distribution.protocol.data_cube_requests import ANSWERS
+from app_framework.distribution.protocol.data_cube_requests import REPLIES
 from app_framework.distribution.querying.scatter_gather import all_of
 from app_framework.distribution.writing.row_search import KeySearch, find_rows
 from app_framework.distribution.writing.table_write import (
@@ -289,7 +289,7 @@ async def _send_part(client: DataCubeClient, part: _Part, *, has_replicas: bool 
     """
     node = part.target.id.node
     try:
-        message = await ANSWERS.pack(client.context.messenger, write_message(part.write))
+        message = await REPLIES.pack(client.context.messenger, write_message(part.write))
         reply = read_message(WriteReply, await client.send(part.target.id, WRITE, message, STEP_S))
     except RemoteError as error:
         if error.code in ("INTERNAL", "TIMEOUT"):

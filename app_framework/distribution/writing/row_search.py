@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.errors import WriteRefusedError
 from app_framework.distribution.protocol.data_cube_client import DataCubeFailedError
-from app_framework.distribution.protocol.data_cube_requests import ANSWERS
+from app_framework.distribution.protocol.data_cube_requests import REPLIES
 from app_framework.distribution.writing.table_write import WRITE, TableWrite, WriteReply, read_message, write_message
 from app_framework.messaging.errors import MessengerError, RemoteError
 from app_framework.olap.partial.query import PartialAnswer, Table
@@ -26,7 +26,7 @@ async def find_rows(registry: RegistryReader, cube: Contribution, write: TableWr
     """
     if not registry.is_heard(str(cube.id)):
         return None
-    message = await ANSWERS.pack(registry.context.messenger, write_message(replace(write, step="find")))
+    message = await REPLIES.pack(registry.context.messenger, write_message(replace(write, step="find")))
     pieces = await registry.client.send(cube.id, WRITE, message, registry.context.limits.announcement_s)
     reply = read_message(WriteReply, pieces)
     return None if reply.invalid_filters else reply.rows

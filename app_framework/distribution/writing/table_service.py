@@ -21,7 +21,7 @@ from app_framework.database.model.changes import Change, Delete, Insert
 from app_framework.database.model.quoting import names, quote
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.errors import WriteRefusedError
-from app_framework.distribution.protocol.data_cube_requests import ANSWERS
+from app_framework.distribution.protocol.data_cube_requests import REPLIES
 from app_framework.distribution.writing.table_write import MATCHED, TableWrite, WriteReply, read_message, write_message
 from app_framework.olap.errors import UNKNOWN_BRANCH, QueryError
 from app_framework.olap.execution.deletion import delete_where
@@ -54,7 +54,7 @@ class TableService:
     model: CubeModel | None = None  # computes the members of facts
     concealed_branches: Collection[str] = ()
 
-    async def answer(self, call: Call) -> bytes:
+    async def handle(self, call: Call) -> bytes:
         """Carry out one step of a write."""
         write = await receive_write(call, self.messenger, self.guard, self.limits)
         if write.table not in self.tables:
@@ -72,7 +72,7 @@ class TableService:
             reply = WriteReply(invalid_filters=error.problems)
         except RowFormatError as error:
             raise WriteRefusedError(f"The body {error.reason}.") from error
-        return await ANSWERS.pack(self.messenger, write_message(reply))
+        return await REPLIES.pack(self.messenger, write_message(reply))
 
     async def _commit(self, write: TableWrite, timeout_s: float) -> WriteReply:
         # Every node gets a write to the branch of a placed table, and keeps the rows of its parts.
@@ -150,7 +150,7 @@ async def receive_write(call: Call, messenger: Messenger, guard: WriteGuard, lim
     """Return the write in a call, if the rules of this node allow it."""
     pieces = []
     size = 0
-    async with aclosing(ANSWERS.unpack(messenger, call.data, timeout_s=call.remaining_s)) as coming:
+    async with aclosing(REPLIES.unpack(messenger, call.data, timeout_s=call.remaining_s)) as coming:
         async for piece in coming:
             if (size := size + len(piece)) > limits.bytes_max:
                 text = f"A write has at most {limits.bytes_max:,} bytes (`distribution.limits.part-size`)."

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
     from app_framework.distribution.limits import DistributionLimits
     from app_framework.distribution.writing.table_write import TableWrite
-    from app_framework.distribution.written.folder import LogFolder
+    from app_framework.distribution.written.folder import LogCompactor
     from app_framework.distribution.written.follower import LogFollower
     from app_framework.distribution.written.records import Columns, Head, Payload
 
@@ -73,16 +73,18 @@ class Appender:
 
     Args:
         follower: keeps the rows of this node equal to the log.
-        folder: shortens the log.
+        compactor: shortens the log.
         peers: the running nodes.
         limits: the largest size of the table, and the time for which a write waits for other nodes.
     """
 
-    def __init__(self, follower: LogFollower, folder: LogFolder, peers: Peers, limits: DistributionLimits) -> None:
+    def __init__(
+        self, follower: LogFollower, compactor: LogCompactor, peers: Peers, limits: DistributionLimits
+    ) -> None:
         self._follower = follower
         self._stored = follower.stored
         self._log = follower.log
-        self._folder = folder
+        self._compactor = compactor
         self._peers = peers
         self._bytes_max = limits.written_bytes_max
         self._wait_s = limits.suspect_s
@@ -216,7 +218,7 @@ class Appender:
         outcomes = {each.write.request_id: Outcome(each.digest, count) for each, count in counted}
         if (new := await self._log.append(head, payload, checked.deletes_by, outcomes)) is None:
             return None
-        self._folder.note_append(new)
+        self._compactor.note_append(new)
         return outcomes
 
     def _check(self, cursor: Cursor, rows: str, head: Head, requests: Sequence[_Request]) -> _Checked:

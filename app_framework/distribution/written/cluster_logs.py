@@ -13,13 +13,13 @@ from app_framework.database.loading.stored_parts import hash_document
 from app_framework.database.model.schema import is_elsewhere, is_logged, whole_copy_of
 from app_framework.distribution.errors import WriteRefusedError, WriteUnavailableError
 from app_framework.distribution.protocol.data_cube_client import QueryCubeContext
-from app_framework.distribution.protocol.data_cube_requests import ANSWERS
+from app_framework.distribution.protocol.data_cube_requests import REPLIES
 from app_framework.distribution.protocol.subjects import SubjectNames
 from app_framework.distribution.writing.table_service import receive_write
 from app_framework.distribution.writing.table_write import TableWrite, WriteReply, write_message
 from app_framework.distribution.written.appender import WAITING_MAX, Appender
 from app_framework.distribution.written.checks import check_stored_table
-from app_framework.distribution.written.folder import LogFolder
+from app_framework.distribution.written.folder import LogCompactor
 from app_framework.distribution.written.follower import LogFollower
 from app_framework.distribution.written.peers import APPEND, CATCH_UP, SERVICE, Peers, TableStatus
 from app_framework.distribution.written.row_log import RowLog
@@ -93,10 +93,10 @@ class ClusterLogs:
         running.push_async_callback(tasks.stop)
         for name, follower in self._followers.items():
             if not is_elsewhere(follower.stored.schema):
-                folder = LogFolder(follower)
-                self._appenders[name] = Appender(follower, folder, peers, self._limits)
+                compactor = LogCompactor(follower)
+                self._appenders[name] = Appender(follower, compactor, peers, self._limits)
                 tasks.start(self._appenders[name].run(), f"appending to {name}")
-                tasks.start(folder.run(), f"folding {name}")
+                tasks.start(compactor.run(), f"folding {name}")
         tasks.start(peers.run(), "heartbeat")
         self._peers = peers
 
@@ -132,7 +132,7 @@ class ClusterLogs:
 
     async def _handle_append(self, call: Call) -> bytes:
         write = await receive_write(call, self._messenger, self._guard, self._limits)
-        return await ANSWERS.pack(self._messenger, write_message(await self._append(write)))
+        return await REPLIES.pack(self._messenger, write_message(await self._append(write)))
 
     async def _append(self, write: TableWrite) -> WriteReply:
         if (appender := self._appenders.get(write.table)) is None:
@@ -151,7 +151,7 @@ class ClusterLogs:
         follower = self._followers.get(table := call.data.decode())
         if follower is None or table not in self._appenders or not follower.is_near_head:
             raise ServiceUnavailableError(f"it has no current copy of table {table!r}")
-        return await ANSWERS.pack(self._messenger, [b"%d" % await follower.catch_up()])
+        return await REPLIES.pack(self._messenger, [b"%d" % await follower.catch_up()])
 
     def _read_statuses(self) -> dict[str, TableStatus]:
         tables = {}

@@ -19,7 +19,7 @@ COMPACT_BYTES = 8 << 20
 RETRY_S = 10.0
 
 
-class LogFolder:
+class LogCompactor:
     """Folds the log of one table. Only a node with all its columns, in types as wide, has all its values."""
 
     def __init__(self, follower: LogFollower) -> None:
@@ -43,7 +43,7 @@ class LogFolder:
             try:
                 await self._compact()
             except self._follower.expected as error:
-                _logger.warning("the log of table %r is folded later: %s", self._stored.name, error)
+                _logger.warning("the log of table %r is compacted later: %s", self._stored.name, error)
                 await asyncio.sleep(RETRY_S)
 
     def _note_reading(self, head: Head) -> None:
@@ -68,7 +68,7 @@ class LogFolder:
         while (head := (await self._log.read_head())[0]) and head.base == began.base and await self._fits(base, head):
             if await self._log.set_base(head, base, head.size - began.size):
                 await self._log.remove_before(base)
-                _logger.debug("the log of table %r was folded at entry %d", self._stored.name, base.number)
+                _logger.debug("the log of table %r was compacted at entry %d", self._stored.name, base.number)
                 return
 
     async def _fits(self, base: Base, head: Head) -> bool:

@@ -14,7 +14,7 @@ from app_framework.client.cube_writes import CubeCommit
 from app_framework.database.errors import InvalidRowsError
 from app_framework.distribution.errors import UnclearWriteError, WriteRefusedError, WriteUnavailableError
 from app_framework.distribution.protocol.data_cube_client import DataCubeFailedError
-from app_framework.distribution.protocol.data_cube_requests import ANSWERS
+from app_framework.distribution.protocol.data_cube_requests import REPLIES
 from app_framework.distribution.writing.table_write import TableWrite, WriteReply, read_message, write_message
 from app_framework.distribution.written.peers import APPEND
 from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError
@@ -80,7 +80,7 @@ class WriteSender:
             async with asyncio.timeout(timeout_s):
                 if node == self.peers.node:
                     return await self.append_here(write)
-                message = await ANSWERS.pack(self.peers.messenger, write_message(write))
+                message = await REPLIES.pack(self.peers.messenger, write_message(write))
                 return read_message(WriteReply, await self.peers.call(node, APPEND, message, timeout_s))
         except NoRespondersError:
             raise

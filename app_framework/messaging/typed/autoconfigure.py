@@ -33,7 +33,7 @@ from app_framework.messaging.typed.declarations import (
     Declaration,
     Delivery,
     ListenerError,
-    MessageMark,
+    MessageMarker,
     describe_declaration_error,
     read_declarations,
 )
@@ -46,14 +46,14 @@ if TYPE_CHECKING:
 lazy_exports(globals(), {"app_framework.messaging.typed.listeners": ["Listeners"]})
 
 
-def list_marks(definitions: Iterable[Definition]) -> list[MessageMark]:
+def list_markers(definitions: Iterable[Definition]) -> list[MessageMarker]:
     """Return the options of all methods with `@on_message`."""
-    return [mark for each in definitions for _, mark in marked_attributes(each.provided_class, MessageMark)]
+    return [mark for each in definitions for _, mark in marked_attributes(each.provided_class, MessageMarker)]
 
 
 def has_listeners(context: ConditionContext) -> Outcome:
     """Match if a component has a method with `@on_message`."""
-    found = bool(list_marks(context.definitions))
+    found = bool(list_markers(context.definitions))
     return Outcome(found, f"found {'a' if found else 'no'} method with @on_message")
 
 
@@ -111,7 +111,7 @@ def _check(environment: Environment, definitions: Definitions) -> list[Declarati
     """Return the marked methods, or raise the mistakes in them and in the settings."""
     properties = environment.bind(MessagingProperties)
     deliver = properties.durable.deliver
-    if not (properties.forward or properties.streams or deliver is not None or list_marks(definitions.values())):
+    if not (properties.forward or properties.streams or deliver is not None or list_markers(definitions.values())):
         return []
     cure = ""
     if not definitions.providing(EventStore):
@@ -155,10 +155,10 @@ def _refuse_hidden_listeners(context: ApplicationContext) -> None:
     for name in context.wiring.order:
         cls = type(context.store.get(name))
         if cls not in declared and name not in context.overridden:
-            known = dict(marked_attributes(context.definitions[name].provided_class, MessageMark))
+            known = dict(marked_attributes(context.definitions[name].provided_class, MessageMarker))
             message = f"is hidden by the return type of the bean {name!r}"
             cure = f"Declare it as `-> {cls.__name__}`"
-            hidden = (method for method, _ in marked_attributes(cls, MessageMark) if method not in known)
+            hidden = (method for method, _ in marked_attributes(cls, MessageMarker) if method not in known)
             problems += [describe_declaration_error(cls, method, message, cure) for method in hidden]
     if problems:
         raise ListenerError(problems)

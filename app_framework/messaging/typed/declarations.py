@@ -17,7 +17,7 @@ from pydantic import PydanticUserError
 from app_framework.boot.autowiring.annotations import UnresolvableHintError, read_hints
 from app_framework.boot.autowiring.forms import alternatives, unwrap
 from app_framework.boot.autowiring.methods import method_parameters
-from app_framework.boot.decorators import MethodMark, mark, marked_attributes
+from app_framework.boot.decorators import MethodMarker, mark, marked_attributes
 from app_framework.boot.graph.assembly import method_requirements
 from app_framework.boot.graph.conditions import ConditionContext
 from app_framework.boot.graph.definition import Definition
@@ -78,7 +78,7 @@ def on_message(
             `messaging.durable.concurrency`.
     """
     timeout_s = timeout.total_seconds() if isinstance(timeout, timedelta) else timeout
-    record = MessageMark(durable, attempts, backoff, every_node, formerly, timeout_s, concurrency)
+    record = MessageMarker(durable, attempts, backoff, every_node, formerly, timeout_s, concurrency)
     if isinstance(method, str | type):
         raise TypeError("@on_message takes no subject or class. The type of the method's first parameter decides")
     return mark(method, record) if method is not None else lambda function: mark(function, record)
@@ -98,7 +98,7 @@ class Delivery:
 
 
 @dataclass(frozen=True, slots=True)
-class MessageMark(MethodMark):
+class MessageMarker(MethodMarker):
     """Mark of a method that receives messages."""
 
     given = 1
@@ -121,7 +121,7 @@ class Declaration:
 
     component: Definition
     method: str
-    options: MessageMark
+    options: MessageMarker
     kind: MessageType
     response_codec: JsonCodec | None  # None unless it is a request handler
 
@@ -158,7 +158,7 @@ def read_declarations(definitions: Iterable[Definition], database_hint: str = ""
     found: list[Declaration] = []
     problems = []
     for component in definitions:
-        for method, options in marked_attributes(component.provided_class, MessageMark):
+        for method, options in marked_attributes(component.provided_class, MessageMarker):
             try:
                 _check_options(options, database_hint)
                 _check_job_options(options)
@@ -190,7 +190,7 @@ def describe_declaration_error(cls: type, method: str, message: str, hint: str) 
     return f"{locate(getattr(cls, method))}: {cls.__name__}.{method} {message}.", f"{hint}."
 
 
-def _check_options(options: MessageMark, database_hint: str) -> None:
+def _check_options(options: MessageMarker, database_hint: str) -> None:
     if options.durable is None:
         if (options.attempts, options.backoff_s) != (ATTEMPTS, BACKOFF_S):
             raise _DeclarationError(
@@ -209,7 +209,7 @@ def _check_options(options: MessageMark, database_hint: str) -> None:
         raise _DeclarationError("is durable, which needs SQLite or PostgreSQL", database_hint)
 
 
-def _check_job_options(options: MessageMark) -> None:
+def _check_job_options(options: MessageMarker) -> None:
     former = options.formerly
     timeout_s = options.timeout_s
     count = options.concurrency
@@ -224,7 +224,7 @@ def _check_job_options(options: MessageMark) -> None:
         raise _DeclarationError(f"has concurrency={count!r}", f"Write a whole number from 1 to {CONCURRENCY_MAX:,}")
 
 
-def _read_method(component: Definition, name: str, options: MessageMark) -> list[Declaration]:
+def _read_method(component: Definition, name: str, options: MessageMarker) -> list[Declaration]:
     cls = component.provided_class
     method = getattr(cls, name)
     if inspect.isgeneratorfunction(method) or inspect.isasyncgenfunction(method):

@@ -164,7 +164,7 @@ class Listeners(Lifecycle):
                     check_size(answer := listener.response_codec.encode(result), self._messenger)  # before the commit
                     return answer
         if result is not None:
-            _logger.warning("the result of %s is ignored. To answer requests, give it a return type", listener.name)
+            _logger.warning("the result of %s is ignored. To reply to requests, give it a return type", listener.name)
         return b""
 
 

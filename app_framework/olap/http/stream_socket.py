@@ -148,7 +148,7 @@ class StreamSocket:
         except (UserError, FrameworkError) as error:
             return problem(error, message.id)
         except Exception as error:
-            _logger.exception("a message about cube %r could not be answered", self.cube)
+            _logger.exception("a message about cube %r could not be handled", self.cube)
             return problem(error, message.id)
 
     async def _execute(self, message: ClientMessage) -> str | None:

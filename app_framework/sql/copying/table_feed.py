@@ -117,9 +117,9 @@ class SqlTableFeed(TableFeed):
 
     async def _pause(self) -> None:
         retry_s = backoff_delay(RETRY_S, RETRY_MAX_S, retries=self._failures)
-        await self._refreshes.pause(retry_s if self._failures else self._pause_s())
+        await self._refreshes.pause(retry_s if self._failures else self._poll_interval_s())
 
-    def _pause_s(self) -> float:
+    def _poll_interval_s(self) -> float:
         """Return the time until the next look."""
         return self._every_s
 

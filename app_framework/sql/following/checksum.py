@@ -51,34 +51,34 @@ def write_checksums(sql: str, sent: Mapping[str, QueryColumn], table: TableSchem
     )
 
 
-def _write_value(name: str, sent: DataType | None, kept: DataType) -> tuple[str, str] | None:
+def _write_value(name: str, sent: DataType | None, stored: DataType) -> tuple[str, str] | None:
     """Return the SQL for the text of a value in PostgreSQL and in DuckDB. It is null only for null."""
     family = "decimal" if sent is None else sent.family
-    if kept.family == "text" and (sent is None or family in ("text", "uuid")):
+    if stored.family == "text" and (sent is None or family in ("text", "uuid")):
         # `concat` writes what COPY sends. A cast would remove the spaces of a char(n), and add the mask of an inet.
         sent_text = f'CASE WHEN num_nulls({name}) = 0 THEN concat({name}) COLLATE "C" END'
         return _in_quotes(sent_text), _in_quotes(f"{name}::VARCHAR")
-    if family in ("integer", "decimal") and kept.family in ("integer", "decimal"):
-        digits = f"rtrim(rtrim({name}::VARCHAR, '0'), '.')" if kept.scale else f"{name}::VARCHAR"
+    if family in ("integer", "decimal") and stored.family in ("integer", "decimal"):
+        digits = f"rtrim(rtrim({name}::VARCHAR, '0'), '.')" if stored.scale else f"{name}::VARCHAR"
         whole = f"{name}::bigint" if family == "integer" else f"trim_scale({name})"
         return _without_leading_zero(f"{whole}::text"), _without_leading_zero(digits)
-    if kept.family == "float" and family in ("integer", "decimal", "float"):
-        return _write_bits(name, kept)
-    if family in ("date", "timestamp", "zoned") and kept.family in ("date", "timestamp", "zoned"):
+    if stored.family == "float" and family in ("integer", "decimal", "float"):
+        return _write_bits(name, stored)
+    if family in ("date", "timestamp", "zoned") and stored.family in ("date", "timestamp", "zoned"):
         there = f"CASE WHEN isfinite({name}) THEN {_microseconds(name)} ELSE {name}::text END"
         return there, f"CASE WHEN isfinite({name}) THEN epoch_us({name})::VARCHAR ELSE {name}::VARCHAR END"
-    if family == kept.family == "time":
+    if family == stored.family == "time":
         return _microseconds(name), f"epoch_us({name})::VARCHAR"
-    if family == kept.family and family in ("boolean", "uuid"):
+    if family == stored.family and family in ("boolean", "uuid"):
         return f"{name}::text", f"{name}::VARCHAR"
-    if sent is not None and family == kept.family == "array":
-        return _write_array(name, sent.element, kept.element)
+    if sent is not None and family == stored.family == "array":
+        return _write_array(name, sent.element, stored.element)
     return None
 
 
-def _write_bits(name: str, kept: DataType) -> tuple[str, str]:
+def _write_bits(name: str, stored: DataType) -> tuple[str, str]:
     """Return the bits of a floating-point number, because the two databases write its digits in different ways."""
-    size = 4 if kept.sql == "FLOAT" else 8
+    size = 4 if stored.sql == "FLOAT" else 8
     there = f"{name}::float{size}"
     bits = f"('x' || encode(float{size}send({there}), 'hex'))::bit({size * 8})::text"
     return (
@@ -87,8 +87,8 @@ def _write_bits(name: str, kept: DataType) -> tuple[str, str]:
     )
 
 
-def _write_array(name: str, sent: DataType, kept: DataType) -> tuple[str, str] | None:
-    element = _write_value("element", sent, kept)
+def _write_array(name: str, sent: DataType, stored: DataType) -> tuple[str, str] | None:
+    element = _write_value("element", sent, stored)
     if element is None:
         return None
     there = f"array_to_string(ARRAY(SELECT coalesce({element[0]}, '') FROM unnest({name}) AS element), ';')"

@@ -96,7 +96,7 @@ class FollowingFeed(SqlTableFeed):
         return True
 
     @override
-    def _pause_s(self) -> float:
+    def _poll_interval_s(self) -> float:
         if not self._settings.compare_every_s:
             return self._every_s
         return min(self._every_s, max(0.0, self._next_comparison_s - time.monotonic()))

@@ -31,8 +31,8 @@ LOCK_TIMEOUT_MS = 500
 """It is below `deadlock_timeout`, so in a deadlock, the migration usually gives way before the application does."""
 VACUUM_TIMEOUT_MS = 1_500
 """Autovacuum gives way only to a statement that has waited for `deadlock_timeout`."""
-PAUSE_S_MIN = 1.0
-PAUSE_S_MAX = 5.0
+BACKOFF_S_MIN = 1.0
+BACKOFF_S_MAX = 5.0
 LOG_AGAIN_S = 30.0
 BLOCKERS_SHOWN_MAX = 5
 
@@ -116,7 +116,7 @@ class LockWaits:
         attempt = self._try_on_postgresql if connection.dialect.name == "postgresql" else self._try_on_mysql
         began_s = time.monotonic()
         while not attempt(connection, statement, send):
-            self._pause(connection, statement, began_s if self._has_committed else self._began_s)
+            self._back_off(connection, statement, began_s if self._has_committed else self._began_s)
             began_s = time.monotonic()
 
     def _try_on_postgresql(self, connection: Connection, statement: str, send: Callable[[], None]) -> bool:
@@ -181,7 +181,7 @@ class LockWaits:
             _run(connection, "SET SESSION lock_wait_timeout = @af_lock_wait")
         return True
 
-    def _pause(self, connection: Connection, statement: str, began_s: float) -> None:
+    def _back_off(self, connection: Connection, statement: str, began_s: float) -> None:
         """Wait before the statement is repeated, or end the run."""
         took_s = time.monotonic() - began_s
         blockers = _describe_blockers(connection, statement)
@@ -198,7 +198,9 @@ class LockWaits:
             self._logged_s = time.monotonic()
             _logger.warning("%s. Trying again for up to %.0f s (%s)", problem, self._limit_s - self._waited_s, limit)
         # The application gets more time with its tables than the attempt has taken from it.
-        pause_s = min(max(PAUSE_S_MIN, min(self._waited_s, PAUSE_S_MAX), 2 * took_s), self._limit_s - self._waited_s)
+        pause_s = min(
+            max(BACKOFF_S_MIN, min(self._waited_s, BACKOFF_S_MAX), 2 * took_s), self._limit_s - self._waited_s
+        )
         self._waited_s += took_s + pause_s
         if not self._has_committed:
             self._failure = failure

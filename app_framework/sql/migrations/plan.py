@@ -30,16 +30,19 @@ class MigrationPlan:
         self._steps: list[str] = []
         self._before = {each.key: each for each in before}
         self._after = {each.key: each for each in after}
-        self._kept = [(self._before[key], each) for key, each in self._after.items() if key in self._before]
+        self._common_tables = [(self._before[key], each) for key, each in self._after.items() if key in self._before]
         self._create_namespaces()
         self._drop_constraints()
         self._alter_columns()  # first, because new columns may use the new values of an enum
         later = self._create_tables()
-        for old, new in self._kept:
+        for old, new in self._common_tables:
             self._replace_columns(old, new)
         self._drop_tables()
         later += [
-            (new, each) for old, new in self._kept for each in new.constraints if self._is_replaced(each, new, old)
+            (new, each)
+            for old, new in self._common_tables
+            for each in new.constraints
+            if self._is_replaced(each, new, old)
         ]
         for table, each in sorted(later, key=lambda pair: pair[1].kind == "foreignkey"):
             is_new = table.key in self._before and each not in self._before[table.key].constraints
@@ -65,7 +68,10 @@ class MigrationPlan:
 
     def _drop_constraints(self) -> None:
         dropped = [
-            (old, each) for old, new in self._kept for each in old.constraints if self._is_replaced(each, old, new)
+            (old, each)
+            for old, new in self._common_tables
+            for each in old.constraints
+            if self._is_replaced(each, old, new)
         ]
         for table, each in sorted(dropped, key=lambda pair: pair[1].kind != "foreignkey"):
             is_gone = each not in self._after[table.key].constraints
@@ -135,7 +141,7 @@ class MigrationPlan:
 
     def _alter_columns(self) -> None:
         altered = []
-        for old, new in self._kept:
+        for old, new in self._common_tables:
             if old.comment != new.comment:
                 arguments = ("create_table_comment", repr(new.comment)) if new.comment else ("drop_table_comment",)
                 self._add(code.write_operation(arguments[0], new, *arguments[1:]), f"modify comment {new}")

@@ -25,7 +25,7 @@ from pydantic import Field, TypeAdapter
 from starlette.routing import BaseRoute
 from typing_extensions import TypedDict
 
-from app_framework.boot.decorators import mark, mark_of
+from app_framework.boot.decorators import mark, marker_of
 from app_framework.security import ANYONE
 from app_framework.security.access_rules import Needs
 from app_framework.web.content.request_body import BodyReader, RequestBody
@@ -158,7 +158,7 @@ def complete(
     described = {
         (route.path_format, method.lower()): (route.original_route, marked)
         for route in iter_route_contexts(routes)
-        if isinstance(route.original_route, APIRoute) and (marked := mark_of(route.endpoint, Answers)) is not None
+        if isinstance(route.original_route, APIRoute) and (marked := marker_of(route.endpoint, Answers)) is not None
         for method in route.methods or ()
     }
     for path, methods in schema.get("paths", {}).items():
@@ -171,7 +171,7 @@ def complete(
             if (path, method) in described:
                 route, marked = described[path, method]
                 _describe(route, marked, operation, types)
-                for each in filter(None, (marked, mark_of(type(route), Answers))):
+                for each in filter(None, (marked, marker_of(type(route), Answers))):
                     codes += each.codes
                     own = pkgutil.resolve_name(each.parameters) if isinstance(each.parameters, str) else each.parameters
                     operation["parameters"] = [*operation.get("parameters", ()), *own]

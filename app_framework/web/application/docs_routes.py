@@ -43,18 +43,18 @@ def docs_router(context: ApplicationContext, descriptions: Callable[[], Descript
     def describe_api(request: Request) -> Response:
         """Return the description."""
         with DESCRIBING:
-            return _answer(request, descriptions().application if is_public(request) else request.app.openapi())
+            return _respond(request, descriptions().application if is_public(request) else request.app.openapi())
 
     @router.get("/studio/application/openapi.json")
     def describe_application(request: Request) -> Response:
         """Return the description of the application's routes alone, for client generators."""
         with DESCRIBING:
-            return _answer(request, descriptions().application)
+            return _respond(request, descriptions().application)
 
     return router
 
 
-def _answer(request: Request, schema: Schema) -> Response:
+def _respond(request: Request, schema: Schema) -> Response:
     """Return a description that names the path prefix of a proxy as its server."""
     root = request.scope.get("root_path", "").rstrip("/")
     servers = schema.get("servers", [])

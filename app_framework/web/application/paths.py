@@ -16,12 +16,12 @@ ON_MANAGEMENT_PORT = "app_framework.management"
 def on_management_port(app: ASGIApp, port: int | None = None) -> ASGIApp:
     """Return an application that takes the requests to a port, or else all, for those to the management port."""
 
-    async def answer(scope: Scope, receive: Receive, send: Send) -> None:
+    async def serve(scope: Scope, receive: Receive, send: Send) -> None:
         if port is None or scope["server"][1] == port:
             scope[ON_MANAGEMENT_PORT] = True
         await app(scope, receive, send)
 
-    return answer
+    return serve
 
 
 def routed_path(scope: Scope) -> str:

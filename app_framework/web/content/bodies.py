@@ -20,6 +20,6 @@ async def parts_of(request: Request) -> AsyncIterator[bytes]:
         yield part
 
 
-def json_response(answer: object, status: int = 200, headers: Mapping[str, str] | None = None) -> Response:
+def json_response(content: object, status: int = 200, headers: Mapping[str, str] | None = None) -> Response:
     """Return an answer that no cache may store."""
-    return Response(dumps(answer), status, {"Cache-Control": "no-store", **(headers or {})}, "application/json")
+    return Response(dumps(content), status, {"Cache-Control": "no-store", **(headers or {})}, "application/json")

@@ -101,7 +101,7 @@ class RequestBody(BaseModel):
         try:
             return cls.model_validate(document)
         except ValidationError as error:
-            mistakes = tuple(islice(_mistakes(error, document, cls), ERRORS_MAX))
+            mistakes = tuple(islice(_list_errors(error, document, cls), ERRORS_MAX))
         first = mistakes[0]
         raise InvalidBodyError(first.reason, field=first.field, near=first.near, problems=mistakes)
 
@@ -146,7 +146,7 @@ def _schema(model: type[RequestBody]) -> dict[str, Any]:
     return model.model_json_schema()
 
 
-def _mistakes(error: ValidationError, document: object, model: type[RequestBody]) -> Iterator[InvalidBodyError]:
+def _list_errors(error: ValidationError, document: object, model: type[RequestBody]) -> Iterator[InvalidBodyError]:
     """Yield a mistake for each wrong place of a body."""
     schema = _schema(model)
     found = error.errors(include_url=False)

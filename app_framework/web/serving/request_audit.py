@@ -7,7 +7,7 @@ from starlette.types import Scope
 from app_framework.security import AccessRules, Audit, ForbiddenError, Role, UnauthenticatedError
 from app_framework.security.audit import REFUSALS
 from app_framework.web.serving.guard import SAFE_METHODS
-from app_framework.web.serving.request_context import UNANSWERED, RequestContext
+from app_framework.web.serving.request_context import DISCONNECTED, RequestContext
 from app_framework.web.serving.request_log import shown_path
 
 
@@ -23,10 +23,10 @@ class RequestAudit:
         self._audit = audit
         self._application_rules = application_rules
 
-    def record_answer(self, scope: Scope, method: str, path: str, context: RequestContext) -> None:
+    def record_response(self, scope: Scope, method: str, path: str, context: RequestContext) -> None:
         """Write the audit log. Refused and administrative requests are in it also on a node without logins."""
         audit = self._audit
-        status = context.status or UNANSWERED
+        status = context.status or DISCONNECTED
         for read in context.reads:  # all of their rows were sent
             audit.read(_user_name(context), _client_address(scope), method, shown_path(scope), read)
         if context.wrong_password is not None:

@@ -26,7 +26,7 @@ from app_framework.web.logins.guarded_socket import SERVICE_RESTART, GuardedSock
 from app_framework.web.request_scope.scoped_answer import ScopedAnswer
 from app_framework.web.serving.guard import SAFE_METHODS
 
-UNANSWERED = 499
+DISCONNECTED = 499
 """The status in log and metrics if the client disconnected before the answer."""
 
 BODY_PAUSE_S = 75.0
@@ -280,7 +280,7 @@ class RequestContext:
         return getattr(getattr(self._send, "__self__", None), "transport", None)
 
 
-def is_unanswered() -> bool:
+def is_before_response() -> bool:
     """Return whether the current code serves a request whose answer has not begun."""
     reference = SERVED_REQUEST.get()
     context = reference() if reference is not None else None

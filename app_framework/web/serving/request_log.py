@@ -11,7 +11,7 @@ from starlette.types import Scope
 
 from app_framework.boot.failure import raised_at
 from app_framework.security.audit import REFUSALS
-from app_framework.web.serving.request_context import UNANSWERED, RequestContext
+from app_framework.web.serving.request_context import DISCONNECTED, RequestContext
 
 _access = logging.getLogger("app_framework.web.access")
 LOGGER = logging.getLogger("app_framework.web.request_middleware")  # the name that users configure
@@ -50,9 +50,9 @@ class RequestLog:
         self._has_access_log = has_access_log
         self._defects: dict[str, float] = {}
 
-    def record_answer(self, scope: Scope, context: RequestContext, elapsed_s: float) -> None:
+    def record_response(self, scope: Scope, context: RequestContext, elapsed_s: float) -> None:
         """Write the metric and the access log of a request that has ended."""
-        status = context.status or UNANSWERED
+        status = context.status or DISCONNECTED
         if self._timer is not None:
             outcome = _OUTCOMES.get(status // 100, "UNKNOWN")
             self._timer.record(elapsed_s, scope["method"], route_template(scope), str(status), outcome)

@@ -73,7 +73,7 @@ if TYPE_CHECKING:
     from app_framework.web.serving.cors import CorsPolicy
     from app_framework.web.serving.guard import ForwardedHeaders
 
-ANSWERED = "app_framework.answered"
+HANDLED_ERRORS = "app_framework.answered"
 """The key of the ASGI scope with a list for the unexpected error, which is raised again after its answer."""
 
 HANDLERS = "exception_handlers"
@@ -223,16 +223,16 @@ class RequestMiddleware:
             context.stop_watching()
             if error is not context.error or not context.is_complete:  # unless it was answered behind middleware
                 await self._fail(scope, receive, context, error, context.send_now)
-            if ANSWERED in scope and context.error is error and problem_of(error).code == "INTERNAL":
-                scope[ANSWERED].append(error)
+            if HANDLED_ERRORS in scope and context.error is error and problem_of(error).code == "INTERNAL":
+                scope[HANDLED_ERRORS].append(error)
                 raise
         finally:
             context.stop_watching()
             CURRENT_USER.set(caller)
             context.scope = None
             self._open.discard(context)
-            self._log.record_answer(scope, context, time.perf_counter() - started_s)
-            self._audit.record_answer(scope, scope["method"], path, context)
+            self._log.record_response(scope, context, time.perf_counter() - started_s)
+            self._audit.record_response(scope, scope["method"], path, context)
             reset_request_log_context(token)
             context.release()
 
@@ -416,7 +416,7 @@ class RequestMiddleware:
         assert context.error is not None
         problem = problem_of(context.error)
         context.status = problem.status
-        self._audit.record_answer(scope, WEBSOCKET, routed_path(scope), context)
+        self._audit.record_response(scope, WEBSOCKET, routed_path(scope), context)
         await refuse_websocket(WebSocket(scope, receive, send), problem)
 
     def _limit(self, path: str, headers: dict[bytes, bytes], receive: Receive) -> Receive:
@@ -496,10 +496,10 @@ class RequestMiddleware:
             return
         if problem.code == "INTERNAL":
             problem = _with_id(problem, context.request_id)
-        response = await self._answer_of_application(scope, receive, error) or self._answer(scope, error, problem)
+        response = await self._call_application_handler(scope, receive, error) or self._respond(scope, error, problem)
         await response(scope, _receive_disconnect, send)
 
-    def _answer(self, scope: Scope, error: Exception, problem: Problem) -> Response:
+    def _respond(self, scope: Scope, error: Exception, problem: Problem) -> Response:
         """Return the answer for a problem. A browser that has to log in is led to the login page."""
         if not isinstance(error, UnauthenticatedError) or self._settings.sessions is None:
             return problem.response()
@@ -507,7 +507,7 @@ class RequestMiddleware:
 
         return ask_for_login(scope, problem, self._settings.sessions)
 
-    async def _answer_of_application(self, scope: Scope, receive: Receive, error: Exception) -> Response | None:
+    async def _call_application_handler(self, scope: Scope, receive: Receive, error: Exception) -> Response | None:
         """Return the answer of the application's exception handler, or None if there is none or it fails itself."""
         handlers: ExceptionHandlers | None = getattr(scope[REQUEST_CONTEXT].state, HANDLERS, None)
         handler = handlers.find(error) if handlers is not None else None

@@ -347,23 +347,23 @@ def _hold_until_ready(app: ASGIApp, events: Events) -> ASGIApp:
     events.listen(Ready, lambda _: ready.set())
     asyncio.get_running_loop().call_later(READY_WAIT_S, ready.set)
 
-    async def answer(scope: Scope, receive: Receive, send: Send) -> None:
+    async def serve(scope: Scope, receive: Receive, send: Send) -> None:
         await ready.wait()
         await app(scope, receive, send)
 
-    return answer
+    return serve
 
 
 def _with_plain_addresses(app: ASGIApp) -> ASGIApp:
     """Return an application that sees IPv4 addresses as such. A socket for both families has ``::ffff:10.0.0.5``."""
 
-    async def answer(scope: Scope, receive: Receive, send: Send) -> None:
+    async def serve(scope: Scope, receive: Receive, send: Send) -> None:
         for side in ("client", "server"):
             if end := scope.get(side):
                 scope[side] = (end[0].removeprefix("::ffff:"), end[1])
         await app(scope, receive, send)
 
-    return answer
+    return serve
 
 
 async def _wait_for_first(wait: Callable[[], Awaitable[object]], task: asyncio.Task[None]) -> None:

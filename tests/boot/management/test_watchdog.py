@@ -31,7 +31,7 @@ def ticks(first: int, last: int) -> list[tuple[Event, float]]:
 
 def test_a_loop_that_answers_is_asked_again_and_again() -> None:
     """The lag is how late the answer came."""
-    state, done = play((Event.TICK, 0.0), (Event.ANSWER, 0.25), (Event.TICK, 1.0))
+    state, done = play((Event.TICK, 0.0), (Event.RESPONSE, 0.25), (Event.TICK, 1.0))
     assert done == [Action.SEND_REQUEST, Action.SEND_REQUEST]
     assert state.lag_s == 0.25
 
@@ -46,7 +46,7 @@ def test_a_silent_loop_raises_one_alarm_at_the_limit() -> None:
 
 def test_the_alarm_ends_with_the_late_answer() -> None:
     """The application is alive again."""
-    state, done = play(*ticks(0, 12), (Event.ANSWER, 12.5))
+    state, done = play(*ticks(0, 12), (Event.RESPONSE, 12.5))
     assert done[-1] is Action.END_ALARM
     assert not state.alarmed
     assert state.lag_s == 12.5
@@ -54,7 +54,7 @@ def test_the_alarm_ends_with_the_late_answer() -> None:
 
 def test_a_process_that_was_stopped_is_not_blamed_on_the_loop() -> None:
     """SIGSTOP and a sleeping laptop hold the watchdog as long as the loop."""
-    _, done = play(*ticks(0, 2), (Event.TICK, 60.0), (Event.ANSWER, 60.1))
+    _, done = play(*ticks(0, 2), (Event.TICK, 60.0), (Event.RESPONSE, 60.1))
     assert done == [Action.SEND_REQUEST]
 
 
@@ -103,7 +103,7 @@ def test_a_loop_that_answers_while_its_stack_is_read_stays_live() -> None:
         def _send_request(self) -> None: ...
 
         def _stack(self) -> str:
-            self._happened(Event.ANSWER)
+            self._happened(Event.RESPONSE)
             return ""
 
     availability = Availability()

@@ -97,7 +97,7 @@ class Visit:
         return {"rows": rows[start : start + ROWS_PER_PAGE], "total": len(rows), "page": page, "pages": count}
 
 
-def unwrap_context(answer: Json) -> Any:
+def unwrap_context(document: Json) -> Any:
     """Return the only entry of `contexts` in an answer that has the shape of Spring Boot."""
-    (context,) = answer["contexts"].values()
+    (context,) = document["contexts"].values()
     return context

@@ -79,15 +79,15 @@ async def describe_conditions(visit: Visit) -> Json:
     return visit.paginate(rows)
 
 
-def _list_decisions(answer: Json) -> Iterator[Json]:
-    report = unwrap_context(answer)
+def _list_decisions(document: Json) -> Iterator[Json]:
+    report = unwrap_context(document)
     negative = report["negativeMatches"]
     # A bean that lacks a component is turned on by whatever turns on that component.
     indirect: dict[str, list[str]] = {}
-    for each in answer["subjects"].values():
+    for each in document["subjects"].values():
         for provided in each["provides"]:
             indirect.setdefault(f"on_component({provided})", []).extend(each["remedies"])
-    for name, subject in answer["subjects"].items():
+    for name, subject in document["subjects"].items():
         owner = subject["autoConfiguration"]
         is_on = name not in negative
         reasons = report["positiveMatches"].get(name, []) if is_on else negative[name]["notMatched"]
@@ -124,18 +124,18 @@ def _advise_against(condition: str, message: str) -> str:
     return ""
 
 
-def _list_undecided(answer: Json) -> Iterator[Json]:
+def _list_undecided(document: Json) -> Iterator[Json]:
     """Yield the auto-configurations whose conditions were never evaluated."""
 
     def describe(name: str, reason: str, remedy: str) -> Json:
         explanation = {"description": "", "reasons": [{"condition": "", "message": reason}], "remedies": [remedy]}
         return {"name": name, "on": False, "own": False, "parent": None, "resource": "", **explanation}
 
-    for name in unwrap_context(answer)["exclusions"]:
+    for name in unwrap_context(document)["exclusions"]:
         yield describe(name, "It is excluded", f"Remove `{name}` from `app.autoconfigure.exclude`")
-    for name in answer["disabled"]:
+    for name in document["disabled"]:
         yield describe(name, "Auto-configuration is turned off", "Set `app.autoconfigure.enabled` to `true`")
-    for name, missing in answer["notInstalled"].items():
+    for name, missing in document["notInstalled"].items():
         yield describe(name, f"{missing['starter']} is not installed", f"Run `{missing['command']}`")
 
 

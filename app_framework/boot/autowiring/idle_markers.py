@@ -8,58 +8,58 @@ from collections.abc import Iterator, Mapping
 
 from app_framework.boot.config.errors import offer_to_ignore
 from app_framework.boot.decorators import (
-    AutoConfigurationMark,
-    BackgroundTaskMark,
-    BeanMark,
-    ComponentMark,
-    ConfigurationCheckMark,
-    ConfigurationMark,
-    FailureAnalyzerMark,
-    FunctionMark,
-    ListenerMark,
-    MethodMark,
-    RequirementReaderMark,
-    RunnerMark,
+    AutoConfigurationMarker,
+    BackgroundTaskMarker,
+    BeanMarker,
+    ComponentMarker,
+    ConfigurationCheckMarker,
+    ConfigurationMarker,
+    FailureAnalyzerMarker,
+    FunctionMarker,
+    ListenerMarker,
+    MethodMarker,
+    RequirementReaderMarker,
+    RunnerMarker,
     ScheduledMark,
-    effective_marks,
-    mark_of,
-    marks_of,
+    effective_markers,
+    marker_of,
+    markers_of,
 )
 from app_framework.boot.graph.definition import Definition, FactoryKind, ProviderDefinition
 from app_framework.boot.origin import describe, locate
 
 _DECORATORS: Mapping[type, str] = {
-    BackgroundTaskMark: "@background_task",
-    BeanMark: "@bean",
-    ComponentMark: "@component",
-    ConfigurationCheckMark: "@configuration_check",
-    ConfigurationMark: "@configuration",
-    FailureAnalyzerMark: "@failure_analyzer",
-    ListenerMark: "@on_event",
-    RequirementReaderMark: "@requirement_reader",
-    RunnerMark: "@runner",
+    BackgroundTaskMarker: "@background_task",
+    BeanMarker: "@bean",
+    ComponentMarker: "@component",
+    ConfigurationCheckMarker: "@configuration_check",
+    ConfigurationMarker: "@configuration",
+    FailureAnalyzerMarker: "@failure_analyzer",
+    ListenerMarker: "@on_event",
+    RequirementReaderMarker: "@requirement_reader",
+    RunnerMarker: "@runner",
     ScheduledMark: "@scheduled",
 }
 _METHODS = (types.FunctionType, staticmethod, classmethod)
 
 
-def idle_marks_of_module(module: types.ModuleType) -> Iterator[str]:
+def idle_markers_of_module(module: types.ModuleType) -> Iterator[str]:
     """Yield a warning for each function of a source module whose mark is not used."""
     for function in list(vars(module).values()):
         if inspect.isfunction(function):
             if (hidden := _hidden_function(function)) is not None and hidden.__module__ == module.__name__:
                 yield _hidden_warning(hidden)
             elif function.__module__ == module.__name__:
-                for mark in marks_of(function):
-                    if isinstance(mark, MethodMark) and not getattr(mark, "is_implied", False):
+                for mark in markers_of(function):
+                    if isinstance(mark, MethodMarker) and not getattr(mark, "is_implied", False):
                         yield _warning(function, mark, "it is not a method. Move it into a @component class")
 
 
-def idle_marks_of_component(definition: Definition) -> Iterator[str]:
+def idle_markers_of_component(definition: Definition) -> Iterator[str]:
     """Yield a warning for each mark of a component, or of its methods, that is not used."""
     cls = definition.provided_class
     yield from _repeated(definition.target)
-    yield from find_dropped_marks(cls)
+    yield from find_dropped_markers(cls)
     if definition.scope not in ("application", "request"):
         yield (
             f"component {definition.name!r} ({definition.origin}) has the unknown scope {definition.scope!r}, and is "
@@ -81,12 +81,12 @@ def idle_marks_of_component(definition: Definition) -> Iterator[str]:
             yield _hidden_warning(hidden)
         elif inspect.isroutine(member):
             yield from _repeated(member)
-            for mark in effective_marks(member):
+            for mark in effective_markers(member):
                 if reason := _idle_reason(mark, definition):
                     yield _warning(member, mark, reason)
 
 
-def find_dropped_marks(cls: type, declared: type = object) -> Iterator[str]:
+def find_dropped_markers(cls: type, declared: type = object) -> Iterator[str]:
     """Yield a warning for each mark of a base class whose method is overridden by one without that mark.
 
     Args:
@@ -101,9 +101,11 @@ def find_dropped_marks(cls: type, declared: type = object) -> Iterator[str]:
             owner, used = members.setdefault(name, (base, member))
             if used is member or type(used) not in _METHODS or type(member) not in _METHODS or _hidden_function(used):
                 continue
-            kept = {type(each) for each in marks_of(used)}
-            kept |= {type(each) for each in marks_of(getattr(declared, name, None)) if getattr(each, "is_unit", False)}
-            for mark in effective_marks(member):
+            kept = {type(each) for each in markers_of(used)}
+            kept |= {
+                type(each) for each in markers_of(getattr(declared, name, None)) if getattr(each, "is_unit", False)
+            }
+            for mark in effective_markers(member):
                 if type(mark) not in kept and (decorator := name_decorator(mark)):
                     method = f"{describe(owner)}.{name}"
                     yield (
@@ -115,22 +117,22 @@ def find_dropped_marks(cls: type, declared: type = object) -> Iterator[str]:
 def _idle_reason(mark: object, definition: Definition) -> str:
     """Return why the mark of a method has no effect in a component, or nothing."""
     target = definition.target
-    if isinstance(mark, BeanMark):
+    if isinstance(mark, BeanMarker):
         is_read = isinstance(target, type) and definition.kind is FactoryKind.PLAIN
         return "" if is_read else "the container does not create its class. Move it into a @configuration class"
-    if isinstance(mark, FailureAnalyzerMark) and mark_of(target, ConfigurationMark) is None:
+    if isinstance(mark, FailureAnalyzerMarker) and marker_of(target, ConfigurationMarker) is None:
         return "its class is not a @configuration"
-    if isinstance(mark, RequirementReaderMark | ConfigurationCheckMark) and definition.owner is None:
-        return "" if mark_of(target, AutoConfigurationMark) else "its class is not an @auto_configuration"
-    if isinstance(mark, MethodMark | FunctionMark) and not isinstance(mark, ListenerMark):
+    if isinstance(mark, RequirementReaderMarker | ConfigurationCheckMarker) and definition.owner is None:
+        return "" if marker_of(target, AutoConfigurationMarker) else "its class is not an @auto_configuration"
+    if isinstance(mark, MethodMarker | FunctionMarker) and not isinstance(mark, ListenerMarker):
         is_short_lived = definition.scope != "application" and not getattr(mark, "is_unit", False)
         return "its component is request-scoped. Move it into another component" if is_short_lived else ""
     return ""
 
 
 def _repeated(target: object) -> Iterator[str]:
-    effective = effective_marks(target)
-    for mark in marks_of(target):
+    effective = effective_markers(target)
+    for mark in markers_of(target):
         if mark not in effective and name_decorator(mark):
             yield _warning(target, mark, "another one is applied above it. Remove one of them")
 
@@ -140,11 +142,11 @@ def _hidden_function(member: object) -> types.FunctionType | None:
     inner: list[object] = []
     if isinstance(member, property) or type(member).__name__ == "cached_property":
         inner = [getattr(member, "fget", None), getattr(member, "func", None)]
-    elif inspect.isfunction(member) and member.__closure__ and not marks_of(member):
+    elif inspect.isfunction(member) and member.__closure__ and not markers_of(member):
         is_wrapper = member.__code__.co_flags & inspect.CO_VARARGS or "<locals>" in member.__qualname__
         inner = [_content(cell) for cell in member.__closure__] if is_wrapper else []
     marked = (each for each in inner if inspect.isfunction(each))
-    return next((each for each in marked if name_decorator(next(iter(marks_of(each)), None))), None)
+    return next((each for each in marked if name_decorator(next(iter(markers_of(each)), None))), None)
 
 
 def _content(cell: types.CellType) -> object:
@@ -160,14 +162,14 @@ def _is_lifecycle(cls: type) -> bool:
 
 def _hidden_warning(function: types.FunctionType) -> str:
     reason = "another decorator hides it. Put the mark on top, or use functools.wraps in that decorator"
-    return _warning(function, marks_of(function)[0], reason)
+    return _warning(function, markers_of(function)[0], reason)
 
 
 def name_decorator(mark: object) -> str:
     """Return the decorator that sets a mark, such as ``@scheduled``; empty for an unknown mark."""
     if getattr(mark, "is_implied", False):
         return "@after_commit"
-    return _DECORATORS.get(type(mark), mark.decorator if isinstance(mark, MethodMark | FunctionMark) else "")
+    return _DECORATORS.get(type(mark), mark.decorator if isinstance(mark, MethodMarker | FunctionMarker) else "")
 
 
 def _warning(target: object, mark: object, reason: str) -> str:
