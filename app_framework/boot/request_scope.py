@@ -15,6 +15,8 @@ from functools import partial
 from types import TracebackType
 from typing import Any, TypeVar
 
+from app_framework._internal.concurrency.background import BackgroundTasks
+from app_framework._internal.concurrency.deadline import Deadline
 from app_framework._internal.concurrency.uninterrupted import CancelledAfterSuccessError, in_thread
 from app_framework.boot.deferred_calls import PendingCall, UnitTransaction, make_deferred
 from app_framework.boot.graph.container import (
@@ -33,6 +35,7 @@ Exit = Callable[[type[BaseException] | None, BaseException | None, TracebackType
 _LISTENING: contextvars.ContextVar[Callable[[], RequestScope | None]] = contextvars.ContextVar(
     "scope whose components receive events", default=lambda: None
 )
+_delayed_calls = BackgroundTasks("a unit of work")
 _CREATING = contextvars.ContextVar("inside the factory of a request's component", default=False)
 
 
@@ -67,6 +70,7 @@ class RequestScope:
         self._creating: dict[str, list[asyncio.Event]] = {}  # with the tasks that wait for each
         self._deferred: list[Callable[[], object]] = []
         self._is_over = False
+        self._deadline: Deadline | None = None  # that of an HTTP request whose response waits for the end
         if store.providers:
             from app_framework.boot.injector.local_resources import LocalResources
 
@@ -158,17 +162,25 @@ class RequestScope:
                 is_cancelled = True
             except BaseException as raised:
                 last = raised
+        if last is None and self._deadline is not None and self._deadline.has_expired:
+            last = TimeoutError()
         self._made.clear()
         self._is_over = True
         calls, self._deferred = self._deferred, []
         if last is not None:
             calls = [each for each in calls if isinstance(each, PendingCall) and each.is_committed]
-        if calls:  # also if the client no longer waits, or the request takes too long
-            await asyncio.shield(make_deferred(calls))
+        if calls:
+            await self._make_deferred(calls, has_succeeded=last is None)
         if last is not None and last is not error:
             raise last
         if is_cancelled:
             raise asyncio.CancelledError
+
+    async def _make_deferred(self, calls: list[Callable[[], object]], *, has_succeeded: bool) -> None:
+        """Make the calls, also if the client leaves. A success waits for them until the deadline, and stays one."""
+        deadline = self._deadline
+        timeout_s = deadline.remaining_s if has_succeeded and deadline is not None and deadline.lift() else None
+        await asyncio.wait([_delayed_calls.start(make_deferred(calls), "delayed calls")], timeout=timeout_s)
 
     async def _leave(self, _: object, error: BaseException | None, __: object) -> None:
         await self.end(error)

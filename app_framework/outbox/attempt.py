@@ -15,10 +15,10 @@ from sqlalchemy.util import await_only
 
 from app_framework._internal.concurrency.daemon_threads import DaemonThread
 from app_framework._internal.concurrency.job_exits import contain_exit
-from app_framework.boot.units.functions import call_in_thread
 from app_framework.outbox.limits import SharedLimits
-from app_framework.sql.connection_guard import GUARD, cut_connection
+from app_framework.sql.connection_guard import GUARD
 from app_framework.sql.errors import TransactionError
+from app_framework.sql.interruption import cut_connection
 
 OVERDUE_FACTOR = 10
 """A thread cannot be cancelled, and a retry beside it would repeat its effects. So it gets this many timeouts."""
@@ -109,8 +109,9 @@ class Attempt:
             await asyncio.shield(ended)
         except asyncio.CancelledError:
             self._is_abandoned = True
-            for connection in self._connections:
-                await call_in_thread(partial(cut_connection, connection))
+            await asyncio.gather(
+                *(cut_connection(connection, self._describe_end()) for connection in self._connections)
+            )
             raise
         return outcome.result()
 
@@ -123,11 +124,14 @@ class Attempt:
             elif is_async:  # a blocking call on the event loop cannot wait for other tasks
                 await_only(self._join_budget())
         if self._is_abandoned:
-            raise TransactionError(f"this attempt of {self._name!r} was given up, so it cannot use a database")
+            raise TransactionError(self._describe_end())
 
     def watch(self, connection: PoolProxiedConnection) -> None:
         """Remember a connection, to cut it if the thread hangs."""
         self._connections = [*(each for each in self._connections if each.is_valid), connection]
+
+    def _describe_end(self) -> str:
+        return f"this attempt of {self._name!r} was given up, so it cannot use a database"
 
     async def _join_budget(self) -> None:
         if self._place is None and not self._is_admitted:

@@ -21,6 +21,7 @@ from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine, AsyncSession, a
 from sqlalchemy.orm import Session, sessionmaker
 from sqlalchemy.pool import AsyncAdaptedQueuePool, PoolProxiedConnection
 
+from app_framework._internal.concurrency.deadline import find_deadline
 from app_framework._internal.files.cuttable_sqlite import CuttableConnection
 from app_framework.sql import defaults
 from app_framework.sql.connection_guard import GUARD
@@ -31,7 +32,8 @@ from app_framework.sql.dialects.postgresql_address import convert_for_libpq, spl
 from app_framework.sql.dialects.sqlite import READ_ONLY, WRITES_FIRST as WRITES_FIRST, SqliteFile
 from app_framework.sql.dialects.switchover import CONNECTION_AGE_S_MAX, ServerRole
 from app_framework.sql.errors import NoFreeConnectionError, TransactionError, UnreachableDatabaseError
-from app_framework.sql.savepoints import DATABASE, FollowedSession, count_write, guard_statements
+from app_framework.sql.interruption import guard_commits, watch_connection
+from app_framework.sql.savepoints import DATABASE, TIMEOUT_S, FollowedSession, count_write, guard_statements
 from app_framework.sql.session import SharedSession
 from app_framework.sql.session_classes import AsyncModelSession
 from app_framework.sql.session_makers import AsyncSessionMaker, SessionMaker
@@ -261,7 +263,7 @@ class SqlDatabase:
     def _session_options(self) -> dict[str, Any]:
         return {
             "expire_on_commit": False,  # objects can be used after the commit
-            "info": {DATABASE: self.settings.section},
+            "info": {DATABASE: self.settings.section, TIMEOUT_S: self.settings.pool_timeout_s},
             "join_transaction_mode": "create_savepoint" if self._bound_to is not None else "conditional_savepoint",
         }
 
@@ -277,8 +279,7 @@ class SqlDatabase:
         url, arguments = split_parameters(url, wait_s)
         if self._is_sqlite:
             url, arguments = url.set(drivername=sqlite_driver), {} if "timeout" in url.query else {"timeout": wait_s}
-            if sqlite_driver == "sqlite":  # work with `async` is cancelled instead
-                arguments["factory"] = CuttableConnection
+            arguments["factory"] = CuttableConnection
         return {
             "url": url,
             "pool_size": self.settings.pool_size,
@@ -296,6 +297,7 @@ class SqlDatabase:
             self._after_use = None
 
     def _add_listeners(self, engine: Engine) -> None:
+        guard_commits(engine)
         if self._is_sqlite:
             event.listen(engine, "checkin", self._report_use)
             self._file.manage(engine)
@@ -307,6 +309,7 @@ class SqlDatabase:
             refuse_aborted_commits(engine, self.settings.section)
         elif engine.dialect.name in mysql.SYSTEMS:
             mysql.guard_transactions(engine, self.settings.section)
+            mysql.prepare_kills(engine)
         event.listen(engine, "after_cursor_execute", count_write)
         guard_statements(engine)
         _recognize_lost_servers(engine, self.settings.section)
@@ -323,6 +326,7 @@ class _Pool(QueuePool):
     def connect(self) -> PoolProxiedConnection:
         is_async = isinstance(self, AsyncAdaptedQueuePool)
         guard = GUARD.get()
+        deadline = find_deadline()  # before the wait, during which it may expire
         if guard is not None:
             guard.admit(is_async=is_async)
         is_full = not is_async and self.checkedout() >= self.size()
@@ -333,6 +337,8 @@ class _Pool(QueuePool):
             raise NoFreeConnectionError(self.logging_name or "sql", self.size()) from None
         except OSError as error:  # asyncpg raises those of the network
             raise _unreachable(self.logging_name or "sql", error) from error
+        if deadline is not None:
+            watch_connection(connection, deadline)
         if guard is not None and not is_async:
             guard.watch(connection)
         return connection

@@ -28,6 +28,19 @@ SAVEPOINT_ADVICE = (
     "To continue after an error, put the statement in a savepoint, and catch the error outside of it: "
     "`async with transaction():` or `async with session.begin_nested():`"
 )
+DEADLINE_PASSED = "the request has taken longer than `server.request-timeout`, so its transaction is rolled back"
+MIXED_SESSIONS_ADVICE = (
+    "Use one kind in a request: `Session` with a handler and dependencies that are all `def`, or `AsyncSession` with "
+    "`async def`"
+)
+
+
+def describe_own_lock(section: str) -> str:
+    """Return the message for a session that waits for the other kind of session in its own transaction."""
+    return (
+        f"this work waits for its own lock in `{section}`, because it writes with both Session and AsyncSession, "
+        f"which are two connections. {MIXED_SESSIONS_ADVICE}"
+    )
 
 
 class TransactionError(FrameworkError):

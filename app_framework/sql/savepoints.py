@@ -13,10 +13,13 @@ from typing import TYPE_CHECKING, Any
 
 from sqlalchemy import Connection, Engine, Executable, event
 from sqlalchemy.orm import Session, SessionTransaction
+from sqlalchemy.pool import PoolProxiedConnection
 from typing_extensions import override
 
+from app_framework._internal.concurrency.deadline import Deadline
 from app_framework.sql.dialects.postgresql import refuse_aborted
-from app_framework.sql.errors import TransactionError
+from app_framework.sql.errors import DEADLINE_PASSED, TransactionError
+from app_framework.sql.interruption import CUT_BECAUSE, read_info
 
 if TYPE_CHECKING:
     ModelSession = Session
@@ -25,6 +28,8 @@ else:
 
 DATABASE = "app_framework.database"
 """The key in `Session.info` with the name of the database, for messages."""
+TIMEOUT_S = "app_framework.timeout_s"
+"""The key with its `pool-timeout`."""
 COMMENTS = r"(?:\s|(?:--|#)[^\n]*\n|/\*(?s:.*?)\*/)*+"
 ENDED = "the transaction has ended before this task could use its session. Wait for the task"
 
@@ -81,6 +86,10 @@ class FollowedSession(ModelSession):
         sending: the cursors whose statements the database has not answered yet.
         entered_with_changes: for each open ``with session:``, whether there were uncommitted changes before it.
         commit_with: carries out `commit`, also for code that has found the session through `object_session`.
+        note_write: called after each writing statement, except for those of a flush.
+        deadline: that of its transaction, after whose expiry it sends no statements.
+        pooled: its connection, while it has one.
+        is_async: whether an `AsyncSession` is around it.
     """
 
     def __init__(self, *arguments: Any, **options: Any) -> None:
@@ -94,6 +103,10 @@ class FollowedSession(ModelSession):
         self.sending: list[object] = []
         self.entered_with_changes: list[bool] = []
         self.commit_with: Callable[[FollowedSession], None] = Session.commit
+        self.note_write: Callable[[], None] = lambda: None
+        self.deadline: Deadline | None = None
+        self.pooled: PoolProxiedConnection | None = None
+        self.is_async = False
         self._last_rows: list[tuple[Executable, dict[str, Any]]] = []  # to be inserted just before the commit
         self._rows_before: list[tuple[str, int]] = []  # their number at each savepoint, also those of plain SQL
         self._is_committing = self._is_committed = False
@@ -121,7 +134,8 @@ class FollowedSession(ModelSession):
 
     def release(self, savepoint: Savepoint) -> None:
         """Release a savepoint with those inside of it."""
-        self.release_after(savepoint)
+        if savepoint in self.savepoints:  # otherwise, the block around it has failed meanwhile
+            self.release_after(savepoint)
         savepoint.transaction.commit()
 
     def release_after(self, savepoint: Savepoint | None) -> None:
@@ -161,12 +175,16 @@ def _send(execute: Callable[..., None], cursor: object, statement: str, *rest: A
         session = next(reversed(users), None)
         if connection.closed:
             raise TransactionError(ENDED)
+    if connection is not None and (reason := read_info(connection).get(CUT_BECAUSE)):
+        raise TransactionError(reason)
     if session is None:
         return execute(cursor, statement, *rest, **options)
     session.sending.append(cursor)  # before the check, because another thread may be sealing the session
     try:
         if session.is_sealed and not _SAVEPOINT.match(statement):  # closing it ends its savepoints
             raise TransactionError(ENDED)
+        if session.deadline is not None and session.deadline.has_expired and not _SAVEPOINT.match(statement):
+            raise TransactionError(DEADLINE_PASSED)  # its connection may be newer than the expiry
         return execute(cursor, statement, *rest, **options)
     finally:
         session.sending.remove(cursor)
@@ -177,6 +195,8 @@ def count_write(connection: Connection, _cursor: object, statement: str, *_: obj
     if users := vars(connection).get(_USERS):
         if _WRITES.match(statement):
             users[-1].writes += 1
+            if not users[-1]._flushing:  # any task may flush the changes of any other
+                users[-1].note_write()
         elif found := _SAVEPOINT.match(statement):
             _follow_savepoint(users[-1], found[1].lower(), found[2].lower())
 
@@ -209,6 +229,7 @@ def _after_connect(session: FollowedSession, transaction: SessionTransaction, co
     if transaction.parent is None:
         session._users = vars(connection).setdefault(_USERS, [])
         session._users.append(session)
+        session.pooled = connection.connection
 
 
 @event.listens_for(FollowedSession, "after_transaction_create")
@@ -248,6 +269,7 @@ def _after_end(session: FollowedSession, transaction: SessionTransaction) -> Non
         session.is_rolled_back |= not session._is_committed
         session._is_committed = False
         session.writes = 0
+        session.pooled = None
         session._is_committing = False
         session._last_rows = []
         session._rows_before = []

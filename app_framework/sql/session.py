@@ -24,6 +24,8 @@ from app_framework.sql.transactions import (
     blocking_session,
     current_transaction,
     refuse_failed_work,
+    run_at_once,
+    take_turn,
     transaction,
 )
 
@@ -34,6 +36,7 @@ _ENDINGS: dict[str, Ending] = {
     "rollback": Checkpoints.roll_back,
     **dict.fromkeys(("close", "aclose", "reset"), Checkpoints.close),
 }
+_CHANGES = ("add", "add_all", "delete", "delete_all", "merge", "merge_all")
 _DESCRIPTIONS = ("bind", "get_bind", "info")
 """The members that constructors of repositories read, also outside of transactions and in threads."""
 
@@ -75,6 +78,8 @@ class SharedSession:
             raise TransactionError("the connection belongs to the transaction. Use `rollback`, not `invalidate`")
         running, session = self._find()
         found = getattr(session, name)
+        if name in _CHANGES:
+            running.whole.note_write()
         if self._members[name]:
             return partial(_call_in_turn, running, session, found)
         is_blocking = self._kind is Session and inspect.ismethod(found)
@@ -128,18 +133,25 @@ class SharedSession:
 
     def _end(self, ending: Ending) -> None:
         if ending is Checkpoints.commit or current_transaction() is not None:
-            running, session = self._find()
-            _call_in_thread_turn(running, session, running.control, ending, blocking_session(session))
+            _, session = self._find()
+            running = run_at_once(_take_turn_or_fail())
+            try:
+                _call_in_thread_turn(running, session, running.control, ending, blocking_session(session))
+            finally:
+                running.turn.release()
 
     async def _end_async(self, ending: Ending) -> None:
         if ending is Checkpoints.commit or current_transaction() is not None:
-            running, session = self._find()
+            _, session = self._find()
             assert isinstance(session, AsyncSession)
+            running = await _take_turn_or_fail()
             work = _call_in_turn(running, session, session.run_sync, partial(running.control, ending))
             try:
                 await uninterrupted(asyncio.create_task(work, name="commit or rollback"))
             except CancelledAfterSuccessError:
                 raise asyncio.CancelledError from None
+            finally:
+                running.turn.release()
 
     def _find(self) -> tuple[Transaction, AnySession]:
         running = current_transaction()
@@ -217,6 +229,14 @@ def _call_in_thread_turn(
     with blocking_session(session).thread_turn:
         _refuse_ended(running)
         return method(*args, **kwargs)
+
+
+async def _take_turn_or_fail() -> Transaction:
+    """Wait until no block of another task is open, which a commit or a rollback would end too."""
+    if (running := await take_turn()) is None:
+        refuse_failed_work()
+        raise TransactionError(ENDED)
+    return running
 
 
 def _refuse_ended(running: Transaction) -> None:

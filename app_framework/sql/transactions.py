@@ -27,6 +27,7 @@ from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.orm import Session
 
 from app_framework._internal.backoff import backoff
+from app_framework._internal.concurrency.deadline import CURRENT_DEADLINE, find_deadline
 from app_framework._internal.concurrency.uninterrupted import CancelledAfterSuccessError, in_thread, uninterrupted
 from app_framework._internal.system.event_loops import has_imported_psycopg, run_in_new_loop
 from app_framework._internal.wrong_names import explain_arguments
@@ -34,6 +35,7 @@ from app_framework.boot.deferred_calls import CURRENT_WORK, LazyWork, make_defer
 from app_framework.errors import RepeatRequestError
 from app_framework.sql.checkpoints import Checkpoints, flush
 from app_framework.sql.errors import (
+    DEADLINE_PASSED,
     AbortedTransactionError,
     BusyDatabaseError,
     DiscardedChangesError,
@@ -41,9 +43,13 @@ from app_framework.sql.errors import (
     FailedWorkError,
     TransactionError,
 )
-from app_framework.sql.savepoints import DATABASE, FollowedSession
+from app_framework.sql.interruption import IS_FINAL_COMMIT
+from app_framework.sql.own_locks import OwnLockWatch
+from app_framework.sql.savepoints import DATABASE, TIMEOUT_S, FollowedSession
+from app_framework.sql.turns import Turn
 
 F = TypeVar("F", bound=Callable[..., Any])
+T = TypeVar("T")
 AnySession: TypeAlias = AsyncSession | Session
 
 _logger = getLogger(__name__)
@@ -57,6 +63,12 @@ FIRST_BACKOFF_S = 0.02
 CLOSE_AGAIN_S = 0.01
 CLOSED_WITHIN_S = 30.0
 """The time for code that still uses a session after its transaction, and for a commit that other tasks wait for."""
+TURN_TIMEOUT_S = 10.0
+"""The time that a block waits for an idle one, until a database is in use whose `pool-timeout` applies."""
+CLOSED_AFTER_DEADLINE_S = 0.25
+"""The time that expired work waits for its rollback, which goes on alone if a thread is waiting for a connection."""
+
+_opening = threading.RLock()  # threads of one transaction may be the first to use a database at the same time
 
 
 class Transaction:
@@ -73,6 +85,8 @@ class Transaction:
         conflict: the error with which SQLite has refused a write.
         has_commits: whether changes were committed while it was running, for example with `new=True`.
         check_commit: called before each commit of the whole, which it can refuse with an error.
+        turn: held by its running part, and during `commit()` and `rollback()`.
+        decides_response: whether it is that of an HTTP request.
     """
 
     def __init__(self, *, read_only: bool = False, outer: Transaction | None = None, is_unit: bool = False) -> None:
@@ -95,34 +109,114 @@ class Transaction:
         self._has_ended = False
         self._has_raised = False
         self._is_used = False  # whether its own code, or that of its parts that have ended, has used a session
+        self.turn = Turn()
+        self.decides_response = False
+        self._active_s = 0.0  # of the whole: when code has last used a session, or a part has ended
+        self._has_begun = False
+        self._has_foreign_writes = False  # whether a task outside of this part has written inside of its savepoints
+        self._has_lost_writes = False  # of the whole: whether such writes were rolled back
+        self._loop: asyncio.AbstractEventLoop | None = None  # of the whole: that of its `AsyncSession`
+        self._lock_watch: OwnLockWatch | None = None
+        self._deadline = find_deadline() if outer is None else None
+        if self._deadline is not None:
+            self._deadline.watch_transaction(self, self._close_sessions)
 
     @property
     def has_failed(self) -> bool:
         """Whether an error has ended it, or the work that it is a part of."""
-        return self._has_raised or (self._begun_in is not None and self._begun_in.has_failed)
+        if self._has_raised or (self._has_expired and not self.is_over):
+            return True
+        return self._begun_in is not None and self._begun_in.has_failed
+
+    @property
+    def _has_expired(self) -> bool:
+        return self._deadline is not None and self._deadline.has_expired
 
     def session(self, key: object, opened: Callable[[Transaction], AnySession]) -> AnySession:
         """Return the session of a database. The first call opens it, and it ends with the transaction."""
-        sessions, self._is_used = self.whole._sessions, True
-        if key not in sessions:
-            sessions[key] = opened(self.whole)
-            self.whole._followed.append(followed := blocking_session(sessions[key]))
-            followed.commit_with = self.whole._commit_innermost
-        return sessions[key]
+        whole = self.whole
+        self._is_used = True
+        whole._active_s = time.monotonic()
+        if key not in whole._sessions:
+            with _opening:
+                if key not in whole._sessions:
+                    whole._add_session(key, opened(whole))
+        if whole._lock_watch is None:
+            whole._watch_own_locks()
+        return whole._sessions[key]
+
+    def _add_session(self, key: object, session: AnySession) -> None:
+        followed = blocking_session(session)
+        followed.is_async = followed is not session
+        self._attach(followed)
+        self._followed.append(followed)
+        self._sessions[key] = session
+
+    def _attach(self, session: FollowedSession) -> None:
+        session.commit_with = self._commit_innermost
+        session.note_write = self.note_write
+        session.deadline = self._deadline
+
+    def _watch_own_locks(self) -> None:
+        self._loop = self._loop or asyncio._get_running_loop()
+        if self._loop is not None and len(self._followed) > 1 and len({one.is_async for one in self._followed}) > 1:
+            self._lock_watch = OwnLockWatch(self._loop, lambda: tuple(self._followed))
+
+    def note_write(self) -> None:
+        """Note a write of the running code in the parts of other tasks, whose failure would undo it."""
+        part = self._innermost
+        if part is not self and (running := current_transaction()) is not None:
+            while part is not running and part._outer is not None:
+                part._has_foreign_writes |= part._has_begun
+                part = part._outer
+
+    async def wait_for_turn(self, *, is_first: bool = False) -> bool:
+        """Wait until no part of it is running, and take its turn. False if it has ended.
+
+        Raises:
+            TransactionError: when the running part has stopped using the databases, and may be waiting for the caller.
+        """
+        return await self.turn.take(functools.partial(self._limit_wait, time.monotonic()), is_first=is_first)
+
+    def _limit_wait(self, since_s: float) -> float:
+        whole = self.whole
+        if any(session.sending for session in whole._followed):
+            whole._active_s = time.monotonic()
+        timeout_s = max((session.info[TIMEOUT_S] for session in whole._followed), default=TURN_TIMEOUT_S)
+        remaining_s = max(since_s, whole._active_s) + timeout_s - time.monotonic()
+        if remaining_s <= 0:
+            raise TransactionError(
+                f"blocks of one transaction take turns, and the open one has not used a database for {timeout_s:g} s "
+                "(`sql.pool-timeout`), so they may be waiting for each other. Wait for other tasks outside of blocks, "
+                "or give each block its own transaction: @transactional(new=True)"
+            )
+        return remaining_s
 
     def control(self, ending: Callable[[Checkpoints, FollowedSession], None], session: FollowedSession) -> None:
-        """Carry out `commit()`, `rollback()` or `close()` of a session for the code in this transaction or part."""
-        if self.whole._innermost is not self:
-            raise TransactionError("another task is running a part of this transaction. Wait for it first")
+        """Carry out `commit()`, `rollback()` or `close()` of a session for the code that has the turn."""
         if ending is Checkpoints.commit:
-            self.whole.check_commit(self.whole)
+            self.whole._admit_commit()
         ending(self.checkpoints, session)
+        if ending is Checkpoints.roll_back:
+            self.whole._has_lost_writes = self is not self.whole and (
+                self.whole._has_lost_writes or self._has_foreign_writes
+            )
 
     def _commit_innermost(self, session: FollowedSession) -> None:
         if self.is_over:
             raise TransactionError("the transaction of this session has ended")
-        self.check_commit(self)
+        self._admit_commit()
         self._innermost.checkpoints.commit(session)
+
+    def _admit_commit(self) -> None:
+        if self._has_expired:
+            raise TransactionError(DEADLINE_PASSED)
+        if self._has_lost_writes:
+            raise TransactionError(
+                "a block was rolled back together with what another task wrote meanwhile, so nothing is committed. "
+                "Put the writes of that task in a block too, so that both take turns"
+            )
+        self.check_commit(self)
 
     def defer(self, call: Callable[[], object]) -> bool:
         """Make a call after the commit, or drop it after a failure. False if there is no commit to wait for."""
@@ -135,18 +229,9 @@ class Transaction:
         return outer is not None and outer.defer(call)
 
     async def begin(self) -> None:
-        """Begin. A part costs a savepoint only in databases that the transaction has used already.
-
-        Raises:
-            TransactionError: when another part is running.
-        """
+        """Begin, with the turn of the outer one. A part costs a savepoint only in databases that are in use already."""
         if self._outer is None:
             return
-        if self.whole._innermost is not self._outer:
-            raise TransactionError(
-                "two parts of one transaction run at the same time, and a database can only undo the later one. Wait "
-                "for the first part, or give each its own transaction: @transactional(new=True)"
-            )
         self.whole._innermost = self
         try:
             for session in self._usable():
@@ -154,16 +239,24 @@ class Transaction:
                     start = await _run(session, FollowedSession.set_savepoint)
                     self.checkpoints.starts[blocking_session(session)] = start
         except BaseException:
-            self.whole._innermost = self._outer or self
+            self._pass_turn_on()
             raise
+        self._has_begun = True
 
     async def end(self, error: BaseException | None) -> None:
         """Commit, or roll back after an error. A caller that is cancelled waits for the end.
 
         Raises:
-            TransactionError: when a part is still running. Then nothing is committed.
+            TransactionError: when a part does not end, or the deadline has expired. Then nothing is committed.
             CancelledAfterSuccessError: when the caller was cancelled meanwhile.
         """
+        if error is None:
+            try:
+                await self._wait_for_parts()
+            except BaseException as raised:
+                with suppress(CancelledAfterSuccessError):  # this is not a success
+                    await self.end(raised)
+                raise
         self._has_raised |= error is not None
         if error is None and self.checkpoints.is_rollback_only:
             self.checkpoints.drop_calls()
@@ -174,33 +267,51 @@ class Transaction:
             raise discarded
         if self._outer is None:
             self.is_over = True  # at once, so that tasks that have not begun yet get their own
-            if error is None and self.checkpoints.is_unit and self._innermost is not self:
+            if error is None and self._innermost is not self and self._can_detach():
                 self._detach_running_part()
+            self.turn.close()
         work = self._end_whole(error) if self._outer is None else self._end_part(self._outer, error)
-        if _on_event_loop():
-            await uninterrupted(asyncio.create_task(work, name="end of a transaction"))
-        else:
+        if not _on_event_loop():
             await work
+            return
+        ending = asyncio.create_task(work, name="end of a transaction")
+        if error is not None and self._has_expired:
+            await asyncio.wait([ending], timeout=CLOSED_AFTER_DEADLINE_S)
+        else:
+            await uninterrupted(ending)
 
-    def _detach_running_part(self) -> None:
-        """Let the part of a task that outlives this unit go on alone, unless both have done work in it."""
+    async def _wait_for_parts(self) -> None:
+        """Let the running part of another task end first. Those that have not begun go on outside of this one."""
+        if self.has_failed:
+            return
+        if self._outer is not None or (self._innermost is not self and not self._can_detach()):
+            await self.wait_for_turn(is_first=True)
+
+    def _list_running_parts(self) -> list[Transaction]:
+        """Return the running parts of the whole, from the inside out."""
         parts = [self._innermost]
         while (outer := parts[-1]._outer) is not self and outer is not None:
             parts.append(outer)
+        return parts
+
+    def _can_detach(self) -> bool:
+        """Return whether the part of a task that outlives this unit can go on alone. Not if both have done work."""
+        return self.checkpoints.is_unit and not (self._is_used and _have_worked(self._list_running_parts()))
+
+    def _detach_running_part(self) -> None:
+        parts = self._list_running_parts()
         heir = parts[-1]
-        if any(each._is_used or each._deferred for each in parts):
-            if self._is_used:
-                return
+        if _have_worked(parts):
             heir._sessions, self._sessions = self._sessions, {}
             heir._followed, self._followed = self._followed, []
             heir.check_commit = self.check_commit
             for session in heir._followed:
-                session.commit_with = heir._commit_innermost
+                heir._attach(session)
         heir._owners = self._owners if heir._sessions else (object(),)
         heir._outer, heir._innermost, self._innermost = None, self._innermost, self
-        for each in parts:
-            each.whole = heir
-            each.checkpoints.follow(heir._followed)
+        for part in parts:
+            part.whole = heir
+            part.checkpoints.follow(heir._followed)
 
     async def _end_whole(self, error: BaseException | None) -> None:
         committing = _is_committing.set(True)
@@ -212,12 +323,21 @@ class Transaction:
         finally:
             _is_committing.reset(committing)
             self._has_ended = True
+            if self._deadline is not None:
+                self._deadline.forget(self)
         self._sessions.clear()
         self._followed.clear()
         if failure is None:
             await self._make_deferred()
         elif failure is not error:
             raise failure
+
+    async def _close_sessions(self) -> None:
+        """Return the connections after the expiry, although the code of the transaction may go on for long."""
+        if not self.is_over:
+            self.turn.close()
+            for session in list(self._sessions.values()):
+                await _close(session)
 
     async def _commit(self) -> BaseException | None:
         """Commit the sessions, and return the error if that fails."""
@@ -227,25 +347,39 @@ class Transaction:
                 "a part of the transaction is still running, so nothing was committed. Wait for the task that runs "
                 "it, or give it its own transaction: @transactional(new=True)"
             )
-        if failure is None:
-            try:
-                self.check_commit(self)
-                # The commit of a single database finds the same. With several, none may be committed before.
-                await self._prepare(list(self._sessions.values()), flushes=len(self._sessions) > 1)
-            except BaseException as raised:
-                failure = raised
+        if failure is not None:
+            return failure
+        try:
+            self._admit_commit()
+            is_final = self.decides_response and self._may_have_effects()
+            # The commit of a single database finds the same. With several, none may be committed before.
+            await self._prepare(list(self._sessions.values()), flushes=len(self._sessions) > 1)
+            await self._commit_sessions(is_final=is_final)
+        except BaseException as raised:
+            return raised
+        # No COMMIT was sent if the code has committed everything itself.
+        if is_final and self._deadline is not None and not self._deadline.lift():
+            return TransactionError(DEADLINE_PASSED)
+        return None
+
+    def _may_have_effects(self) -> bool:
+        """Return whether a timeout after the commit could hide changes from the client."""
+        return self.has_commits or any(self.may_write or session.has_changes(None) for session in self._followed)
+
+    async def _commit_sessions(self, *, is_final: bool) -> None:
         committed: list[str] = []
-        for session in list(self._sessions.values()):
-            if failure is None:
-                try:
-                    await _run(session, Session.commit)
-                    committed.append(session.info.get(DATABASE, ""))
-                except BaseException as raised:
-                    failure = raised
-                    if committed:
-                        failed = session.info.get(DATABASE, "")
-                        _logger.error("the commit in %s has failed; %s committed already", failed, _are(committed))
-        return failure
+        token = IS_FINAL_COMMIT.set(is_final)
+        try:
+            for session in list(self._sessions.values()):
+                name = session.info.get(DATABASE, "")
+                await _run(session, Session.commit)
+                committed.append(name)
+        except BaseException:
+            if committed:
+                _logger.error("the commit in %s has failed; %s committed already", name, _are(committed))
+            raise
+        finally:
+            IS_FINAL_COMMIT.reset(token)
 
     async def _end_part(self, outer: Transaction, error: BaseException | None) -> None:
         failure = error
@@ -253,28 +387,42 @@ class Transaction:
             failure = TransactionError(
                 "the transaction ended before this part of it. Wait for the task that runs the part"
             )
+        elif error is None and self.has_failed:
+            failure = FailedWorkError()
         try:
             if failure is None:
                 try:
                     await self._complete()
                 except BaseException as raised:
                     failure = raised
-            if failure is not None:
-                self._has_raised |= failure is not error
+            self._has_raised |= failure is not error
+            if failure is not None and not outer.has_failed:  # otherwise, it is undone with the outer one
+                self.whole._has_lost_writes |= self._has_foreign_writes
                 await self._undo()
         finally:
             self.is_over = True
+            self.turn.close()
             if self._outer is None:  # it was detached meanwhile
                 await self._end_whole(failure)
             else:
                 outer._is_used |= self._is_used
-                self.whole._innermost, self._has_ended = outer, True
+                self._has_ended = True
+                self._pass_turn_on()
         if failure is None:
             calls, self._deferred = self._deferred, []
             self._deferred = [call for call in calls if not self.defer(call)]
             await self._make_deferred()
         elif failure is not error:
             raise failure
+
+    def _pass_turn_on(self) -> None:
+        outer = self._outer
+        if outer is None:
+            return
+        if self in self.whole._list_running_parts():  # otherwise, a block around it has failed and ended
+            self.whole._innermost = outer
+        self.whole._active_s = time.monotonic()
+        outer.turn.release()
 
     async def _complete(self) -> None:
         """Send all changes of this part to the databases, so that it fails here and not with the whole transaction."""
@@ -324,6 +472,16 @@ def current_transaction() -> Transaction | None:
     while found.is_over and found._outer is not None:
         found = found._outer
     return found
+
+
+async def take_turn() -> Transaction | None:
+    """Return the transaction or part of the running code with its turn, once the blocks of other tasks have ended."""
+    while (running := current_transaction()) is not None:
+        if await running.wait_for_turn():
+            if current_transaction() is running:
+                return running
+            running.turn.release()
+    return None
 
 
 def refuse_failed_work() -> None:
@@ -397,7 +555,7 @@ class TransactionBlock(AbstractAsyncContextManager[None], AbstractContextManager
         self._read_only = read_only
 
     async def __aenter__(self) -> None:
-        outer = None if self._new else current_transaction()
+        outer = None if self._new else await take_turn()
         if outer is None and not self._new:
             await _wait_for_outcome()
             refuse_failed_work()
@@ -425,12 +583,12 @@ class TransactionBlock(AbstractAsyncContextManager[None], AbstractContextManager
                 "a transaction of a function without `async` would block the event loop. Write `async def` and "
                 "`async with transaction():`, or call the function with `await asyncio.to_thread(…)`"
             )
-        _at_once(self.__aenter__())
+        run_at_once(self.__aenter__())
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
-        _at_once(self.__aexit__(kind, error, traceback))
+        run_at_once(self.__aexit__(kind, error, traceback))
 
 
 @explain_arguments
@@ -486,8 +644,14 @@ class RequestTransaction:
         outside = copy_context()  # in which creating the transaction does not begin another
         outside.run(CURRENT_WORK.set, work.outer if isinstance(work, LazyWork) else work)
         if request.get("method") in ("GET", "HEAD", "OPTIONS", "QUERY") and not is_repeated:
-            return outside.run(cls, may_write=False, is_repeatable=RepeatRequestError.KEY in request)
-        return outside.run(cls, may_write=bool(is_repeated) or not getattr(request.get("endpoint"), READS_ONLY, False))
+            created = outside.run(cls, may_write=False, is_repeatable=RepeatRequestError.KEY in request)
+        else:
+            may_write = bool(is_repeated) or not getattr(request.get("endpoint"), READS_ONLY, False)
+            created = outside.run(cls, may_write=may_write)
+        if request.get("type") == "http":
+            created._transaction.decides_response = True
+            created._transaction._deadline = CURRENT_DEADLINE.get()  # also one that has expired
+        return created
 
     @property
     def has_failed(self) -> bool:
@@ -664,13 +828,17 @@ async def _wait_to_close_again() -> None:
         time.sleep(CLOSE_AGAIN_S)  # noqa: ASYNC251 - a block in a thread runs its coroutines without a loop
 
 
-def _at_once(work: Coroutine[Any, Any, None]) -> None:
+def run_at_once(work: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine that never waits, because everything that it calls blocks."""
     try:
         work.send(None)
-    except StopIteration:
-        return
+    except StopIteration as stop:
+        return cast(T, stop.value)
     raise AssertionError("a blocking transaction has waited")
+
+
+def _have_worked(parts: list[Transaction]) -> bool:
+    return any(part._is_used or part._deferred for part in parts)
 
 
 def _are(names: list[str]) -> str:

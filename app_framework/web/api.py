@@ -34,7 +34,7 @@ from app_framework.web.autowired import HandlerComponents
 from app_framework.web.errors import BodyTooLargeError, RequestError
 from app_framework.web.exception_handlers import ExceptionHandlers
 from app_framework.web.problems import ErrorEntry, Problem, ProblemPages, explained, problem_of
-from app_framework.web.request_scope import direct_wiring
+from app_framework.web.request_scope import background_tasks, direct_wiring
 from app_framework.web.request_scope.router_layer import wrap_routers
 from app_framework.web.routing import FastPath, HeadRequests, LaterRoutes, NodeRoutes, usable
 from app_framework.web.scope_keys import REQUEST_CONTEXT
@@ -129,6 +129,7 @@ def build_api(
         _add_own_routes(api, owners, handlers)
     wrap_routers(api.router)
     direct_wiring.install()
+    background_tasks.install()
     return api
 
 

@@ -232,6 +232,10 @@ class WebApp:
 
         assert self.api is not None, "it has the routes of the node"
         warn_of_unclear_access(self._owners, self.settings.access_rules)
+        if self.settings.create_transaction is not None:
+            from app_framework.web.request_scope.mixed_sessions import warn_of_mixed_sessions
+
+            warn_of_mixed_sessions(self._context, [*self._owners.sources.routers, *self._owners.sources.at_root])
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request."""

@@ -14,6 +14,7 @@ from __future__ import annotations
 import inspect
 import sys
 from collections.abc import Iterable, Iterator
+from contextlib import AbstractAsyncContextManager
 from functools import partial
 from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
@@ -165,6 +166,10 @@ class HandlerComponents:
         """Return the scope with a request's own components. The first call opens it."""
         context: RequestContext = request[REQUEST_CONTEXT]
         return context.request_scope(self._context, request)
+
+    def open_unit(self) -> AbstractAsyncContextManager[RequestScope]:
+        """Open a unit of work with a transaction of its own."""
+        return self._context.unit()
 
     def __repr__(self) -> str:
         return f"<HandlerComponents of {self._context!r}>"

@@ -389,22 +389,25 @@ def test_concurrent_increments_are_repeated_until_none_is_lost(context: Applicat
     assert context.call(work()) == 8
 
 
-def test_parts_that_run_at_the_same_time_are_refused(context: ApplicationContext, client: Client) -> None:
-    assert client.post("/together").status_code == 500
-    assert names(context) == []
+def test_parts_that_are_started_together_take_turns(context: ApplicationContext, client: Client) -> None:
+    assert client.post("/together").status_code == 200
+    assert (names(context), context[Stock].mails) == (["one", "two"], ["one", "two"])
 
 
-def test_nothing_is_committed_while_a_part_is_running(context: ApplicationContext, client: Client) -> None:
+@pytest.mark.slow
+def test_nothing_is_committed_while_a_part_is_running(context: ApplicationContext, session_address: str) -> None:
     """The part fails when it goes on, and leaves neither rows nor mails."""
-    stock = context[Stock]
-    assert client.post("/unfinished").status_code == 500
+    settings = {"server.enabled": False, "sql.url": session_address, "sql.pool-timeout": "200ms"}
+    with ContextRunner(auto=AUTO, sources=[Stock, Shelf, visit, router]).properties(settings).run() as hurried:
+        stock = hurried[Stock]
+        assert Client(hurried).post("/unfinished").status_code == 500
 
-    async def go_on() -> None:
-        stock.goes_on.set()
-        with pytest.raises(TransactionError, match="ended before this part"):
-            await stock.task
+        async def go_on() -> None:
+            stock.goes_on.set()
+            with pytest.raises(TransactionError, match="ended before this part"):
+                await stock.task
 
-    context.call(go_on())
+        hurried.call(go_on())
     assert (names(context), stock.mails) == ([], [])
 
 

@@ -26,6 +26,7 @@ class CuttableConnection(sqlite3.Connection):
     def __init__(self, *args: Any, **options: Any) -> None:
         super().__init__(*args, **options)
         self._lock = threading.RLock()
+        self._closing = threading.Lock()  # an interrupt during `close` would use freed memory
         self._cursors: WeakSet[sqlite3.Cursor] = WeakSet()
         self._is_cut = False
 
@@ -33,9 +34,9 @@ class CuttableConnection(sqlite3.Connection):
         """End the running statement, roll back, and let all further statements fail."""
         self._is_cut = True
         with suppress(sqlite3.Error):  # its thread has rolled it back or closed it meanwhile
-            self.interrupt()
+            self._interrupt_safely()
             while not self._lock.acquire(timeout=INTERRUPT_S):
-                self.interrupt()
+                self._interrupt_safely()
             try:
                 self.discard_work()
                 sqlite3.Cursor(self).execute("PRAGMA query_only = ON")  # for cursors of the application's own classes
@@ -77,8 +78,15 @@ class CuttableConnection(sqlite3.Connection):
 
     @override
     def close(self) -> None:
-        with self._lock:
+        with self._lock, self._closing:
+            if self._is_cut:  # an open cursor would keep the connection alive, with its lock
+                with suppress(sqlite3.Error):
+                    self.discard_work()
             super().close()
+
+    def _interrupt_safely(self) -> None:
+        with self._closing:
+            self.interrupt()
 
     def _refuse_if_cut(self) -> None:
         if self._is_cut:

@@ -5,6 +5,8 @@ from __future__ import annotations
 import inspect
 import re
 from contextlib import closing, suppress
+from contextvars import Context
+from functools import partial
 from logging import getLogger
 from typing import Any
 
@@ -12,11 +14,14 @@ from sqlalchemy import URL, Connection, Engine, event
 from sqlalchemy.engine import ExceptionContext
 from sqlalchemy.exc import DBAPIError
 from sqlalchemy.pool import ConnectionPoolEntry
+from sqlalchemy.util import greenlet_spawn
 
+from app_framework._internal.concurrency.uninterrupted import in_thread
 from app_framework.sql.checkpoints import ROLLED_BACK_BY, refuse_rolled_back
 from app_framework.sql.dialects.mysql_statements import Effect, read_effect, read_keyword
 from app_framework.sql.dialects.sqlite import READ_ONLY
 from app_framework.sql.errors import TransactionError
+from app_framework.sql.interruption import KILL, connect_aside
 from app_framework.sql.savepoints import _USERS
 
 _logger = getLogger("app_framework.sql.mysql")  # the name that users configure
@@ -31,6 +36,7 @@ TABLE_HAS_CHANGED = 1412
 """The error for a table that was created or rebuilt after the snapshot of the transaction."""
 _IN_TRANSACTION = 1
 """The flag in the status that the server sends after a successful statement."""
+_NO_SUCH_CONNECTION = 1094
 _NO_SUCH_SAVEPOINT = 1305
 _WRITES = "app_framework.writes"
 _HAS_TABLE_LOCKS = "app_framework.has_table_locks"
@@ -100,6 +106,34 @@ def guard_transactions(engine: Engine, section: str) -> None:
     def returned(_: object, entry: ConnectionPoolEntry) -> None:
         if entry.info.pop(_HAS_TABLE_LOCKS, False):  # they outlast a rollback, but not the connection
             entry.invalidate()
+
+
+def prepare_kills(engine: Engine) -> None:
+    """Let a cut end the connections of an engine with KILL, because their drivers cannot cancel a statement."""
+
+    @event.listens_for(engine, "connect")
+    def connected(connection: Any, entry: ConnectionPoolEntry) -> None:
+        with suppress(engine.dialect.loaded_dbapi.Error), closing(connection.cursor()) as cursor:
+            number, *server = _identify(cursor)
+            kill = partial(_kill, engine, int(number), server)
+            is_async = engine.dialect.is_async
+            entry.info[KILL] = partial(greenlet_spawn, kill) if is_async else partial(in_thread, kill, Context(), "cut")
+
+
+def _identify(cursor: Any) -> list[Any]:
+    cursor.execute("SELECT CONNECTION_ID(), @@hostname, @@port")
+    return list(cursor.fetchall()[0])
+
+
+def _kill(engine: Engine, number: int, server: list[Any]) -> None:
+    with connect_aside(engine) as cursor:
+        if _identify(cursor)[1:] != server:  # there, the number stands for an unrelated connection
+            raise ConnectionError("the address of the database has led to another server")
+        try:
+            cursor.execute(f"KILL CONNECTION {number:d}")
+        except engine.dialect.loaded_dbapi.Error as error:
+            if read_error_number(error) != _NO_SUCH_CONNECTION:
+                raise
 
 
 class _PendingWrites:

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import concurrent.futures
+import math
 import re
 import sqlite3
 import threading
@@ -20,16 +21,24 @@ from collections import deque
 from dataclasses import dataclass, field
 from typing import Any
 
-from sqlalchemy import Connection, Engine, event
+from sqlalchemy import Connection, CursorResult, Engine, event
 from sqlalchemy.engine import ExceptionContext
 from sqlalchemy.pool import ConnectionPoolEntry, PoolProxiedConnection, PoolResetState
 from sqlalchemy.util import await_only
 
+from app_framework._internal.concurrency.deadline import find_deadline
 from app_framework._internal.system.durability import SQLITE_FULL_SYNC
 from app_framework.sql.checkpoints import ROLLED_BACK_BY, refuse_rolled_back
 from app_framework.sql.connection_guard import GUARD
-from app_framework.sql.errors import BusyDatabaseError, EndedTransactionError
-from app_framework.sql.savepoints import COMMENTS
+from app_framework.sql.errors import (
+    DEADLINE_PASSED,
+    BusyDatabaseError,
+    EndedTransactionError,
+    TransactionError,
+    describe_own_lock,
+)
+from app_framework.sql.own_locks import OWN_LOCK_WAIT_S
+from app_framework.sql.savepoints import _USERS, COMMENTS
 from app_framework.sql.transactions import current_owners, may_write, note_commit, note_conflict
 from app_framework.sql.waiting import spare_thread
 
@@ -39,6 +48,10 @@ WRITES_FIRST = "app_framework_writes_first"
 """Our option for transactions that lock an SQLite file at their beginning, so that they never see an outdated state."""
 
 _USE = "app_framework.sqlite"
+_USUAL_WAIT_MS = "app_framework.busy_timeout"
+_AFTER_DEADLINE_S = 0.2
+"""The time by which a wait for the lock outlasts the deadline, so that the request fails with its timeout."""
+_LOOK_AGAIN_S = 0.01
 READS = re.compile(
     rf"{COMMENTS}(?:select|values|explain|with(?!(?s:.*)\b(?:insert|update|delete|replace)\b))\b", re.IGNORECASE
 )
@@ -55,6 +68,7 @@ class _Use:
     driver: sqlite3.Connection | None = None  # None outside of a transaction
     is_locked: bool = False  # whether it has taken the write lock at its beginning
     has_written: bool = False
+    is_injected: bool = False  # whether it has written for the injected `Session` or `AsyncSession`
     has_yielded: bool = False  # whether it has given the lock to a related transaction, and has to begin again
     savepoints: list[str] = field(default_factory=list)  # the statements to repeat then
     was_open: bool = False  # whether the current statement began in a transaction; scripts may end it themselves
@@ -101,9 +115,12 @@ class SqliteFile:
             if (guard := GUARD.get()) is not None:  # work that has to wait must not hold the turn meanwhile
                 guard.admit(is_async=engine.dialect.is_async)
             use = _Use(current_owners(), locks_first=may_write())
+            deadline = find_deadline()
             try:
                 if use.locks_first:
                     self._wait_for_turn(use, is_async=engine.dialect.is_async)
+                if deadline is not None and deadline.has_expired:
+                    raise TransactionError(DEADLINE_PASSED)
                 connection = engine.raw_connection()
             except BaseException:
                 self._leave(use)
@@ -156,10 +173,22 @@ class SqliteFile:
         connection.info.pop(ROLLED_BACK_BY, None)
         use = connection.info.setdefault(_USE, _Use(current_owners()))
         _execute(connection, f"PRAGMA query_only = {bool(options.get(READ_ONLY)):d}")
+        self._limit_lock_wait(connection)
         if options.get("isolation_level") == "AUTOCOMMIT":
             return
         use.locks_first = (use.locks_first or bool(options.get(WRITES_FIRST))) and not options.get(READ_ONLY)
         self._open(connection, use)
+
+    def _limit_lock_wait(self, connection: Connection) -> None:
+        """Wait for another process only until just after the deadline, because no interrupt ends that wait."""
+        if (usual_ms := connection.info.pop(_USUAL_WAIT_MS, None)) is not None:
+            _execute(connection, f"PRAGMA busy_timeout = {usual_ms:d}").close()
+        deadline = find_deadline()
+        if deadline is not None and deadline.remaining_s < math.ceil(self._timeout_s):
+            usual_ms = _execute(connection, "PRAGMA busy_timeout").scalar_one()
+            if (limit_ms := math.ceil(1_000 * (deadline.remaining_s + _AFTER_DEADLINE_S))) < usual_ms:
+                connection.info[_USUAL_WAIT_MS] = usual_ms
+                _execute(connection, f"PRAGMA busy_timeout = {limit_ms:d}").close()
 
     def _open(self, connection: Connection, use: _Use) -> None:
         # If a related transaction has written, waiting is futile. Reading still works.
@@ -194,6 +223,9 @@ class SqliteFile:
         refuse_rolled_back(connection, self._section)  # the statement would be committed by itself
         is_savepoint = _SAVEPOINT.match(statement) is not None
         is_first_write = not use.has_written and not is_savepoint and not READS.match(statement)
+        if is_first_write:
+            use.is_injected = bool(vars(connection).get(_USERS))
+            self._wait_for_other_session(use, is_async=connection.dialect.is_async)
         while True:
             with self._mutex:
                 if not use.has_yielded:
@@ -205,6 +237,19 @@ class SqliteFile:
             self._take_from_related(use)
         elif is_savepoint and not use.has_written:
             use.savepoints.append(statement)
+
+    def _wait_for_other_session(self, use: _Use, *, is_async: bool) -> None:
+        """Refuse a write if the other kind of session in the same transaction has written, and does not commit."""
+        until_s = time.monotonic() + OWN_LOCK_WAIT_S
+        while use.is_injected and any(
+            other.is_injected and other.has_written and other.owners[0] is use.owners[0] for other in self._related(use)
+        ):
+            if time.monotonic() >= until_s:
+                raise TransactionError(describe_own_lock(self._section))
+            if is_async:
+                await_only(asyncio.sleep(_LOOK_AGAIN_S))
+            else:
+                time.sleep(_LOOK_AGAIN_S)
 
     def _explain(self, context: ExceptionContext) -> BusyDatabaseError | None:
         error = context.original_exception
@@ -269,8 +314,8 @@ def _roll_back(connection: Any, _entry: object, state: PoolResetState) -> None:
         connection.rollback()
 
 
-def _execute(connection: Connection, statement: str) -> None:
-    connection.exec_driver_sql(statement, execution_options={_USE: True})
+def _execute(connection: Connection, statement: str) -> CursorResult[Any]:
+    return connection.exec_driver_sql(statement, execution_options={_USE: True})
 
 
 def _driver_of(connection: Connection) -> sqlite3.Connection:

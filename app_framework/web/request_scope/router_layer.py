@@ -6,6 +6,7 @@ status before it knows whether the route succeeds.
 
 from __future__ import annotations
 
+import asyncio
 from typing import TYPE_CHECKING
 
 from fastapi.routing import iter_route_contexts
@@ -96,7 +97,12 @@ class RouterLayer:
         create = context.create_transaction
         work = None if create is None or context.destination.is_node else RouteWork(context, create)
 
+        deadline = context.deadline
+        deadline.route_task = asyncio.current_task()
+
         async def send_or_hold(message: Message) -> None:
+            if deadline.has_expired:
+                raise TimeoutError  # so that no background task runs
             if work is not None and not work.is_watched and message.get("status", 0) >= 400:
                 work.end(has_failed=True)
             if context.scoped is not None:
@@ -109,6 +115,7 @@ class RouterLayer:
         try:
             await self._app(scope, receive, send_or_hold)
         except BaseException as error:
+            deadline.route_task = None
             try:
                 if context.scoped is not None:
                     await context.scoped.fail(error)
@@ -116,6 +123,7 @@ class RouterLayer:
                 if work is not None:
                     work.end(has_failed=True)
             raise
+        deadline.route_task = None
         try:
             if context.scoped is not None:
                 await context.scoped.finish(send)

@@ -1,12 +1,14 @@
 """An answer that waits until the components of its request are closed, so that a success status means committed.
 
 The order for a whole answer is: dependencies with `yield` that use a component, the components, status and body,
-background tasks. A stream or a file needs its components while it is sent, so only its end waits.
+background tasks. A stream or a file needs its components while it is sent, so only its end waits. Its background
+tasks come last too; see `background_tasks`.
 """
 
 from __future__ import annotations
 
 import asyncio
+import math
 from contextlib import AsyncExitStack
 from types import TracebackType
 
@@ -14,6 +16,7 @@ from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect
 from starlette.types import Message, Scope, Send
 
+from app_framework._internal.concurrency.deadline import Deadline
 from app_framework.boot import RequestScope
 from app_framework.boot.deferred_calls import CURRENT_WORK
 from app_framework.errors import RolledBackError
@@ -38,10 +41,12 @@ class ScopedAnswer:
 
     Args:
         components: the components of the request.
+        deadline: its deadline.
     """
 
-    def __init__(self, components: RequestScope) -> None:
+    def __init__(self, components: RequestScope, deadline: Deadline) -> None:
         self.components = components
+        self._deadline = deadline
         self._layer: Send | None = None  # the layer in which the answer waits
         self._task: asyncio.Task[object] | None = None  # the task that creates the components
         self._dependencies: AsyncExitStack | None = None  # None unless the handler is one of FastAPI
@@ -108,6 +113,19 @@ class ScopedAnswer:
         else:
             await layer(message)
 
+    async def complete(self) -> bool:
+        """Close the components and send the rest, if the current task has produced a whole response that still waits.
+
+        Raises:
+            BaseException: if closing a dependency or a component failed.
+        """
+        if self._has_ended or not self._is_complete or self._task not in (None, asyncio.current_task()):
+            return False
+        await self._close_dependencies()
+        await self._end(self._error_of_status())
+        await self._release()
+        return True
+
     async def finish(self, layer: Send, *, is_outermost: bool = False) -> None:
         """Close the components when the route has returned, and send the end of its stream or file.
 
@@ -152,10 +170,8 @@ class ScopedAnswer:
         if not self._is_complete:
             if self._missing_bytes is None or self._missing_bytes > 0:  # the last byte would complete the answer
                 await self._release()
-        elif self._status and not self._has_begun and self._task in (None, asyncio.current_task()):
-            await self._close_dependencies()
-            await self._end(self._error_of_status())
-            await self._release()
+        elif self._status and not self._has_begun:
+            await self.complete()
 
     async def _close_dependencies(self) -> None:
         if self._dependencies is None or not (self._closes_dependencies or self.components._is_in_block()):
@@ -187,10 +203,15 @@ class ScopedAnswer:
         return HTTPException(self._status) if self._dependencies is None and self._status >= 400 else None
 
     async def _end(self, error: BaseException | None) -> None:
+        if error is None and self._deadline.has_expired:  # the handler has not noticed it
+            await self._end(timeout := TimeoutError())
+            raise timeout
         if type(work := CURRENT_WORK.get()) is RouteWork and work.transaction is None:
             work.end(has_failed=error is not None)
         self._has_ended = True
         self._failure = error
+        if math.isfinite(self._deadline.due_s):  # a WebSocket has none
+            self.components._deadline = self._deadline
         try:
             await self.components.end(error)
         except RolledBackError as raised:

@@ -24,6 +24,7 @@ from app_framework.web.application.ownership import NODE, Destination
 from app_framework.web.autowired import HandlerComponents
 from app_framework.web.logins.guarded_socket import SERVICE_RESTART, GuardedSocket
 from app_framework.web.request_scope.scoped_answer import ScopedAnswer
+from app_framework.web.request_scope.time_limits import RequestDeadline
 from app_framework.web.serving.guard import SAFE_METHODS
 
 DISCONNECTED = 499
@@ -60,7 +61,7 @@ class RequestContext:
         login: ends the request when its login does; None without a login.
         sessions: recognises the session in the cookies; None if the request has other credentials.
         socket: the messages of a WebSocket; None for other requests.
-        due_s: the time of the event loop at which the answer must have begun, unless it gets more time.
+        deadline: the time limit for the begin of the answer.
         error: the error that was answered with a problem.
         is_complete: whether all of the answer was sent, or the handler of a WebSocket knows that its connection ended.
         refusal: the reason of the refusal for the access log.
@@ -90,7 +91,6 @@ class RequestContext:
         "deadline",
         "decided_for",
         "destination",
-        "due_s",
         "error",
         "former_id",
         "is_complete",
@@ -119,8 +119,7 @@ class RequestContext:
         self.request_headers: object = None
         self.status = 0
         self.is_complete = False
-        self.deadline: asyncio.Timeout | None = None
-        self.due_s = 0.0
+        self.deadline = RequestDeadline()
         self.principal: Principal | None = None
         self.reads: list[AuditedRead] = []
         self.written: dict[str, object] | None = None
@@ -151,12 +150,20 @@ class RequestContext:
         else:
             await self.send_now(message)
 
-    async def send_now(self, message: Message) -> None:
+    async def send_now(self, message: Message, *, is_timeout: bool = False) -> None:
         """Send a message at once.
 
         The first one gets the request id and ends the time limit for the begin of an answer.
+
+        Raises:
+            TimeoutError: when the deadline has expired, unless this is the response to that.
         """
-        if message["type"] == "http.response.start":
+        is_head = message["type"] == "http.response.start"
+        if is_head:
+            self.deadline.lift()
+        if self.deadline.has_expired and not is_timeout:
+            raise TimeoutError
+        if is_head:
             self.status = message["status"]
             headers = self._headers = message["headers"] = [*message.get("headers", ())]
             for name, _ in headers:
@@ -169,8 +176,6 @@ class RequestContext:
                 headers += self._tail
             if self.cors_headers and all(name != b"access-control-allow-origin" for name, _ in headers):
                 headers += self.cors_headers
-            if self.deadline is not None and self.deadline.when() is not None and not self.deadline.expired():
-                self.deadline.reschedule(None)
         elif message["type"] == "http.response.body" and not message.get("more_body"):
             self.is_complete = True
         await self._send(message)
@@ -191,7 +196,7 @@ class RequestContext:
         if self.scoped is None:
             components = RequestScope(context.store, context.wiring, context.binding_of)
             _give_request(components, scope, self.principal)
-            self.scoped = ScopedAnswer(components)
+            self.scoped = ScopedAnswer(components, self.deadline)
         self.scoped.watch(scope)
         return self.scoped.components
 
@@ -210,14 +215,15 @@ class RequestContext:
 
     def extend(self, seconds: float | None = None) -> None:
         """Give the request more time, by default for more of its body. An answer that has begun has no limit."""
-        if not self.status and self.deadline is not None and not self.deadline.expired():
-            until_s = asyncio.get_running_loop().time() + (seconds or BODY_PAUSE_S)
-            self.deadline.reschedule(max(self.deadline.when() or 0, self.due_s, until_s))
+        if not self.status and not self.deadline.has_expired:
+            self.deadline.extend(seconds or BODY_PAUSE_S)
 
     def end(self) -> None:
         """Stop answering, as after a timeout."""
-        if self.deadline is not None and not self.deadline.expired():
-            self.deadline.reschedule(0)
+        if self.status or self.socket is not None:
+            self.deadline.cancel_tasks()
+        else:
+            self.deadline.expire_now()
 
     @property
     def has_login_ended(self) -> bool:

@@ -27,6 +27,7 @@ from starlette.requests import ClientDisconnect, Request
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from starlette.websockets import WebSocket, WebSocketDisconnect
 
+from app_framework._internal.concurrency.deadline import CURRENT_DEADLINE
 from app_framework._internal.current_user import CURRENT_USER, acting_as
 from app_framework._internal.error_monitors import record_in_span, report_error
 from app_framework._internal.trace import with_traceparent
@@ -187,6 +188,9 @@ class RequestMiddleware:
         reference = ref(context)
         SERVED_REQUEST.set(reference)
         CURRENT_WORK.set(reference)
+        deadline = context.deadline
+        outer_deadline = CURRENT_DEADLINE.get()
+        CURRENT_DEADLINE.set(deadline)
         caller = CURRENT_USER.get()  # a test client calls the application in its own task
         CURRENT_USER.set(None)
         self._open.add(context)
@@ -200,8 +204,8 @@ class RequestMiddleware:
             self._settings.check_restored(path)
             bounded = self._limit(path if context.destination.is_node else "", headers, receive)
             with _traced(headers):
-                async with asyncio.Timeout(None) as context.deadline:
-                    self._time_limits.begin(context, context.deadline)
+                async with asyncio.Timeout(None) as deadline.cancellation:
+                    self._time_limits.begin(deadline, partial(self._report_timeout, scope, receive, context))
                     try:
                         if self._outer is None:
                             await self._authorize(scope, path, headers, context)
@@ -216,12 +220,17 @@ class RequestMiddleware:
                         if context.scoped is not None:
                             await context.scoped.finish(context.send_now, is_outermost=True)
                     finally:
-                        self._time_limits.end(context)
+                        self._time_limits.end(deadline)
+            if deadline.has_expired:  # its code has suppressed the cancellation
+                await deadline.wait_for_response()
         except ClientDisconnect:
+            await deadline.wait_for_response()
             LOGGER.debug("%s %s: the client disconnected", scope["method"], shown_path(scope))
         except Exception as error:
             context.stop_watching()
-            if error is not context.error or not context.is_complete:  # unless it was answered behind middleware
+            if deadline.has_expired:
+                await deadline.wait_for_response()
+            elif error is not context.error or not context.is_complete:  # unless it was answered behind middleware
                 await self._fail(scope, receive, context, error, context.send_now)
             if HANDLED_ERRORS in scope and context.error is error and problem_of(error).code == "INTERNAL":
                 scope[HANDLED_ERRORS].append(error)
@@ -229,12 +238,18 @@ class RequestMiddleware:
         finally:
             context.stop_watching()
             CURRENT_USER.set(caller)
+            CURRENT_DEADLINE.set(outer_deadline)
             context.scope = None
             self._open.discard(context)
             self._log.record_response(scope, context, time.perf_counter() - started_s)
             self._audit.record_response(scope, scope["method"], path, context)
             reset_request_log_context(token)
             context.release()
+
+    async def _report_timeout(self, scope: Scope, receive: Receive, context: RequestContext) -> None:
+        """Respond to a request whose deadline has expired. Its own code may still be running."""
+        CURRENT_USER.set(context.principal)
+        await self._fail(scope, receive, context, TimeoutError(), partial(context.send_now, is_timeout=True))
 
     async def _serve_websocket(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve a WebSocket.
@@ -246,17 +261,18 @@ class RequestMiddleware:
         token = request_log_context(request_id=context.request_id.decode(), **_trace(headers))
         self._open.sockets.add(context)
         CURRENT_WORK.set(ref(context))
+        CURRENT_DEADLINE.set(None)
         socket = context.socket = GuardedSocket(context, receive, send)
         try:
             with _traced(headers), acting_as(None):
-                async with asyncio.timeout(None) as context.deadline:
+                async with asyncio.timeout(None) as context.deadline.cancellation:
                     await (self._outer or self._enter)(scope, socket.receive, socket.send)
         except (WebSocketDisconnect, ExceptionGroup) as error:  # tasks of a handler end with a group
             if isinstance(error, ExceptionGroup) and error.split(WebSocketDisconnect)[1] is not None:
                 raise
             LOGGER.debug("%s: the client disconnected", shown_path(scope))
         except TimeoutError:
-            if context.deadline is None or not context.deadline.expired():
+            if not context.deadline.has_cancelled:
                 raise
             if context.is_complete and not context.has_login_ended:
                 LOGGER.warning(
@@ -266,7 +282,7 @@ class RequestMiddleware:
                 )
         finally:
             context.stop_watching()
-            context.deadline = None
+            context.deadline.close()
             self._open.sockets.discard(context)
             reset_request_log_context(token)
             await socket.wait_closed()
@@ -333,7 +349,8 @@ class RequestMiddleware:
                 await self._authorize(scope, path, headers, context)
             await app(scope, receive, send_and_note)
         except Exception as error:
-            if not has_begun and not context.status and not isinstance(error, ClientDisconnect):
+            is_answered = has_begun or context.status or context.deadline.has_expired
+            if not is_answered and not isinstance(error, ClientDisconnect):
                 await self._fail(scope, receive, context, error, send)
             raise
 
@@ -467,8 +484,7 @@ class RequestMiddleware:
 
         If the answer has already begun, close the connection, which is the only way to show the error.
         """
-        deadline, context.deadline = context.deadline, None
-        if isinstance(error, TimeoutError) and deadline is not None and deadline.expired():
+        if isinstance(error, TimeoutError) and (context.deadline.has_expired or context.deadline.has_cancelled):
             if (self._open.closing or context.has_login_ended) and context.is_event_stream:
                 await context.send_now({"type": "http.response.body", "body": b"", "more_body": False})
                 return

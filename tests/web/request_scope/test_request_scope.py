@@ -287,14 +287,13 @@ def test_background_tasks_come_after_the_commit(shop: ContextRunner, journal: Jo
     assert journal == ["commit", "background task"]
 
 
-def test_background_tasks_of_a_stream_are_a_part_of_it(listening: ContextRunner, journal: Journal) -> None:
-    """One that fails rolls the request back, and the client does not take the answer for whole."""
+def test_background_tasks_of_a_stream_come_after_it_too(listening: ContextRunner, journal: Journal) -> None:
+    """One that fails changes neither the commit nor the answer."""
     with listening.sources(router, session, outbox, stock, notes, cursor).override(Journal, journal).run() as context:
         url = f"{context.addresses['http']}/later-streams"
         assert httpx.get(f"{url}?fails=false").text == "row"
-        with pytest.raises(httpx.RemoteProtocolError):
-            httpx.get(f"{url}?fails=true")
-    assert journal == ["background task", "commit", "background task", "rollback: OSError"]
+        assert httpx.get(f"{url}?fails=true").text == "row"
+    assert journal == ["commit", "background task"] * 2
 
 
 def test_a_websocket_is_committed_when_its_handler_returns(listening: ContextRunner, journal: Journal) -> None:

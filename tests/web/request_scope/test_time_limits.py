@@ -18,8 +18,8 @@ async def wait_for_end(limits: TimeLimits, after_s: float, action: str) -> float
     request, loop = RequestContext(b"id", ignore), asyncio.get_running_loop()
     began_s = loop.time()
     try:
-        async with asyncio.timeout(None) as request.deadline:
-            limits.begin(request, request.deadline)
+        async with asyncio.timeout(None) as request.deadline.cancellation:
+            limits.begin(request.deadline, lambda: ignore(None))
             if action == "answer":
                 await request.send({"type": "http.response.start", "status": 200})
             elif action:
@@ -28,7 +28,8 @@ async def wait_for_end(limits: TimeLimits, after_s: float, action: str) -> float
     except TimeoutError:
         return round(loop.time() - began_s, 3)
     finally:
-        limits.end(request)
+        limits.end(request.deadline)
+        await request.deadline.wait_for_response()
     return None
 
 

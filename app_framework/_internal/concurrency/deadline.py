@@ -1,0 +1,148 @@
+"""The deadline of a request, which decides between its commits and its timeout.
+
+The event loop lets a deadline expire, while any thread may begin a commit. Both pass the lock of the `Deadline`, so
+exactly one comes first. Nothing here depends on a cancellation reaching the code of the request.
+"""
+
+from __future__ import annotations
+
+import math
+import threading
+import time
+from collections.abc import Callable, Coroutine, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from typing import Any, TypeAlias
+
+from app_framework._internal.current_user import CURRENT_USER, NoUser
+
+Cleanup: TypeAlias = Callable[[], Coroutine[Any, Any, None]]
+
+GRACE_S = 0.5
+"""The time in which a request can still finish after a commit that has outlasted its deadline."""
+STUCK_COMMIT_S = 2.0
+"""The time after which such a commit is assumed to wait for a lock of another connection of its own request."""
+
+
+class Deadline:
+    """The time by which a response must have begun, and the work that is stopped otherwise.
+
+    Attributes:
+        due_s: that time, on `clock`.
+        clock: returns the current time.
+        has_expired: whether the response is a timeout. No commit begins any more.
+        is_lifted: whether it can no longer expire, because the response or the final commit has begun.
+    """
+
+    __slots__ = (
+        "_committing",
+        "_connections",
+        "_grace_until_s",
+        "_lock",
+        "_transactions",
+        "clock",
+        "due_s",
+        "has_expired",
+        "is_lifted",
+    )
+
+    def __init__(self) -> None:
+        self.due_s = math.inf
+        self.clock: Callable[[], float] = time.monotonic
+        self.has_expired = False
+        self.is_lifted = False
+        self._lock = threading.RLock()  # the garbage collector may return a connection at any time
+        self._connections: dict[object, Cleanup] = {}
+        self._transactions: dict[object, Cleanup] = {}
+        self._committing: list[object] = []
+        self._grace_until_s: float | None = None
+
+    @property
+    def remaining_s(self) -> float:
+        """The time until it is due, or 0."""
+        return max(self.due_s - self.clock(), 0.0)
+
+    def watch_connection(self, key: object, cut: Cleanup) -> bool:
+        """Cut a connection at the expiry. False if that has come already.
+
+        `cut` is called while `forget` has to wait, so the connection still belongs to this request.
+        """
+        return self._watch(self._connections, key, cut)
+
+    def watch_transaction(self, key: object, close: Cleanup) -> bool:
+        """Close a transaction after the connections were cut. False if the expiry has come already."""
+        return self._watch(self._transactions, key, close)
+
+    def forget(self, key: object) -> None:
+        """Stop watching a connection or a transaction."""
+        with self._lock:
+            self._connections.pop(key, None)
+            self._transactions.pop(key, None)
+
+    def lift(self) -> bool:
+        """Let the request report its own outcome, however long that takes. False if it has expired."""
+        with self._lock:
+            if not self.has_expired:
+                self.is_lifted = True
+                self._connections.clear()
+                self._transactions.clear()
+            return self.is_lifted
+
+    @contextmanager
+    def admit_commit(self, connection: object) -> Iterator[bool]:
+        """Yield whether a connection may commit. If it may, the deadline does not expire during the block."""
+        with self._lock:
+            if not self.is_lifted and self._grace_until_s is not None and self.clock() >= self._grace_until_s:
+                self.has_expired = True  # otherwise, one slow commit after the other would put it off for ever
+            is_admitted = not self.has_expired
+            if is_admitted:
+                self._committing.append(connection)
+        try:
+            yield is_admitted
+        finally:
+            if is_admitted:
+                self._end_commit(connection)
+
+    def expire(self) -> tuple[list[Coroutine[Any, Any, None]], list[Cleanup]] | None:
+        """Expire, and return the begun cuts and the transactions to close. None if it is lifted or has to wait."""
+        with self._lock:
+            if self.is_lifted or self._waits_for_commit():
+                return None
+            self.has_expired = True
+            connections, self._connections = self._connections, {}
+            transactions, self._transactions = self._transactions, {}
+            cuts = [cut() for key, cut in connections.items() if key not in self._committing]
+        return cuts, list(transactions.values())
+
+    def _watch(self, watched: dict[object, Cleanup], key: object, cleanup: Cleanup) -> bool:
+        with self._lock:
+            if not (self.has_expired or self.is_lifted):
+                watched[key] = cleanup
+            return not self.has_expired
+
+    def _end_commit(self, connection: object) -> None:
+        with self._lock:
+            self._committing.remove(connection)
+            if self._grace_until_s is None and not self.remaining_s:
+                self._grace_until_s = self.clock() + GRACE_S
+
+    def _waits_for_commit(self) -> bool:
+        if not self._committing:
+            return self._grace_until_s is not None and self.clock() < self._grace_until_s
+        has_others = any(key not in self._committing for key in self._connections)
+        return not has_others or self.clock() < self.due_s + STUCK_COMMIT_S
+
+
+CURRENT_DEADLINE: ContextVar[Deadline | None] = ContextVar("deadline", default=None)
+"""The deadline of the request that has started the running code."""
+
+
+def find_deadline() -> Deadline | None:
+    """Return the deadline for work that begins now.
+
+    There is none after the expiry, when code may still record the failure, and none for the application's own work.
+    """
+    deadline = CURRENT_DEADLINE.get()
+    if deadline is None or deadline.is_lifted or deadline.has_expired or CURRENT_USER.get() is NoUser.APPLICATION:
+        return None
+    return deadline
