@@ -107,7 +107,7 @@ class HostedNode(Lifecycle):
         """
         for message in shutdown:
             message.add_done_callback(lambda _: setattr(self, "_has_host_ended", True))
-        requested = asyncio.ensure_future(self._context.stop_requested())
+        requested: asyncio.Future[object] = asyncio.ensure_future(self._context.stop_requested())
         interval_s = POLL_S if self._host.is_server else None
         try:
             while not (requested.done() or self._has_host_ended or self._host.is_closing):
