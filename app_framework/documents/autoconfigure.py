@@ -273,8 +273,8 @@ class PrivateStorage(PrivateState):
                 return []
             return [name for each in context.all(StorageService) for name in each.list_names()]
 
-        cure = "Keep shared state in the database of sql.url, or join the processes in a cluster (cluster.peers)"
-        super().__init__(list_names, cure)
+        hint = "Keep shared state in the database of sql.url, or join the processes in a cluster (cluster.peers)"
+        super().__init__(list_names, hint)
 
 
 @dataclass

@@ -63,7 +63,7 @@ CONFLICTS_AT_ONCE = 500
 UNUSED_CONTENT_EVERY_S = 3_600.0
 """The time between two searches for content of attachments that no document has any more."""
 TOMBSTONE_RETENTION_MS = 10 * 60 * 1000
-"""The time for which the trace of a deleted document stays at least."""
+"""The time for which the tombstone of a deleted document stays at least."""
 OBJECTION_S = 2.0
 """The time in which another replica can notice after a start that a file is an older copy of itself."""
 TIDY_AFTER = 10_000
@@ -126,7 +126,7 @@ class DocumentDatabase:
             committed=self._report_commit,
         )
         self._known_end = self._tidied_end = file.end
-        self._trouble: tuple[str, float] | None = None
+        self._failure: tuple[str, float] | None = None
         self.is_leaving = False
         """Whether this replica is being removed, and accepts no more writes."""
         self._updates = IndexUpdates(file, self._now_ms)
@@ -134,7 +134,7 @@ class DocumentDatabase:
         self.restored: Callable[[], object] = lambda: None
         """Called when the file turns out to be an older copy of itself."""
         self.readers: Callable[[], Sequence[ChangeVector]] = tuple
-        """Returns what each task has read that needs deletions. Their traces stay until then."""
+        """Returns what each task has read that needs deletions. Their tombstones stay until then."""
         self._unused_removed_s = self._clock.monotonic_s()
 
     @property
@@ -150,7 +150,7 @@ class DocumentDatabase:
     @property
     def trouble(self) -> str:
         """The reason why the disk does not accept changes; empty if it does."""
-        return self._trouble[0] if self._trouble else ""
+        return self._failure[0] if self._failure else ""
 
     @property
     def indexes_behind(self) -> bool:
@@ -165,7 +165,7 @@ class DocumentDatabase:
     def apply_record(self, record: DatabaseRecord) -> None:
         """Take over a new record: the other replicas and the settings."""
         self.record = record
-        self._answer_waiters()
+        self._notify_waiters()
 
     # -- documents -----------------------------------------------------------------------------------------------------
 
@@ -350,9 +350,9 @@ class DocumentDatabase:
 
     def report(self) -> ReplicaReport:
         """Return the state of this replica for the supervisor."""
-        trouble, since_s = self._trouble or ("", 0.0)
-        trouble_s = self._clock.monotonic_s() - since_s if trouble else 0.0
-        return ReplicaReport(self.file.log, self.file.known, not self.indexes_behind, trouble, trouble_s)
+        failure, since_s = self._failure or ("", 0.0)
+        failing_s = self._clock.monotonic_s() - since_s if failure else 0.0
+        return ReplicaReport(self.file.log, self.file.known, not self.indexes_behind, failure, failing_s)
 
     # -- replication ---------------------------------------------------------------------------------------------------
 
@@ -407,7 +407,7 @@ class DocumentDatabase:
     def _record_pull(self, pull: Pull) -> None:
         if self.record.logs.get(pull.node) == pull.log:
             self.seen_by[pull.node, pull.log] = pull.seen
-            self._answer_waiters()
+            self._notify_waiters()
 
     async def apply(self, page: Page) -> int:
         """Take over the changes of another replica in one transaction. Returns the number of changed documents.
@@ -466,7 +466,7 @@ class DocumentDatabase:
 
     def replace_file(self) -> None:
         """Go on with a new file, because this one is an older copy of itself."""
-        self.file.set_aside()
+        self.file.mark_as_older()
         self.restored()
 
     def others(self) -> list[ChangeVector | None]:
@@ -477,7 +477,7 @@ class DocumentDatabase:
         """Return how many other replicas have stored a change."""
         return sum(seen is not None and seen.covers(vector) for seen in self.others())
 
-    def _answer_waiters(self) -> None:
+    def _notify_waiters(self) -> None:
         """Answer the writes that wait for other replicas and are stored on enough of them."""
         for waiter in tuple(self._waiters):
             if not waiter.done.done() and self.copies_of(waiter.written) >= waiter.wanted:
@@ -491,10 +491,10 @@ class DocumentDatabase:
         return lambda: self._listeners.remove(listener) if listener in self._listeners else None
 
     def _report_commit(self) -> None:
-        if (error := self._queue.trouble) is not None:
-            self._trouble = (error.reason, self._trouble[1] if self._trouble else self._clock.monotonic_s())
+        if (error := self._queue.failure) is not None:
+            self._failure = (error.reason, self._failure[1] if self._failure else self._clock.monotonic_s())
         else:
-            self._trouble = None
+            self._failure = None
         if self.file.end != self._known_end:
             self._known_end = self.file.end
             self._updates.changed()
@@ -504,7 +504,7 @@ class DocumentDatabase:
     async def use_settings(self, settings: DocumentDatabaseSettings) -> None:
         """Keep revisions and resolve conflicts as these settings say from now on, also the conflicts that exist."""
         self.file.strategies = settings.strategy
-        self.file.revisions_kept = settings.revisions_of
+        self.file.retained_revisions = settings.revisions_of
         self.indexes.declare(settings.indexes)
         after = ""
         while keys := self.file.conflicted(after=after, limit=CONFLICTS_AT_ONCE):
@@ -512,10 +512,10 @@ class DocumentDatabase:
             after = keys[-1]
 
     async def tidy(self) -> None:
-        """Remove what no replica needs any more: traces of deleted documents, and outdated rows of the log."""
+        """Remove what no replica needs any more: tombstones, and outdated rows of the log."""
         if self.file.soundness.damage:
             return
-        if self._trouble:
+        if self._failure:
             await self.in_transaction(self.file.check_disk)
         now_ms = int(self._retention_clock.now_s() * 1000)
         if self._clock.monotonic_s() > self._unused_removed_s + UNUSED_CONTENT_EVERY_S:

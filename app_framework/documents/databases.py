@@ -315,12 +315,12 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
             raise UnclearRestoreError(name) from None
         finally:
             if name not in self.records or self.records[name].id != id_:
-                pause_s = UNCLEAR_S if is_unclear else 0.0
-                self._tasks.start(self._remove_restored(record, pause_s), f"removing what a restore of {name} has left")
+                delay_s = UNCLEAR_S if is_unclear else 0.0
+                self._tasks.start(self._remove_restored(record, delay_s), f"removing what a restore of {name} has left")
 
-    async def _remove_restored(self, record: DatabaseRecord, pause_s: float) -> None:
+    async def _remove_restored(self, record: DatabaseRecord, delay_s: float) -> None:
         """Remove what a restore has made, unless the cluster has its record after a pause."""
-        await asyncio.sleep(pause_s)
+        await asyncio.sleep(delay_s)
         while True:
             try:
                 (entry,) = await self.store.read([record.key])
@@ -403,8 +403,8 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
         """Remove a node from a database. Its file is deleted when all of its changes are on the others."""
         # A node that has lost its disk stays a member until it can report the loss, so the others are asked.
         newest = await self.registry.change(name, lambda record: record)
-        asked = [each for each in newest.logs if each != node and each not in self._nodes.inactive()]
-        with_file = {each for each in asked if await self._known_on(each, newest) is not None}
+        candidates = [each for each in newest.logs if each != node and each not in self._nodes.inactive()]
+        with_file = {each for each in candidates if await self._known_on(each, newest) is not None}
 
         def removed(record: DatabaseRecord) -> DatabaseRecord:
             remaining = record.remove(node, inactive=record.logs.keys() - with_file)
@@ -438,7 +438,7 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
                 yield page
             return
         record = self.record(name)
-        pull = Pull("", "", NO_RESTARTS.tell_reader(cursors), seen)
+        pull = Pull("", "", NO_RESTARTS.add_to_cursors(cursors), seen)
         reasons: list[str] = []
         async with AsyncExitStack() as stack:
             for member in record.members:

@@ -395,7 +395,7 @@ class RestoredFileError(ServiceUnavailableError):
 
 
 class OutdatedReplicaError(ServiceUnavailableError):
-    """Raised when a replica lacks deletions whose traces the others have removed. It has to copy the database again."""
+    """Raised when a replica lacks deletions whose tombstones are gone elsewhere. It has to copy the database again."""
 
     code = "OUTDATED_REPLICA"
 

@@ -27,24 +27,24 @@ def health_of(databases: DocumentDatabases, others: Sequence[WaitingStorage] = (
     if losses := losses + [loss for each in others if (loss := each._describe_loss())]:
         return Health.down("; ".join(losses), databases=len(databases))
     if broken := {name: database.trouble for name, database in databases.items() if database.trouble}:
-        troubles = "; ".join(f"{name}: {trouble}" for name, trouble in sorted(broken.items()))
-        return Health.down(f"the disk does not accept changes of databases: {troubles}", databases=len(databases))
+        failures = "; ".join(f"{name}: {failure}" for name, failure in sorted(broken.items()))
+        return Health.down(f"the disk does not accept changes of databases: {failures}", databases=len(databases))
     ours = [record.name for record in databases.records.values() if record.member(databases.node) is not None]
     incomplete = sorted(name for name in ours if name not in databases)
     silent = sorted(
         f"{name} from {node}"
         for name, links in databases.local.links.items()
         for node, link in links.items()
-        if link.state.trouble
+        if link.state.failure
     )
-    kept = databases.registry.describe_kept()
+    retained = databases.registry.describe_retained()
     differences = [str(DifferentResolversError(*each)) for each in databases.versions.differences.items()]
     waiting = [each.waiting_reason for each in others if each.waiting_reason]
-    if incomplete or silent or kept or differences or waiting:
+    if incomplete or silent or retained or differences or waiting:
         reasons = [f"not complete yet: {', '.join(incomplete)}"] if incomplete else []
         reasons += [f"{name}: {databases.local.explain_absence(name)}" for name in incomplete]
         reasons += [f"no changes arrive: {', '.join(silent)}"] if silent else []
-        reasons += kept
+        reasons += retained
         reasons += [f"conflicts stay open: {difference}" for difference in differences]
         reasons += waiting
         return Health.unknown(reason="; ".join(reasons), databases=len(databases))
@@ -78,7 +78,7 @@ def report_of(databases: DocumentDatabases, feeds: Sequence[TableFeed] = ()) -> 
                     "position": link.state.position,
                     "lag": link.state.lag,
                     "documents": link.state.documents,
-                    "trouble": link.state.trouble or None,
+                    "trouble": link.state.failure or None,
                 }
                 for link in databases.local.links.get(name, {}).values()
             ],

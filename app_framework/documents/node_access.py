@@ -27,7 +27,7 @@ from app_framework.documents.storage.batch import TooManyChangesError
 from app_framework.documents.storage.database_file import Change
 from app_framework.documents.storage.document import change_of, document_text
 from app_framework.documents.subjects import subject_of
-from app_framework.documents.tasks.subscriptions import Subscriptions, answer_worker
+from app_framework.documents.tasks.subscriptions import Subscriptions, serve_worker
 from app_framework.errors import UserError
 from app_framework.messaging.errors import DeadlineExceededError, MessengerError, NoRespondersError, RemoteError
 from app_framework.messaging.messenger import Messenger
@@ -85,11 +85,11 @@ class LocalAccess:
 
     async def query(self, query: Mapping[str, Any]) -> Mapping[str, Any]:
         """Return the answer to a query."""
-        answer = self._database.query(DocumentQuery.parse(query))
+        result = self._database.query(DocumentQuery.parse(query))
 
         def read() -> Mapping[str, Any]:
-            with answer:
-                found: Mapping[str, Any] = parse(b"".join(answer.pieces()))
+            with result:
+                found: Mapping[str, Any] = parse(b"".join(result.pieces()))
                 return found
 
         return await asyncio.to_thread(read)
@@ -149,10 +149,10 @@ class NodeAccess:
         }
         try:
             found: list[str] = await self._request("write", arguments, timeout_s=TIMEOUT_S + wait_s)
-        except _RepeatedError as repeated:
+        except _RetriedError as retried:
             vectors = await already_written(self, writes)
             if vectors is None:
-                raise repeated.error from None
+                raise retried.error from None
             return vectors
         return found
 
@@ -185,12 +185,12 @@ class NodeAccess:
     ) -> Mapping[str, Any]:
         """Create a subscription, or get its state or next batch. The answer is that of the HTTP endpoint."""
         if await self._local() is not None:
-            return await answer_worker(self._subscriptions, self._name, name, operation, request)
+            return await serve_worker(self._subscriptions, self._name, name, operation, request)
         arguments = {"name": name, "path": operation, "request": request}
         try:
             found: Mapping[str, Any] = await self._request("subscription", arguments, timeout_s=timeout_s or TIMEOUT_S)
-        except _RepeatedError as repeated:
-            raise repeated.error from None
+        except _RetriedError as retried:
+            raise retried.error from None
         return found
 
     async def topology(self) -> Mapping[str, Any]:
@@ -229,17 +229,17 @@ class NodeAccess:
 
         Raises:
             AllNodesDownError: no node answers.
-            _RepeatedError: a node refuses a change that an earlier one may have executed.
+            _RetriedError: a node refuses a change that an earlier one may have executed.
         """
         failures: list[tuple[str, str]] = []
-        is_repeated = False
+        is_retry = False
         if self._messenger is not None:
             for node in self._others():
                 try:
                     answer = b"".join([chunk async for chunk in self._stream(node, operation, arguments, timeout_s)])
                 except MessengerError as error:
                     failures.append((node, str(error)))
-                    is_repeated = is_repeated or not isinstance(error, NoRespondersError)
+                    is_retry = is_retry or not isinstance(error, NoRespondersError)
                     continue
                 except RemoteError as error:
                     failures.append((node, error.detail))
@@ -248,7 +248,7 @@ class NodeAccess:
                 if "problem" not in outcome:
                     return outcome["result"]
                 refusal = error_of(node, outcome["problem"])
-                raise _RepeatedError(refusal) if is_repeated and refusal.code in CONCURRENCY_CODES else refusal
+                raise _RetriedError(refusal) if is_retry and refusal.code in CONCURRENCY_CODES else refusal
         raise AllNodesDownError(self._name, failures or [("this node", "it is alone, and has no copy")])
 
     async def _follow(self, after: str, collection: str) -> AsyncIterator[Event]:
@@ -284,7 +284,7 @@ class NodeAccess:
 
 
 @dataclass(eq=False)
-class _RepeatedError(Exception):
+class _RetriedError(Exception):
     """Raised when a node refuses a change that an earlier one may have executed."""
 
     error: Exception
@@ -307,7 +307,7 @@ class DocumentAccessService:
     async def open(self) -> None:
         """Answer requests from now on."""
         subject = subject_of(self._databases.node, "access")
-        self._service = await self._messenger.serve(subject, self._answer, direct=True)
+        self._service = await self._messenger.serve(subject, self._handle_call, direct=True)
 
     async def close(self) -> None:
         """Answer no more requests."""
@@ -315,7 +315,7 @@ class DocumentAccessService:
             await self._service.stop()
             await self._service.unsubscribe()
 
-    async def _answer(self, call: Call) -> AsyncIterator[bytes]:
+    async def _handle_call(self, call: Call) -> AsyncIterator[bytes]:
         pieces = REQUESTS.unpack(self._messenger, call.data, timeout_s=call.remaining_s)
         request = parse(b"".join([piece async for piece in pieces]))
         access = LocalAccess(self._databases[request["database"]])
@@ -335,7 +335,7 @@ class DocumentAccessService:
             return await access.query(request["query"])
         if request["operation"] == "subscription":
             place = (request["database"], request["name"], request["path"])
-            return await answer_worker(self._subscriptions, *place, request["request"])
+            return await serve_worker(self._subscriptions, *place, request["request"])
         writes = [DocumentWrite(*each) for each in request["writes"]]
         return await access.write(writes, replicas=request["replicas"], wait_s=float(request["wait"]))
 

@@ -89,9 +89,9 @@ class DocumentDatabaseSettings:
             for collection, value in _mapping("conflicts", settings.get("conflicts")).items()
         }
         revisions = _mapping("revisions", settings.get("revisions"))
-        for collection, kept in revisions.items():
-            if not isinstance(kept, int) or isinstance(kept, bool) or not 0 <= kept <= REVISIONS_MAX:
-                raise DatabaseSettingsError(f"revisions.{collection}", f"write a number up to {REVISIONS_MAX:,}", kept)
+        for collection, count in revisions.items():
+            if not isinstance(count, int) or isinstance(count, bool) or not 0 <= count <= REVISIONS_MAX:
+                raise DatabaseSettingsError(f"revisions.{collection}", f"write a number up to {REVISIONS_MAX:,}", count)
         indexes = {
             "" if collection == DEFAULT else collection: _fields(f"indexes.{collection}", fields)
             for collection, fields in _mapping("indexes", settings.get("indexes")).items()

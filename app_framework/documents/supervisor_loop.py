@@ -90,11 +90,11 @@ class DatabaseSupervisor:
                 _logger.info("%s", proposal)
 
     async def _request_report(self, node: str) -> None:
-        asked_s = self._clock.monotonic_s()
+        requested_s = self._clock.monotonic_s()
         try:
             replicas = await request_report(self._messenger, node)
         except (MessengerError, RemoteError):
             return  # its silence is what the supervisor decides from
         if node in self._reports:
             self._former[node] = self._reports[node]
-        self._reports[node] = NodeReport(asked_s, replicas)
+        self._reports[node] = NodeReport(requested_s, replicas)

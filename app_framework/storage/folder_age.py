@@ -65,7 +65,7 @@ class FolderAge:
         began_s = asyncio.get_running_loop().time()
         while True:
             present = state()
-            pause_s = GROWS_EVERY_S
+            delay_s = GROWS_EVERY_S
             if not self.compared.is_set() or present != former:
                 try:
                     if await self._grow():
@@ -73,10 +73,10 @@ class FolderAge:
                     self.compared.set()
                     former = present
                 except ServiceUnavailableError:
-                    pause_s = RETRY_S
+                    delay_s = RETRY_S
                 except Exception:
                     _logger.exception("the age of %s cannot be compared, and it is tried again", self._folder)
-            await asyncio.sleep(pause_s)
+            await asyncio.sleep(delay_s)
             if self.is_ahead and asyncio.get_running_loop().time() > began_s + AHEAD_S:
                 (self._folder / AHEAD_FILE).unlink(missing_ok=True)
 

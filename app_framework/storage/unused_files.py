@@ -55,7 +55,7 @@ class UnusedFiles:
         self._used = used
         self._content = content
         self._deleted: set[str] = set()
-        self._kept: dict[str, list[Path]] = {}
+        self._retained: dict[str, list[Path]] = {}
         self._due = asyncio.Event()
         self._checking = asyncio.Lock()
 
@@ -64,14 +64,18 @@ class UnusedFiles:
         return "; ".join(filter(None, (self._describe_unused(), describe_quarantined(self._folder))))
 
     def _describe_unused(self) -> str:
-        kept = [
-            str(path) for id_, paths in self._kept.items() if self._is_unused(id_) for path in paths if path.exists()
+        retained = [
+            str(path)
+            for id_, paths in self._retained.items()
+            if self._is_unused(id_)
+            for path in paths
+            if path.exists()
         ]
-        if not kept:
+        if not retained:
             return ""
         return (
             f"files are kept whose data the cluster no longer has, and for which no deletion is recorded: "
-            f"{', '.join(kept)}. Get their data back with 'af restore FILE --as NAME', and then delete them"
+            f"{', '.join(retained)}. Get their data back with 'af restore FILE --as NAME', and then delete them"
         )
 
     def note_deletion(self, id_: str) -> None:
@@ -107,7 +111,7 @@ class UnusedFiles:
                 self._deleted &= {id_ for _, id_ in items}
                 for (name, id_), paths in items.items():
                     if self._is_unused(id_):
-                        await self._delete_or_keep(name, id_, paths)
+                        await self._delete_or_retain(name, id_, paths)
             except (FrameworkError, OSError) as error:
                 _logger.debug("unused files in %s are checked later: %s", self._folder, error)
                 self.check_soon()
@@ -125,7 +129,7 @@ class UnusedFiles:
     def _is_unused(self, id_: str) -> bool:
         return id_ not in self.pending and id_ not in self._used()
 
-    async def _delete_or_keep(self, name: str, id_: str, paths: Sequence[Path]) -> None:
+    async def _delete_or_retain(self, name: str, id_: str, paths: Sequence[Path]) -> None:
         has_rows = await asyncio.to_thread(self._inspect, paths)
         files = [file for file in has_rows if has_rows[file]]
         entry, deletion = await self._store().read([f"{self._prefix}.{name}", deletion_key(id_)])
@@ -141,11 +145,11 @@ class UnusedFiles:
         elif has_rows and not files and (is_live or deletion is not None):  # otherwise, its record may still come
             evidence = Evidence("empty", id_)
         if evidence is not None:
-            self._kept.pop(id_, None)
+            self._retained.pop(id_, None)
             for path in paths:
                 await asyncio.to_thread(delete_data, path, evidence)
-        elif files and self._kept.get(id_) != files:
-            self._kept[id_] = files
+        elif files and self._retained.get(id_) != files:
+            self._retained[id_] = files
             _logger.warning("%s", self._describe_unused())
 
     def _inspect(self, paths: Sequence[Path]) -> dict[Path, bool]:

@@ -33,7 +33,7 @@ from app_framework.documents.subjects import subject_of
 from app_framework.messaging.errors import MessengerError
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.service import Call, Service
-from app_framework.tables.changes import ANSWER_BYTES_MAX, Changes, ConflictedRow
+from app_framework.tables.changes import RESPONSE_BYTES_MAX, Changes, ConflictedRow
 from app_framework.tables.engine import EndCheck, Keys
 from app_framework.tables.errors import PartitionUnavailableError, UnfinishedPurgeError, UnstableTableError
 from app_framework.tables.forwarding import READS, TIMEOUT_S, ForwardingEngine
@@ -41,7 +41,7 @@ from app_framework.tables.nodes import TableNodes
 from app_framework.tables.operations import (
     LAST_REQUEST,
     PURGED_AT_ONCE,
-    REQUEST_MARK,
+    REQUEST_PREFIX,
     read_result,
     work_of,
 )
@@ -74,7 +74,7 @@ class AvailableTables(ForwardingEngine):
         databases: the document databases of this node.
     """
 
-    repeatable = (*READS, "put")
+    retryable = (*READS, "put")
 
     def __init__(self, nodes: TableNodes, registry: TableRegistry, databases: DocumentDatabases | None) -> None:
         super().__init__(nodes, registry)
@@ -87,7 +87,7 @@ class AvailableTables(ForwardingEngine):
 
     async def serve(self, messenger: Messenger) -> Service:
         """Answer nodes without a copy of a table."""
-        return await messenger.serve(subject_of(self.nodes.name, "conflicts"), self._answer)
+        return await messenger.serve(subject_of(self.nodes.name, "conflicts"), self._handle_call)
 
     async def create(self, name: str, id_: str, settings: TableSettings) -> str:
         """Create the database of a table.
@@ -213,7 +213,7 @@ class AvailableTables(ForwardingEngine):
         copies = self.order_of(record, 0)
         messenger = self.nodes.messenger
         if self.nodes.name in copies or messenger is None:
-            return await self._answer_here(record, what, arguments)
+            return await self._handle_here(record, what, arguments)
         request = json.dumps({"table": record.name, "what": what, "arguments": arguments}).encode()
         for node in copies:
             with suppress(MessengerError):
@@ -221,14 +221,14 @@ class AvailableTables(ForwardingEngine):
                 return json.loads(await unpack(messenger, reply.data))
         raise PartitionUnavailableError(record.name, 0, ", ".join(copies))
 
-    async def _answer(self, call: Call) -> bytes:
+    async def _handle_call(self, call: Call) -> bytes:
         assert self.nodes.messenger is not None
         request = json.loads(call.data)
         record = self.registry.record(request["table"])
-        answer = await self._answer_here(record, request["what"], request["arguments"])
-        return await pack(self.nodes.messenger, json.dumps(answer).encode())
+        result = await self._handle_here(record, request["what"], request["arguments"])
+        return await pack(self.nodes.messenger, json.dumps(result).encode())
 
-    async def _answer_here(self, record: TableRecord, what: str, arguments: Mapping[str, Any]) -> Any:
+    async def _handle_here(self, record: TableRecord, what: str, arguments: Mapping[str, Any]) -> Any:
         if what == "restore":
             return await self._restore_here(record, **arguments)
         if what == "purge":
@@ -277,7 +277,7 @@ class AvailableTables(ForwardingEngine):
         nodes = {member.log: member.node for member in database.record.members}
         for key in database.file.conflicted(limit=CONFLICTS_MAX, is_open=True):
             found = database.file.read(key)
-            if found is not None and found.resolution.version is None and not key.startswith(REQUEST_MARK):
+            if found is not None and found.resolution.version is None and not key.startswith(REQUEST_PREFIX):
                 logs = [own_logs(version, found.versions) for version in found.versions]
                 by = [next((nodes[log] for log in each if log in nodes), None) for each in logs]
                 yield key, list(zip(by, found.versions, strict=True))
@@ -334,12 +334,12 @@ class AvailableTables(ForwardingEngine):
         rows = list[Row]()
         size = 0
         for count, item in enumerate(items, 1):
-            if isinstance(item, ChangedDocument) and not item.key.startswith(REQUEST_MARK):
+            if isinstance(item, ChangedDocument) and not item.key.startswith(REQUEST_PREFIX):
                 version = resolve(item.versions, strategies).version if item.versions else None
                 kind = ConflictedRow if version is None and len(item.versions) > 1 else Row
                 rows.append(kind(item.key, number, version.body if version is not None else None))
                 size += len(rows[-1].value or "")
-            if count >= CHANGES_AT_ONCE or size >= ANSWER_BYTES_MAX:
+            if count >= CHANGES_AT_ONCE or size >= RESPONSE_BYTES_MAX:
                 return rows, False
         return rows, True
 
@@ -350,9 +350,9 @@ class AvailableTables(ForwardingEngine):
         copies = self.order_of(record, 0)
         for node in sorted(copies, key=lambda node: node != self.nodes.name):
             with suppress(DatabaseUnavailableError):  # the copy of this node is not complete yet
-                answer = await self.scan_on(node, record, wanted)
-                if answer is not None:
-                    return answer, []
+                result = await self.scan_on(node, record, wanted)
+                if result is not None:
+                    return result, []
         return [], copies
 
     async def scan(self, record: TableRecord, *, prefix: str, tag: str, limit: int) -> Keys:
@@ -368,7 +368,7 @@ class AvailableTables(ForwardingEngine):
                 "AND coalesce(json_extract(body, '$.expires'), :now)>=:now "
                 "AND (:tag='' OR EXISTS (SELECT 1 FROM json_each(body, '$.tags') t WHERE t.value=:tag)) "
                 "AND substr(key, 1, 1)<>:mark ORDER BY key LIMIT :limit",
-                {**wanted, "conflicted": CONFLICTED, "mark": REQUEST_MARK},
+                {**wanted, "conflicted": CONFLICTED, "mark": REQUEST_PREFIX},
             )
             return [(key, sequence) for key, sequence in rows]
 

@@ -29,7 +29,7 @@ TIMEOUT_S = 30.0
 RETRY_S = 0.5
 REFUSED_S = 0.05
 """The pause before partitions are read again that have refused it."""
-ANSWER_BYTES_MAX = 8 << 20
+RESPONSE_BYTES_MAX = 8 << 20
 PARTITIONS_AT_ONCE = 16
 CHUNK_BYTES = 256 << 10
 
@@ -74,7 +74,7 @@ class TableChanges:
 
     async def serve(self, messenger: Messenger) -> Service:
         """Answer the requests of other nodes."""
-        return await messenger.serve(subject_of(self._node, "changes"), self._answer, direct=True)
+        return await messenger.serve(subject_of(self._node, "changes"), self._handle_call, direct=True)
 
     async def read_all(self, table: str, positions: Mapping[int, FeedPosition]) -> AsyncGenerator[Changes, None]:
         """Yield the changes of a table after some positions, until every partition has had no more at some moment.
@@ -207,7 +207,7 @@ class TableChanges:
                     news.clear()
                     changed = [number for number, each in after.items() if all_ or replicas.has_changes(number, each)]
                     for start in range(0, len(changed), PARTITIONS_AT_ONCE):
-                        if size > ANSWER_BYTES_MAX:
+                        if size > RESPONSE_BYTES_MAX:
                             break
                         numbers = changed[start : start + PARTITIONS_AT_ONCE]
                         read = (replicas.read_changes(number, after[number]) for number in numbers)
@@ -223,7 +223,7 @@ class TableChanges:
             raise PartitionUnavailableError(table, min(unknown), self._node)
         return found
 
-    async def _answer(self, call: Call) -> AsyncIterator[bytes]:
+    async def _handle_call(self, call: Call) -> AsyncIterator[bytes]:
         request = json.loads(call.data)
         after = {number: FeedPosition(*numbers) for number, *numbers in request["after"]}
         yield b" "  # tells a long read from a lost request; JSON may begin with a space

@@ -41,7 +41,7 @@ class TableClock:
         self._samples: deque[int] = deque(maxlen=SAMPLES)
         self._others_ms: dict[str, int] = {}
         self._settled = asyncio.Event()
-        self._follows = self._has_heard_others = False
+        self._follows = self._knows_other_clocks = False
         self._is_provisional = False
         """Whether this node has started before the others, and has had only its own clock."""
         self._monotonic_began_ms: int | None = None
@@ -91,25 +91,27 @@ class TableClock:
                 self._is_provisional = False
                 if clocks.correction_s:
                     self._follow(round(clocks.correction_s * 1000))
-            is_compared = bool(clocks.offsets_s) or not self._has_heard_others  # a plain `Clock` knows no other machine
+            is_compared = (
+                bool(clocks.offsets_s) or not self._knows_other_clocks
+            )  # a plain `Clock` knows no other machine
             if is_compared and clocks.is_unanimous and abs(self._ahead_ms) > TOLERANCE_S * 1000:
                 self._follow(0)
             now_ms = self.now_ms()
         return {"time": now_ms, "settled": self.is_settled and not self._is_provisional, "leads": leads}
 
-    def hear(self, node: str, told: Mapping[str, Any], *, leads: bool) -> None:
+    def receive_time(self, node: str, announced: Mapping[str, Any], *, leads: bool) -> None:
         """Take over the time of another node, if it is the leader or this node has just started.
 
         Args:
             node: the other node.
-            told: its announcement.
+            announced: its announcement.
             leads: whether this node leads.
         """
-        self._has_heard_others = True
-        difference_ms = told["time"] - self.now_ms()
+        self._knows_other_clocks = True
+        difference_ms = announced["time"] - self.now_ms()
         if not self.is_settled:
             self._others_ms[node] = difference_ms
-        if told["settled"] and (not self.is_settled or self._is_provisional or (told["leads"] and not leads)):
+        if announced["settled"] and (not self.is_settled or self._is_provisional or (announced["leads"] and not leads)):
             self._follows = not leads
             self._is_provisional = False
             self._samples.append(self._ahead_ms + difference_ms)

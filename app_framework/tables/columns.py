@@ -2,7 +2,7 @@
 
 Values are checked, and never changed: a number that does not fit exactly is refused.
 
->>> TableColumns({"name": "varchar", "price": "decimal(6,2)"}).mistake_in({"name": "Tea", "price": 2.505})
+>>> TableColumns({"name": "varchar", "price": "decimal(6,2)"}).explain_mismatch({"name": "Tea", "price": 2.505})
 'price is 2.505, and not a decimal(6,2)'
 """
 
@@ -38,7 +38,7 @@ class TableColumns:
         self.types = types
         self._checks = {name: _check_of(name, kind.lower()) for name, kind in types.items()}
 
-    def mistake_in(self, value: object) -> str:
+    def explain_mismatch(self, value: object) -> str:
         """Return what is wrong with a value; empty if it fits. A missing field is null."""
         if not isinstance(value, Mapping):
             return f"the value is an object with the columns {', '.join(self.types)}"

@@ -18,7 +18,7 @@ from app_framework._internal.text.json_text import write
 from app_framework.cluster.errors import ConflictError, NoQuorumError, UnknownOutcomeError
 from app_framework.cluster.store.interface import VALUE_BYTES_MAX, ConsensusStore, Entry as StoreEntry
 from app_framework.cluster.store.records import KnownEntries, write_record
-from app_framework.storage.local_decisions import copy_decisions
+from app_framework.storage.local_metadata import copy_metadata
 from app_framework.tables.changes import Changes
 from app_framework.tables.engine import EndCheck, Keys, TableEngine
 from app_framework.tables.errors import TableFullError, UnclearOutcomeError
@@ -96,7 +96,7 @@ class ConsensusTables(TableEngine):
 
     async def bring(self, former: TableRecord, name: str, *, is_back: bool) -> TableRecord | None:
         """Copy the entries into the store of the cluster."""
-        await copy_decisions(self._folder, [PREFIX], former.id, self._store())
+        await copy_metadata(self._folder, [PREFIX], former.id, self._store())
         return await super().bring(former, name, is_back=is_back)
 
     async def run(self, record: TableRecord, request: TableRequest, timeout_s: float | None = None) -> Any:

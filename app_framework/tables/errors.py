@@ -39,9 +39,9 @@ class EntryTooLargeError(UserError):
 class EntryValueError(UserError):
     """Raised when a value does not fit into the columns of the table."""
 
-    def __init__(self, table: str, key: str, mistake: str) -> None:
+    def __init__(self, table: str, key: str, problem: str) -> None:
         self.key = key
-        super().__init__(f"entry {key[:100]!r} does not fit into table {table!r}: {mistake}")
+        super().__init__(f"entry {key[:100]!r} does not fit into table {table!r}: {problem}")
 
 
 @dataclass(eq=False)
@@ -54,9 +54,9 @@ class InvalidOperationError(UserError):
     problems: Sequence[InvalidOperationError] = ()  # every mistake, if there are several
 
     @classmethod
-    def of(cls, mistakes: Sequence[InvalidOperationError]) -> InvalidOperationError:
+    def of(cls, errors: Sequence[InvalidOperationError]) -> InvalidOperationError:
         """Return one error for some mistakes."""
-        return cls("; ".join(map(str, mistakes)), problems=mistakes) if len(mistakes) > 1 else mistakes[0]
+        return cls("; ".join(map(str, errors)), problems=errors) if len(errors) > 1 else errors[0]
 
     def __str__(self) -> str:
         return self.reason

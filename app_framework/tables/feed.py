@@ -16,7 +16,7 @@ from app_framework.database.properties import ENTRY_KEY
 from app_framework.documents.tasks.table_feed import COUNTED, FieldTableFeed
 from app_framework.tables.changes import SILENT_S, TIMEOUT_S, ConflictedRow, SilentOwners
 from app_framework.tables.keyed_tables import DEFAULT, KeyedTables
-from app_framework.tables.operations import REQUEST_MARK, EntryRow
+from app_framework.tables.operations import REQUEST_PREFIX, EntryRow
 from app_framework.tables.partition import FeedPosition, PartitionChanges, Row
 
 
@@ -100,7 +100,7 @@ class KeyedTableFeed(FieldTableFeed):
 
     async def _read_source(self) -> None:
         """Take changes and report silent owners, until another keyed table has the name."""
-        trouble = ""
+        obstacle = ""
         # An earlier failure is also over if no change comes, and no owner is reported as silent.
         quiet = asyncio.get_running_loop().call_later(2 * SILENT_S, self._report, "")
         try:
@@ -108,11 +108,11 @@ class KeyedTableFeed(FieldTableFeed):
                 async for each in changes:
                     quiet.cancel()
                     if isinstance(each, SilentOwners):
-                        trouble = f"no answer from {', '.join(each.nodes)}" if each.nodes else ""
+                        obstacle = f"no answer from {', '.join(each.nodes)}" if each.nodes else ""
                     else:
                         with self._reading():
                             await self._take(each)
-                    self._report(trouble)
+                    self._report(obstacle)
         finally:
             quiet.cancel()
 
@@ -185,7 +185,7 @@ class KeyedTableFeed(FieldTableFeed):
         found: list[Mapping[str, object]] = []
         for row in rows:
             entry = EntryRow.of(row)
-            if entry is not None and not row.key.startswith(REQUEST_MARK):
+            if entry is not None and not row.key.startswith(REQUEST_PREFIX):
                 value = entry.value if isinstance(entry.value, Mapping) else {"value": entry.value}
                 found += self._rows_of(row.key, value, self.source.fields, self.source.rows)
         return found

@@ -25,7 +25,7 @@ from app_framework.storage.file_mark import FileMark, new_text
 from app_framework.storage.free_space import SHRINKABLE, prepare_release, release_space
 from app_framework.storage.soundness import Soundness
 from app_framework.tables.log import RECENT_MAX, SCHEMA, ChangeLog
-from app_framework.tables.operations import REQUEST_MARK, EntryRow
+from app_framework.tables.operations import REQUEST_PREFIX, EntryRow
 from app_framework.tables.partition import PartitionRecord, PartitionState, Row
 
 _logger = logging.getLogger(__name__)
@@ -37,7 +37,7 @@ CREATE TABLE meta(name TEXT PRIMARY KEY, value TEXT NOT NULL) WITHOUT ROWID;
 CREATE TABLE rows(
     partition INTEGER NOT NULL, key TEXT NOT NULL,
     sequence INTEGER NOT NULL,                       -- number of the last change, which the owner gave
-    value TEXT,                                      -- NULL for the trace of a removed row
+    value TEXT,                                      -- NULL for a tombstone
     UNIQUE(partition, key));
 CREATE INDEX removed_rows ON rows(partition, sequence) WHERE value IS NULL;
 CREATE TABLE partitions(number INTEGER PRIMARY KEY, state TEXT NOT NULL);
@@ -119,26 +119,26 @@ class TableFile:
         """Treat this file as a new one at its next opening. Call it inside a transaction."""
         self._writer.execute("DELETE FROM meta WHERE name='mark'")
 
-    def set_aside(self) -> None:
+    def mark_as_older(self) -> None:
         """Treat this file as an older copy from the next start on."""
         self._mark.remove()
 
-    def begin_again(self, id_: str, kept: Mapping[int, PartitionRecord]) -> None:
+    def begin_again(self, id_: str, retained: Mapping[int, PartitionRecord]) -> None:
         """Make an older copy of the file a new one, which copies its rows from other nodes.
 
         Its own rows stay until their owners have compared them, because the disks of those may be older still.
 
         Args:
             id_: the new id.
-            kept: the records of the partitions that have no other active replica, so that they go on from here.
+            retained: the records of the partitions that have no other active replica, so that they go on from here.
         """
         states = self.states()
         with self.transaction():
             self.id = id_
             self._writer.execute("UPDATE meta SET value=? WHERE name='id'", (id_,))
-            for number in states.keys() - kept.keys():
+            for number in states.keys() - retained.keys():
                 self.save(number, replace(states[number], admitted=(), is_older=True))
-            for number, record in kept.items():
+            for number, record in retained.items():
                 if (state := states.get(number)) is None or not state.is_whole:  # half a copy is no state to go on from
                     state, rows = PartitionState(), self.rows(number)
                     rows.quarantine(rows.after(0, -1))
@@ -219,7 +219,7 @@ class TableFile:
         entries = [
             {"table": table, "key": row.key, "entry": row.value and parse(row.value)}
             for row in rows
-            if not row.key.startswith(REQUEST_MARK)
+            if not row.key.startswith(REQUEST_PREFIX)
         ]
         if entries:
             path = keep_conflicts(conflicts_folder(self.path.parent.parent), f"table-{table}", entries)
@@ -257,22 +257,22 @@ class TableFile:
                 " AND e.expires<=?) "
                 "AND (?='' OR EXISTS (SELECT 1 FROM json_each(r.value, '$.tags') t WHERE t.value=?)) "
                 "ORDER BY key LIMIT ?",
-                (prefix, len(prefix), prefix, REQUEST_MARK, json.dumps(partitions), now_ms, tag, tag, limit),
+                (prefix, len(prefix), prefix, REQUEST_PREFIX, json.dumps(partitions), now_ms, tag, tag, limit),
             )
             return [(key, sequence) for key, sequence in rows]
 
     def size(self) -> tuple[int, int]:
         """Return the number of entries in the file, copies of other nodes' entries included, and its bytes."""
         with self.snapshot() as connection:
-            rows, traces, requests = connection.execute(
+            rows, tombstones, requests = connection.execute(
                 "SELECT (SELECT count(*) FROM rows), "
                 "(SELECT count(*) FROM rows INDEXED BY removed_rows WHERE value IS NULL), "
                 "(SELECT count(*) FROM partitions p JOIN rows r ON r.partition=p.number AND r.key>=? AND r.key<?)",
-                (REQUEST_MARK, chr(ord(REQUEST_MARK) + 1)),
+                (REQUEST_PREFIX, chr(ord(REQUEST_PREFIX) + 1)),
             ).fetchone()
             (pages,) = connection.execute("PRAGMA page_count").fetchone()
             (page_bytes,) = connection.execute("PRAGMA page_size").fetchone()
-            return max(0, rows - traces - requests), pages * page_bytes
+            return max(0, rows - tombstones - requests), pages * page_bytes
 
     def has_expired(self, now_ms: int) -> bool:
         """Return whether `expired` may find something. This takes a few microseconds."""
@@ -330,7 +330,7 @@ class PartitionRows:
         """Keeps rows for people, because others with their keys replace them."""
 
     def get(self, key: str) -> Row | None:
-        """Return a row, or the trace of a removed one."""
+        """Return a row, or its tombstone."""
         row = self._connection.execute(_GET, (self._number, key)).fetchone()
         return _read_row(key, *row) if row else None
 
@@ -369,13 +369,13 @@ class PartitionRows:
         return self._log.top(self._number)
 
     def drop(self, keys: Iterable[str]) -> None:
-        """Remove rows without a trace."""
+        """Remove rows without leaving tombstones."""
         self._connection.executemany(
             "DELETE FROM rows WHERE partition=? AND key=?", [(self._number, key) for key in keys]
         )
 
     def drop_tombstones(self, until: int) -> int:
-        """Remove the traces of removed rows with numbers up to this one. Return the largest of them; 0 for none."""
+        """Remove the tombstones with numbers up to this one. Return the largest of them; 0 for none."""
         until_there = (self._number, until)
         (last,) = self._connection.execute(
             "SELECT max(sequence) FROM rows INDEXED BY removed_rows "

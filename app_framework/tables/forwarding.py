@@ -37,13 +37,13 @@ class ForwardingEngine(TableEngine):
         registry: the records of the tables.
     """
 
-    repeatable: Collection[str] = READS
+    retryable: Collection[str] = READS
     """Operations that may be sent to several nodes, one after the other."""
 
     def __init__(self, nodes: TableNodes, registry: TableRegistry) -> None:
         super().__init__(nodes)
         self.registry = registry
-        self._asked: dict[asyncio.Timeout, tuple[str, int, str]] = {}
+        self._open_calls: dict[asyncio.Timeout, tuple[str, int, str]] = {}
         """The time limits of requests to other nodes, each with the table, the partition and the node."""
 
     async def run(self, record: TableRecord, request: TableRequest, timeout_s: float | None = None) -> Any:
@@ -56,8 +56,8 @@ class ForwardingEngine(TableEngine):
         end_s = began_s + (TIMEOUT_S if timeout_s is None else max(timeout_s, RETRY_S))
         kinds = {each["do"] for each in request.operations}
         # With an id, the owner knows whether it has done the request.
-        can_repeat = bool(request.id) or kinds.issubset(self.repeatable)
-        is_unclear = is_repeated = False
+        can_retry = bool(request.id) or kinds.issubset(self.retryable)
+        is_unclear = is_retry = False
         refuses_s = began_s + HEARTBEAT_S
         while (began_s := loop.time()) < end_s:
             left_s = max(end_s - began_s, 2 * RETRY_S)  # with less time, the outcome might remain unclear
@@ -72,26 +72,28 @@ class ForwardingEngine(TableEngine):
                     raise UnclearOutcomeError(table, number) if is_unclear else refusal
                 await asyncio.sleep(RETRY_S)
                 continue
-            asked = sorted(order, key=links.unreachable_from(self.nodes.name).__contains__) if links.broken else order
-            for place, node in enumerate(asked):
-                wait_s = left_s if place == len(order) - 1 or not can_repeat else min(left_s, SILENCE_S)
+            candidates = (
+                sorted(order, key=links.unreachable_from(self.nodes.name).__contains__) if links.broken else order
+            )
+            for place, node in enumerate(candidates):
+                wait_s = left_s if place == len(order) - 1 or not can_retry else min(left_s, SILENCE_S)
                 if node != self.nodes.name:
-                    outcome, result = await self._ask(node, request, wait_s, can_repeat=can_repeat)
-                elif is_repeated:
+                    outcome, result = await self._call(node, request, wait_s, can_retry=can_retry)
+                elif is_retry:
                     outcome, result = await self._execute_within(left_s, newest, request)
                 else:  # the time limit is for missing nodes, not for a slow disk
                     outcome, result = await self.execute(newest, request)
                 if outcome == "ok":
                     return result
                 is_unclear = is_unclear or (outcome == "unknown" and not kinds.issubset(READS))
-                if is_unclear and not can_repeat:
+                if is_unclear and not can_retry:
                     raise UnclearOutcomeError(table, number)
-            is_repeated = can_repeat
+            is_retry = can_retry
             took_long = loop.time() > began_s + SILENCE_S
-            if took_long and not can_repeat and self.order_of(self.registry.record(table), number) == order:
+            if took_long and not can_retry and self.order_of(self.registry.record(table), number) == order:
                 break  # the owner cannot reach the other copies, so another attempt would end late or unclear
             self.registry.refresh(table)
-            await asyncio.sleep(RETRY_S if (rest_s := end_s - loop.time()) > 3 * RETRY_S else rest_s)
+            await asyncio.sleep(RETRY_S if (remaining_s := end_s - loop.time()) > 3 * RETRY_S else remaining_s)
         if is_unclear:
             raise UnclearOutcomeError(table, number)
         raise PartitionUnavailableError(table, number, node, self.reason(self.registry.record(table), number, node))
@@ -121,15 +123,15 @@ class ForwardingEngine(TableEngine):
         except TimeoutError:
             return "unknown", None
 
-    async def _ask(self, node: str, request: TableRequest, timeout_s: float, *, can_repeat: bool) -> Outcome:
+    async def _call(self, node: str, request: TableRequest, timeout_s: float, *, can_retry: bool) -> Outcome:
         """Let another node run operations. If they can be repeated, stop waiting when the owner changes."""
         if (messenger := self.nodes.messenger) is None:
             return "refused", None
         limit = asyncio.timeout(None)
         try:
             async with limit:
-                if can_repeat:
-                    self._asked[limit] = request.table, request.number, node
+                if can_retry:
+                    self._open_calls[limit] = request.table, request.number, node
                 data = await pack(messenger, request.to_bytes())
                 reply = await messenger.request(subject_of(node, "execute"), data, timeout_s=timeout_s)
                 outcome, result = json.loads(await unpack(messenger, reply.data))
@@ -138,16 +140,16 @@ class ForwardingEngine(TableEngine):
         except (MessengerError, RemoteError):
             return "refused", None
         finally:
-            self._asked.pop(limit, None)
+            self._open_calls.pop(limit, None)
         return outcome, result
 
-    def stop_asking_former_owners(self, record: TableRecord) -> None:
+    def cancel_calls_to_former_owners(self, record: TableRecord) -> None:
         """End the requests to nodes that do not own the partition any more. They may be dead."""
-        for limit, (table, number, node) in tuple(self._asked.items()):
+        for limit, (table, number, node) in tuple(self._open_calls.items()):
             if table == record.name and (
                 number >= len(record.partitions) or record.partitions[number].owner[0] != node
             ):
-                del self._asked[limit]
+                del self._open_calls[limit]
                 limit.reschedule(asyncio.get_running_loop().time())
 
     async def scan_on(self, node: str, record: TableRecord, wanted: Mapping[str, Any]) -> Any:

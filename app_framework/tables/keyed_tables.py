@@ -56,7 +56,7 @@ from app_framework.tables.errors import (
 from app_framework.tables.forwarding import ForwardingEngine
 from app_framework.tables.log_names import LogName, is_hidden, is_log
 from app_framework.tables.nodes import BEACON_S, BEACONS, IDLE_BEACON_S, Sizes, TableNodes
-from app_framework.tables.operations import OPERATIONS, PURGE, REQUEST_MARK, EntryRow, shown
+from app_framework.tables.operations import OPERATIONS, PURGE, REQUEST_PREFIX, EntryRow, shown
 from app_framework.tables.owned_tables import OwnedTables
 from app_framework.tables.partition import SILENCE_S, FeedPosition, PartitionChanges
 from app_framework.tables.record import PREFIX, TableRecord, TableSettings
@@ -194,16 +194,16 @@ class KeyedTables(WaitingStorage):
         """Answer other nodes, and follow their messages."""
         self._services = [
             await messenger.serve(
-                subject_of(self.node, "execute"), self._answer_execute, concurrency_max=REQUESTS_AT_ONCE
+                subject_of(self.node, "execute"), self._handle_execute, concurrency_max=REQUESTS_AT_ONCE
             ),
-            await messenger.serve(subject_of(self.node, "keys"), self._answer_scan),
+            await messenger.serve(subject_of(self.node, "keys"), self._handle_scan),
             await self._available.serve(messenger),
             await self._owned.serve(messenger),
             await serve(self, messenger),
         ]
         for subject, handler in (
             (subject_of(self.node, "partitions"), self._owned.receive),
-            (BEACONS, self._nodes.hear),
+            (BEACONS, self._nodes.receive_beacon),
         ):
             self._unsubscribe.append((await messenger.subscribe(subject, handler)).unsubscribe)
 
@@ -227,7 +227,7 @@ class KeyedTables(WaitingStorage):
 
     @property
     def _is_idle(self) -> bool:
-        """Whether all tables rest. Those without owners never do."""
+        """Whether all tables are quiescent. Those without owners never are."""
         return self._owned.is_quiescent and all(self._owned.is_open(each) for each in self.records.values())
 
     async def _announce(self) -> None:
@@ -477,20 +477,20 @@ class KeyedTables(WaitingStorage):
         text = operation["value"]
         if (size := len(text.encode())) > ENTRY_BYTES_MAX:
             raise EntryTooLargeError(operation["key"], size, ENTRY_BYTES_MAX)
-        is_entry = not operation["key"].startswith(REQUEST_MARK)
+        is_entry = not operation["key"].startswith(REQUEST_PREFIX)
         if record.settings.columns and is_entry and operation["do"] not in ("get", "remove", "expire", "tag"):
             columns = self._columns.get(record.id) or self._columns.setdefault(
                 record.id, TableColumns(record.settings.columns)
             )
-            if mistake := columns.mistake_in(parse(text)):
-                raise EntryValueError(record.name, operation["key"], mistake)
+            if problem := columns.explain_mismatch(parse(text)):
+                raise EntryValueError(record.name, operation["key"], problem)
 
     async def _execute_here(self, request: TableRequest) -> Outcome:
         await self._clock.settled()
         record = self.records.get(request.table)
         return ("refused", None) if record is None else await self._engine_of(record).execute(record, request)
 
-    async def _answer_execute(self, call: Call) -> bytes:
+    async def _handle_execute(self, call: Call) -> bytes:
         assert self._messenger is not None
         request = TableRequest.from_bytes(await unpack(self._messenger, call.data))
         record = self.records.get(request.table)
@@ -531,13 +531,13 @@ class KeyedTables(WaitingStorage):
             return keys[:KEYS_BY_DEFAULT], missing
         return keys, missing
 
-    async def _answer_scan(self, call: Call) -> bytes:
+    async def _handle_scan(self, call: Call) -> bytes:
         assert self._messenger is not None
         wanted = json.loads(call.data)
         record = self._registry.record(wanted.pop("table"))
         await self._clock.settled()
-        answer = await self._engine_of(record).scan(record, **wanted)
-        return await pack(self._messenger, json.dumps(answer).encode())
+        result = await self._engine_of(record).scan(record, **wanted)
+        return await pack(self._messenger, json.dumps(result).encode())
 
     async def purge(self, table: str) -> int:
         """Remove all entries that a table has now, and return their number.

@@ -24,7 +24,7 @@ _logger = logging.getLogger(__name__)
 BEACONS = f"{ROOT}.tables.beacons"
 BEACON_S = 0.5
 IDLE_BEACON_S = 1.0
-"""The time between two announcements while all tables rest, so that an idle cluster does less."""
+"""The time between two announcements while all tables are quiescent, so that an idle cluster does less."""
 SIZES_EVERY_S = 10.0
 STARTING_S = 15.0
 """The time after its start for which a node waits for nodes that it has not heard of, before it replaces their copies.
@@ -76,7 +76,7 @@ class TableNodes:
         """The nodes with entries that have not answered since this one started."""
         self.starting: set[str] = set()
         """The nodes whose application is starting."""
-        self._has_heard_all = False
+        self._are_all_announced = False
         self._is_starting = is_starting
         self._lacking = lacking
         self.beacon = Beacon[ReplicaId](messenger, BEACON_S, SILENCE_S)
@@ -120,7 +120,7 @@ class TableNodes:
 
     def is_alive(self, replica: ReplicaId) -> bool:
         """Return whether a node has announced a file lately; with an empty id, whether it has announced itself."""
-        return self.was_heard(replica) and not self.beacon.is_silent(replica)
+        return self.was_announced(replica) and not self.beacon.is_silent(replica)
 
     def announced_s(self, replica: ReplicaId) -> float:
         """Return the time of the last announcement of a file. Those over a link that works one way do not count."""
@@ -134,10 +134,10 @@ class TableNodes:
     def may_be_alive(self, replica: ReplicaId) -> bool:
         """Return whether a replica is alive, or another node may not have opened it yet because all are starting."""
         return self.is_alive(replica) or (
-            self.starting_s > 0 and replica[0] != self.name and not self.was_heard(replica)
+            self.starting_s > 0 and replica[0] != self.name and not self.was_announced(replica)
         )
 
-    def was_heard(self, replica: ReplicaId) -> bool:
+    def was_announced(self, replica: ReplicaId) -> bool:
         """Return whether a node has announced a file since this one started."""
         return replica in self.beacon.heard_s
 
@@ -154,7 +154,7 @@ class TableNodes:
 
         Args:
             files: the ids of the files of this node.
-            is_idle: whether all tables rest, or there are none.
+            is_idle: whether all tables are quiescent, or there are none.
         """
         now_s = asyncio.get_running_loop().time()
         if not self._has_others() or now_s > self._started_s + SILENCE_S:
@@ -169,23 +169,23 @@ class TableNodes:
         beacon["clock"] = self.clock.announcement(leads=self.leads())
         await self.beacon.send(BEACONS, json.dumps(beacon).encode())
 
-    async def hear(self, message: Message) -> None:
+    async def receive_beacon(self, message: Message) -> None:
         """Note the announcement of a node."""
         beacon = json.loads(message.data)
         self.sizes[beacon["node"]] = beacon["sizes"]
         if beacon["node"] != self.name:
-            self.clock.hear(beacon["node"], beacon["clock"], leads=self.leads())
+            self.clock.receive_time(beacon["node"], beacon["clock"], leads=self.leads())
             self._note_return(beacon["node"], is_starting=beacon["starting"])
         self._note(beacon["node"], ("", *beacon["files"]), is_starting=beacon["starting"])
 
     def report_missing(self, active: Iterable[str]) -> None:
         """Say which nodes with active replicas are missing since the start, because they may have newer entries."""
-        if self._has_heard_all:
+        if self._are_all_announced:
             return
         if asyncio.get_running_loop().time() <= self._started_s + SILENCE_S:
             return
-        missing = tuple(sorted(node for node in {*active} - {self.name} if not self.was_heard((node, ""))))
-        self._has_heard_all = not missing and not self.starting_s
+        missing = tuple(sorted(node for node in {*active} - {self.name} if not self.was_announced((node, ""))))
+        self._are_all_announced = not missing and not self.starting_s
         if missing != self.missing:
             self.missing = missing
             _logger.warning("%s", self.waiting_reason or "keyed tables: this node no longer waits for others")
@@ -205,7 +205,7 @@ class TableNodes:
         return self.messenger is not None and any(node != self.name for node in self.members())
 
     def _note_return(self, node: str, *, is_starting: bool) -> None:
-        if not is_starting and self.was_heard((node, "")) and not self.is_alive((node, "")):
+        if not is_starting and self.was_announced((node, "")) and not self.is_alive((node, "")):
             now_s = asyncio.get_running_loop().time()
             if now_s < self._returned_s.get(node, float("-inf")) + STEADY_S:
                 self._steady_s[node] = now_s + STEADY_S

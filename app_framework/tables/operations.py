@@ -23,12 +23,12 @@ from app_framework.tables.partition import Row, RowStore, Work
 
 NUMBER_MAX = 2**63 - 1
 KEY_BYTES_MAX = 1_024
-REQUEST_MARK = "\x01"
+REQUEST_PREFIX = "\x01"
 """The first character of rows that remember a request. Keys of entries cannot begin with it."""
-RESTORING = f"{REQUEST_MARK}{REQUEST_MARK}restore"
+RESTORING = f"{REQUEST_PREFIX}{REQUEST_PREFIX}restore"
 """The key of a row that a table has while its entries are restored. Users do not see it."""
-LAST_REQUEST = REQUEST_MARK + chr(sys.maxunicode)
-REQUESTS_KEPT_MS = 300_000
+LAST_REQUEST = REQUEST_PREFIX + chr(sys.maxunicode)
+REQUEST_RETENTION_MS = 300_000
 """The time in which a request with an idempotency key can be sent again."""
 _parse = json.JSONDecoder(parse_float=Decimal).decode
 """Parses stored texts. They were checked when they arrived."""
@@ -197,12 +197,12 @@ PURGE = "purge"
 PURGED_AT_ONCE = 1_000
 
 
-def mistake_in_key(key: object) -> str:
+def explain_invalid_key(key: object) -> str:
     """Return what is wrong with the key of an entry; empty for a valid one."""
     if not isinstance(key, str) or not 0 < len(key.encode(errors="replace")) <= KEY_BYTES_MAX:
         return f"a key is a text of 1 to {KEY_BYTES_MAX:,} bytes"
-    if key.startswith(REQUEST_MARK) or "\0" in key:
-        return f"the key {key[:80]!r} has the control character NUL, or begins with {REQUEST_MARK!r}"
+    if key.startswith(REQUEST_PREFIX) or "\0" in key:
+        return f"the key {key[:80]!r} has the control character NUL, or begins with {REQUEST_PREFIX!r}"
     return ""
 
 
@@ -252,7 +252,7 @@ def work_of(operations: Sequence[Mapping[str, Any]], now_ms: int, request_id: st
         expired: list[str] = []
         depends_on = 0
         began = end
-        done = EntryRow.of(rows.get(REQUEST_MARK + request_id)) if request_id else None
+        done = EntryRow.of(rows.get(REQUEST_PREFIX + request_id)) if request_id else None
         if done and (done.expires_ms or 0) > now_ms:
             return [], _remembered(done, operations, request_id), end
         for place, operation in enumerate(operations):
@@ -280,8 +280,8 @@ def work_of(operations: Sequence[Mapping[str, Any]], now_ms: int, request_id: st
             results.append({"entry": new and new.text, "before": entry and entry.text, "version": version})
         if request_id and changed:
             value = encoded([_fingerprint(operations), results])
-            remembered = EntryRow.create(value, expires_ms=now_ms + REQUESTS_KEPT_MS)
-            changed[REQUEST_MARK] = Row(REQUEST_MARK + request_id, end + 1, remembered.text)
+            remembered = EntryRow.create(value, expires_ms=now_ms + REQUEST_RETENTION_MS)
+            changed[REQUEST_PREFIX] = Row(REQUEST_PREFIX + request_id, end + 1, remembered.text)
         rows_ = list(changed.values())
         return rows_ if len(rows_) < 2 else sorted(rows_, key=_sequence), results, depends_on
 
@@ -362,7 +362,7 @@ def matching(rows: Sequence[Row], prefix: str, tag: str, now_ms: int) -> list[tu
     found = []
     for row in sorted(rows, key=lambda row: row.key):
         entry = EntryRow.of(row)
-        if entry is None or not row.key.startswith(prefix) or row.key.startswith(REQUEST_MARK):
+        if entry is None or not row.key.startswith(prefix) or row.key.startswith(REQUEST_PREFIX):
             continue
         is_there = entry.expires_ms is None or entry.expires_ms > now_ms
         if is_there and (not tag or tag in entry.tags):

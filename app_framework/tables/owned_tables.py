@@ -149,7 +149,7 @@ class OwnedTables(ForwardingEngine):
 
     @property
     def is_quiescent(self) -> bool:
-        """Whether all partitions on this node rest."""
+        """Whether all partitions on this node are quiescent."""
         return all(each.is_quiescent for each in self._replicas.values())
 
     def measure(self) -> Sizes:
@@ -198,7 +198,7 @@ class OwnedTables(ForwardingEngine):
                 except BaseException:
                     file.close()
                     raise
-                self.registry.keep(record)
+                self.registry.remember(record)
             self._replicas[record.name] = self._open_replicas(record, file)
             if loss := self.describe_loss(record.name):
                 _logger.error("%s", loss)
@@ -209,7 +209,7 @@ class OwnedTables(ForwardingEngine):
         owners = (each.owner for each, here in zip(partitions, replicas.partitions, strict=True) if here.state.is_whole)
         if any(node == self.nodes.name and file != replicas.file.id for node, file in owners):
             self._tasks.start(self._open_again(record.name, replicas.file), "former file")
-        self.stop_asking_former_owners(record)
+        self.cancel_calls_to_former_owners(record)
 
     def _open_file(self, record: TableRecord) -> TableFile:
         """Open the file of a table. A new one with another id replaces a damaged one, and copies from other nodes."""
@@ -220,8 +220,10 @@ class OwnedTables(ForwardingEngine):
                 return TableFile(path, is_durable=is_durable)
             except DamagedFileError as error:
                 self._damage[path] = error.damage
-        kept = quarantine(path, self._folder)
-        _logger.warning("the file %s %s%s", path, self._damage.pop(path), f"; it is kept as {kept}" if kept else "")
+        moved_to = quarantine(path, self._folder)
+        _logger.warning(
+            "the file %s %s%s", path, self._damage.pop(path), f"; it is kept as {moved_to}" if moved_to else ""
+        )
         return TableFile(path, is_durable=is_durable)
 
     def _open_replicas(self, record: TableRecord, file: TableFile) -> TableReplicas:
@@ -266,7 +268,7 @@ class OwnedTables(ForwardingEngine):
             if file.soundness.damage:
                 self._damage[file.path] = file.soundness.damage
             else:
-                file.set_aside()
+                file.mark_as_older()
             await self.close(self.registry.record(name))
         while name in self.registry.records and name not in self._replicas:
             with suppress(ServiceUnavailableError, OSError):
@@ -294,16 +296,16 @@ class OwnedTables(ForwardingEngine):
         newest = await self.registry.edit(record.name, edit)
         if newest is None or newest.id != record.id or newest.is_deleted:
             raise UnknownTableError(record.name)  # its record comes again
-        kept = {number: each for number, each in enumerate(newest.partitions) if each.owner == (node, id_)}
+        retained = {number: each for number, each in enumerate(newest.partitions) if each.owner == (node, id_)}
         _logger.warning(
             "table %r has an older copy of its file here; %s",
             record.name,
-            f"it had the only active copy of {len(kept)} of its {len(newest.partitions)} partitions, so later changes "
-            "of them are lost unless another node still has them"
-            if kept
+            f"it had the only active copy of {len(retained)} of its {len(newest.partitions)} partitions, so later "
+            "changes of them are lost unless another node still has them"
+            if retained
             else "it copies the entries again",
         )
-        await asyncio.to_thread(file.begin_again, id_, kept)
+        await asyncio.to_thread(file.begin_again, id_, retained)
         return newest
 
     # -- messages between replicas -------------------------------------------------------------------------------------
@@ -349,7 +351,7 @@ class OwnedTables(ForwardingEngine):
         leaps = table.name not in self._replicas or self._replicas[table.name].file.numbers_after > 0
         for number, partition in enumerate(table.partitions):
             better = self._moved_off(partition, excluded) if excluded else None
-            better = better or next_record(partition, self.nodes.may_be_alive, self.nodes.was_heard)
+            better = better or next_record(partition, self.nodes.may_be_alive, self.nodes.was_announced)
             if better is None and handed_over < HANDED_OVER_AT_ONCE and partition.nodes[0] not in excluded:
                 better = self._handed_over(partition)
                 handed_over += better is not None
@@ -364,7 +366,7 @@ class OwnedTables(ForwardingEngine):
         nodes = self.nodes
         owner = partition.owner[0]
         better = next_record(
-            partition, lambda each: each[0] not in excluded and nodes.may_be_alive(each), nodes.was_heard
+            partition, lambda each: each[0] not in excluded and nodes.may_be_alive(each), nodes.was_announced
         )
         if better is not None or owner not in excluded:
             return better
@@ -462,11 +464,11 @@ class OwnedTables(ForwardingEngine):
             owners: defaultdict[str, list[int]] = defaultdict(list)
             for number in sorted(left):
                 owners[self.order_of(record, number)[0]].append(number)
-            asked = (self.scan_on(node, record, {**wanted, "partitions": numbers}) for node, numbers in owners.items())
-            for answer in await asyncio.gather(*asked):
-                if answer is not None:
-                    left -= {*answer[0]}
-                    found.update(answer[1])
+            scans = (self.scan_on(node, record, {**wanted, "partitions": numbers}) for node, numbers in owners.items())
+            for result in await asyncio.gather(*scans):
+                if result is not None:
+                    left -= {*result[0]}
+                    found.update(result[1])
             record = self.registry.record(record.name)
             if not left or loop.time() > end_s:
                 missing = {self.order_of(record, number)[0] for number in left}

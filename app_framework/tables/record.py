@@ -159,19 +159,19 @@ class TableRecord:
         if not self.partitions:
             return self
         copies = min(self.settings.copies, len(nodes))
-        kept = [[node for node in each.nodes if node in nodes][:copies] for each in self.partitions]
+        holders = [[node for node in each.nodes if node in nodes][:copies] for each in self.partitions]
         load = Counter(dict.fromkeys(nodes, 0))
-        load.update(node for each in kept for node in each)
-        for each in kept:
+        load.update(node for each in holders for node in each)
+        for each in holders:
             while len(each) < copies:
                 node = min((node for node in nodes if node not in each), key=lambda node: (load[node], node))
                 each.append(node)
                 load[node] += 1
-        _even_out(kept, load)
-        _share_ownership(kept, nodes)
+        _even_out(holders, load)
+        _share_ownership(holders, nodes)
         changed = tuple(
             partition if partition.nodes == tuple(new) else partition.change(nodes=tuple(new))
-            for partition, new in zip(self.partitions, kept, strict=True)
+            for partition, new in zip(self.partitions, holders, strict=True)
         )
         return replace(self, partitions=changed)
 
@@ -207,14 +207,14 @@ class TableRecord:
         return cls(document["name"], document["id"], settings, partitions, revision, is_deleted, unaware)
 
 
-def _even_out(kept: list[list[str]], load: Counter[str]) -> None:
+def _even_out(holders: list[list[str]], load: Counter[str]) -> None:
     """Move single copies from the fullest nodes to the emptiest ones until they differ by one at most."""
-    for _ in range(len(kept) * len(load)):
+    for _ in range(len(holders) * len(load)):
         fullest = max(load, key=lambda node: (load[node], node))
         emptiest = min(load, key=lambda node: (load[node], node))
         if load[fullest] - load[emptiest] <= 1:
             return
-        movable = [each for each in kept if fullest in each and emptiest not in each]
+        movable = [each for each in holders if fullest in each and emptiest not in each]
         if not movable:
             return
         # A copy that is not the owner's is cheaper to move.
@@ -224,13 +224,13 @@ def _even_out(kept: list[list[str]], load: Counter[str]) -> None:
         load[emptiest] += 1
 
 
-def _share_ownership(kept: list[list[str]], nodes: Sequence[str]) -> None:
+def _share_ownership(holders: list[list[str]], nodes: Sequence[str]) -> None:
     """Let each node be the first of about the same number of partitions."""
     owned = Counter(dict.fromkeys(nodes, 0))
-    owned.update(each[0] for each in kept)
-    for _ in range(len(kept)):
+    owned.update(each[0] for each in holders)
+    for _ in range(len(holders)):
         moved = False
-        for each in kept:
+        for each in holders:
             best = min(each, key=lambda node: owned[node])
             if owned[each[0]] - owned[best] > 1:
                 owned[each[0]] -= 1

@@ -298,7 +298,7 @@ class TableRegistry:
         elif known is not None and self._newest(record) != record:
             record = replace(known, revision=record.revision)
             self.fetch_soon(record.name)  # the consensus store has forgotten the newest one
-        self.keep(record)
+        self.remember(record)
         await engine.open(record)
 
     async def _receive_deletion(self, record: TableRecord) -> None:
@@ -395,7 +395,7 @@ class TableRegistry:
 
     # -- the records of this node --------------------------------------------------------------------------------------
 
-    def keep(self, record: TableRecord) -> None:
+    def remember(self, record: TableRecord) -> None:
         """Remember the newest record of a table, also for a start without the consensus store."""
         self.records[record.name] = record
         self.unused.pending.discard(record.id)
@@ -414,7 +414,7 @@ class TableRegistry:
         try:
             stored = json.loads(path.read_bytes())
         except ValueError:  # a power failure can leave it empty
-            _logger.warning("%s cannot be read; the tables are opened when the consensus store answers", path)
+            _logger.warning("%s cannot be read; the tables are opened when the consensus store responds", path)
             return []
         if self._nodes.is_in_cluster:
             self._known_cluster = next((each.get("cluster", "") for each in stored), "")

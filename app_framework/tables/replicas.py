@@ -38,7 +38,7 @@ from app_framework.tables.partition_messages import Addressed
 
 TICK_S = 0.25
 WATCH_S = 0.9
-"""The time between two checks of a table whose partitions all rest."""
+"""The time between two checks of a table whose partitions are all quiescent."""
 LEASE_WAIT_S = 0.5
 """The time that a list waits for leases, before it goes on with the partitions that have one."""
 EVENTS_MAX = 1_024
@@ -193,7 +193,7 @@ class TableReplicas(StoredPartitions):
         announced_s: see `PartitionReplica`.
 
     Attributes:
-        is_quiescent: whether all partitions rest.
+        is_quiescent: whether all partitions are quiescent.
         is_full: whether the disk accepts no changes. Meanwhile, other nodes go on without this one.
     """
 
@@ -227,7 +227,7 @@ class TableReplicas(StoredPartitions):
         self._peers: Collection[ReplicaId] = ()
         """The other active replicas of all partitions."""
         self._stirred = asyncio.Event()
-        """Set after events, which may have ended a rest."""
+        """Set after events, which may have ended a quiescence."""
         self._listeners: list[asyncio.Event] = []
         self._events: list[Event] = []
         self._running: asyncio.Future[list[tuple[int, Effect]]] | None = None
@@ -348,12 +348,12 @@ class TableReplicas(StoredPartitions):
             if due or self.is_full or self._running is not None or self._events:
                 await asyncio.sleep(TICK_S)
             else:
-                await self._rest(
+                await self._quiesce(
                     min((each.quiescent_until_s for each in self.partitions if each.state.record), default=now_s)
                 )
 
     def _due_partitions(self, now_s: float) -> list[int]:
-        """Return the partitions that do not rest. One transaction is also due while the file has work left."""
+        """Return the partitions that are not quiescent. One transaction is also due while the file has work left."""
         if self._are_announced(now_s) and not self.is_full:
             due = [n for n, each in enumerate(self.partitions) if each.quiescent_until_s <= now_s and each.state.record]
         else:
@@ -363,7 +363,7 @@ class TableReplicas(StoredPartitions):
     def _are_announced(self, now_s: float) -> bool:
         return all(now_s - self._announced_s(each) <= ANNOUNCED_S for each in self._peers)
 
-    async def _rest(self, until_s: float) -> None:
+    async def _quiesce(self, until_s: float) -> None:
         """Wait until a time, an event, or the silence of another node."""
         timer: asyncio.TimerHandle
 

@@ -13,7 +13,7 @@ from app_framework._internal.text.json_text import parse, write
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.service import Call, Service
 from app_framework.tables.errors import InvalidTupleError
-from app_framework.tables.operations import mistake_in_key
+from app_framework.tables.operations import explain_invalid_key
 
 if TYPE_CHECKING:
     from app_framework.tables.keyed_tables import KeyedTables
@@ -39,8 +39,8 @@ async def send(tables: KeyedTables, table: str, stream: str, given: object, requ
         raise InvalidTupleError(stream, f"a tuple for {stream} has the fields {', '.join(sorted(fields))}")
     name = given["name"]
     do = STREAMS[stream]
-    if mistake := mistake_in_key(name):
-        raise InvalidTupleError(stream, f"name: {mistake}")
+    if problem := explain_invalid_key(name):
+        raise InvalidTupleError(stream, f"name: {problem}")
     operation = {"do": do, "key": name, **({"value": given["value"]} if do == "put" else {})}
     found = await tables.execute(table, [operation], request_id=request_id)
     assert isinstance(found, list), "none of these operations is ever refused"
@@ -52,7 +52,7 @@ async def send(tables: KeyedTables, table: str, stream: str, given: object, requ
 async def serve(tables: KeyedTables, messenger: Messenger) -> Service:
     """Answer requests on the subjects of the streams. Only one node gets each, the nearest one if possible."""
 
-    async def answer(call: Call) -> bytes:
+    async def handle(call: Call) -> bytes:
         _, table, stream = call.subject.rsplit(".", 2)
         try:
             given = parse(call.data)
@@ -60,4 +60,4 @@ async def serve(tables: KeyedTables, messenger: Messenger) -> Service:
             raise InvalidTupleError(stream, f"the message is not JSON: {error}") from None
         return write(await send(tables, table, stream, given)).encode()
 
-    return await messenger.serve(f"{SUBJECTS}.*.*", answer, queue=SUBJECTS)
+    return await messenger.serve(f"{SUBJECTS}.*.*", handle, queue=SUBJECTS)

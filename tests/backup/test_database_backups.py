@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from app_framework.tables.file import TableFile
-from app_framework.tables.operations import REQUEST_MARK
+from app_framework.tables.operations import REQUEST_PREFIX
 from app_framework.tables.partition import Row
 from tests.backup.scenarios import af, done
 from tests.documents.http.document_nodes import DocumentCluster, DocumentNode, document_nodes, until
@@ -225,7 +225,7 @@ def test_the_file_of_a_database_is_restored_under_a_new_name(nodes: DocumentClus
 def test_the_file_of_a_table_is_restored_under_a_new_name(nodes: DocumentCluster, tmp_path: Path) -> None:
     with closing(TableFile(tmp_path / "prices.db")) as file, file.transaction():
         file.rows(0).put([Row("tea", 1, '{"value":3.20,"tags":["hot"]}'), Row("removed", 2, None)])
-        file.rows(1).put([Row("milk", 1, '{"value":1}'), Row(f"{REQUEST_MARK}request", 2, "{}")])
+        file.rows(1).put([Row("milk", 1, '{"value":1}'), Row(f"{REQUEST_PREFIX}request", 2, "{}")])
     assert "2 entries" in done(nodes["a"], "restore", str(file.path), "--as", "prices-recovered")
     tea = nodes["b"].http.get("/tables/prices-recovered/entries/tea").json()
     assert (tea["value"], tea["tags"]) == (3.2, ["hot"])

@@ -265,5 +265,5 @@ def test_a_stored_value_that_is_nested_too_deep_can_still_be_changed(tmp_path: P
     [("12345678901234567890123456789.12", True), ("12345678901234567890123456789.123", False), ("1E+9999999", False)],
 )
 def test_all_digits_of_a_long_number_are_checked(number: str, fits: bool) -> None:
-    mistake = TableColumns({"price": "decimal(38,2)"}).mistake_in({"price": Decimal(number)})
+    mistake = TableColumns({"price": "decimal(38,2)"}).explain_mismatch({"price": Decimal(number)})
     assert (not mistake) == fits

@@ -69,7 +69,7 @@ def write_documents(file: DatabaseFile, id_: str, position: Mapping[str, Any] | 
         known = str(ChangeVector.parse(meta["seen"]).advance(file.log, end))
         new_position = {
             "id": id_,
-            "cursors": file.restarts_in(copy).tell_reader(cursors | {file.log: end}),
+            "cursors": file.restarts_in(copy).add_to_cursors(cursors | {file.log: end}),
             "seen": known,
             "contents": [file.log, *_last_content(copy)],
         }
@@ -95,7 +95,7 @@ def _write_changes(file: DatabaseFile, position: Mapping[str, Any], seen: Change
     """Write what has changed after a position.
 
     Raises:
-        OutdatedReplicaError: the traces of deletions after it are gone.
+        OutdatedReplicaError: the tombstones after it are gone.
     """
     with file.snapshot() as source, _opened(path) as target:
         target.executescript(_CHANGES)
@@ -164,7 +164,7 @@ def read_documents(
     file = DatabaseFile.adopt(files[0], path, log=log, is_durable=is_durable)
     try:
         file.strategies = settings.strategy
-        file.revisions_kept = settings.revisions_of
+        file.retained_revisions = settings.revisions_of
         for each in files[1:]:
             entries = entries if (later := _read_entries(each)) is None else later
             with _opened(each) as source, file.transaction():

@@ -21,13 +21,13 @@ class BackupTasks(TaskSource):
         item: BackupItem = ("databases", database)
         newest = await self._schedule.find_newest(item)
         following = self._schedule.next_due()
-        trouble = self._schedule.failures.get(item, "")
+        failure = self._schedule.failures.get(item, "")
         return [
             OngoingTask(
                 "backup",
                 "backup",
-                "running" if item in self._schedule.running else "waiting" if trouble else "idle",
-                reason=trouble,
+                "running" if item in self._schedule.running else "waiting" if failure else "idle",
+                reason=failure,
                 node=newest.by if newest is not None else None,
                 last_run=newest.time if newest is not None else None,
                 next_run=following[0] if following is not None else None,

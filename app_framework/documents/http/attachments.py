@@ -67,8 +67,8 @@ async def write_attachment(
     found.load(id_)  # it may have got a conflict meanwhile
     change = Change(id_, None, expected=expected, attachment=(name, attachment))
     (vector,) = await found.write([change], replicas=replicas, timeout_s=timeout_s)
-    answer = {"@id": id_, "@change-vector": str(vector), "name": name, "hash": digest, "size": size}
-    return json_response(answer, 201 if is_new else 200, {"ETag": entity_tag(vector)})
+    document = {"@id": id_, "@change-vector": str(vector), "name": name, "hash": digest, "size": size}
+    return json_response(document, 201 if is_new else 200, {"ETag": entity_tag(vector)})
 
 
 @router.delete("/databases/{database}/attachments/{name:path}")
@@ -122,11 +122,11 @@ async def read_attachment(
         await asyncio.to_thread(reader.close)
         raise DatabaseUnavailableError(found.name, f"the content of {name!r} has not arrived on this node yet")
     headers["Content-Length"] = str(end - first)
-    answer = PulledResponse(
+    response = PulledResponse(
         reader.parts(first, end), reader.close, media_type=BINARY, headers=headers, threads=QUERY_THREADS
     )
-    answer.status_code = status
-    return answer
+    response.status_code = status
+    return response
 
 
 def _attachment(database: DocumentDatabase, id_: str, name: str) -> Attachment:

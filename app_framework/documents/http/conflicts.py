@@ -54,7 +54,7 @@ CONFLICTS_MAX = 1_000
 REVISIONS_MAX = 1_000
 ANCESTORS_MAX = 100
 """The number of revisions among which the common ancestor is searched."""
-ANSWER_BYTES_MAX = 16 << 20
+RESPONSE_BYTES_MAX = 16 << 20
 """The size after which a page of conflicts ends early."""
 
 router = APIRouter(tags=["databases"], route_class=ReplicaRoute)
@@ -128,7 +128,7 @@ async def list_conflicts(
         if stored is None or stored.resolution.version is not None:
             continue
         size += sum(len(version.body or "") for version in stored.versions)
-        if entries and size > ANSWER_BYTES_MAX:
+        if entries and size > RESPONSE_BYTES_MAX:
             break
         entries.append(await asyncio.to_thread(conflict_entry, found, stored))
     return json_response(entries)
@@ -162,13 +162,13 @@ async def try_strategy(database: Name, id_: Id, body: JsonBody[Strategy], databa
     stored = _conflict(databases[database], id_)
     result = await asyncio.to_thread(resolve, stored.versions, settings.strategy)
     version = result.version
-    answer = {
+    document = {
         "id": id_,
         "resolved": version is not None,
         "document": json_text(version.body) if version is not None else None,
         "reason": result.reason or ("" if version else "people resolve it"),
     }
-    return json_response(answer)
+    return json_response(document)
 
 
 @router.get("/databases/{database}/revisions")
@@ -228,8 +228,8 @@ def conflict_of(database: DocumentDatabase, stored: StoredDocument) -> ShownConf
     tags = {log.partition("-")[0]: node for log, node in nodes.items()}
     versions = tuple(sorted(stored.versions, key=lambda version: (version.modified_ms, str(version.vector))))
     with database.file.snapshot() as connection:
-        kept = database.file.revisions(stored.key, limit=ANCESTORS_MAX, connection=connection)
-    ancestor = common_ancestor(versions, kept)
+        revisions = database.file.revisions(stored.key, limit=ANCESTORS_MAX, connection=connection)
+    ancestor = common_ancestor(versions, revisions)
     merged = suggested_merge(versions, ancestor)
     if merged is not None and (metadata := _metadata(stored.key, versions)):
         merged[METADATA] = metadata

@@ -234,8 +234,8 @@ async def _write(database: DocumentDatabase, change: Change, request: Request, s
     wait_s = wait_time_s(request)
     await refuse_without_client(request)
     (vector,) = await database.write([change], replicas=replicas, timeout_s=wait_s)
-    answer = _entry_of(database, change, vector)
-    return json_response(answer, status, {"ETag": entity_tag(vector)})
+    entry = _entry_of(database, change, vector)
+    return json_response(entry, status, {"ETag": entity_tag(vector)})
 
 
 def _entry_of(database: DocumentDatabase, change: Change, vector: ChangeVector) -> dict[str, str]:

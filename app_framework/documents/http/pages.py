@@ -75,11 +75,11 @@ class StudioRoute(ReplicaRoute):
 
     def handler(self, handle: Handler) -> Handler:
         """Return what answers a request."""
-        answer = super().handler(handle)
+        respond = super().handler(handle)
 
         async def shown(request: Request) -> Response:
             try:
-                return await answer(request)
+                return await respond(request)
             except (NoReplicaAnswersError, UnknownDatabaseError) as error:
                 if request.query_params.get("format") == "json" or FORWARDED_BY in request.headers:
                     raise
@@ -433,7 +433,7 @@ def _links(databases: DocumentDatabases, name: str, nodes: dict[str, Any]) -> li
             "position": link.state.position,
             "lag": link.state.lag,
             "documents": link.state.documents,
-            "trouble": link.state.trouble or ("" if _is_active(nodes, link.state.source) else silent),
+            "trouble": link.state.failure or ("" if _is_active(nodes, link.state.source) else silent),
         }
         for link in databases.local.links.get(name, {}).values()
     ]

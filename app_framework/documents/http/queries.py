@@ -64,7 +64,7 @@ async def query_documents(database: Name, request: Request, databases: Databases
     """Query documents that fulfil all conditions, ordered by their ids or as requested."""
     started_s = time.monotonic()
     found = databases[database]
-    return await _answer(request, found, DocumentQuery.parse(read_json(await request.body() or b"{}")), started_s)
+    return await _run_query(request, found, DocumentQuery.parse(read_json(await request.body() or b"{}")), started_s)
 
 
 @router.get("/databases/{database}/query", operation_id="queryDocumentsByAddress")
@@ -74,7 +74,7 @@ async def query_by_address(database: Name, request: Request, databases: Database
     started_s = time.monotonic()
     found = databases[database]
     parameters = [each for each in request.query_params.multi_items() if each[0] != "consistency"]  # read by the route
-    return await _answer(request, found, DocumentQuery.of_address(parameters), started_s)
+    return await _run_query(request, found, DocumentQuery.of_address(parameters), started_s)
 
 
 @router.get("/databases/{database}/indexes")
@@ -105,16 +105,16 @@ async def list_indexes(database: Name, databases: Databases) -> Response:
     )
 
 
-async def _answer(request: Request, database: DocumentDatabase, query: DocumentQuery, started_s: float) -> Response:
+async def _run_query(request: Request, database: DocumentDatabase, query: DocumentQuery, started_s: float) -> Response:
     """Send an answer while it is read. Errors before its first piece are problems with a status of their own."""
-    answer = database.query(query, started_s=started_s)
-    pieces = answer.pieces()
+    result = database.query(query, started_s=started_s)
+    pieces = result.pieces()
     try:
         first = await while_connected(request, _first(pieces))
     except BaseException:
-        await asyncio.shield(asyncio.to_thread(answer.close))
+        await asyncio.shield(asyncio.to_thread(result.close))
         raise
-    return PulledResponse(chain([first], pieces), answer.close, media_type=JSON, threads=QUERY_THREADS)
+    return PulledResponse(chain([first], pieces), result.close, media_type=JSON, threads=QUERY_THREADS)
 
 
 async def _first(pieces: Iterator[bytes]) -> bytes:

@@ -76,7 +76,7 @@ class ReplicaRoute(DatabaseRoute):
 def with_revision(handle: Handler) -> Handler:
     """Return a handler whose answers have the revision of the record."""
 
-    async def answer(request: Request) -> Response:
+    async def respond(request: Request) -> Response:
         databases: DocumentDatabases = await _find_databases(request)
         name = request.path_params["database"]
         await databases.registry.look_up(name)
@@ -85,13 +85,13 @@ def with_revision(handle: Handler) -> Handler:
             context.add_header(REVISION, str(record.revision))
         return await handle(request)
 
-    return answer
+    return respond
 
 
 def on_replica(handle: Handler) -> Handler:
     """Return a handler that calls another one where the documents are."""
 
-    async def answer(request: Request) -> Response:
+    async def respond(request: Request) -> Response:
         databases: DocumentDatabases = await _find_databases(request)
         name = request.path_params["database"]
         if databases.local.is_opening(name):  # another node may have told the client that it was created
@@ -101,12 +101,12 @@ def on_replica(handle: Handler) -> Handler:
         takes_any_copy = _takes_any_copy(request)
         if record.name in databases and (takes_any_copy or (member is not None and member.state == "member")):
             return await handle(request)
-        return await _answer_elsewhere(request, databases, record, handle)
+        return await _forward_request(request, databases, record, handle)
 
-    return answer
+    return respond
 
 
-async def _answer_elsewhere(
+async def _forward_request(
     request: Request,
     databases: DocumentDatabases,
     record: DatabaseRecord,

@@ -35,13 +35,13 @@ class DatabasesSection(StudioSection):
         here = sum(record.name in known for record in records) if known is not None else 0
         conflicts = sum(len(each.file.conflicted(limit=1, is_open=True)) for each in known.values()) if known else 0
         links = known.local.links.values() if known else ()
-        troubles = [link for each in links for link in each.values() if link.state.trouble]
+        failing = [link for each in links for link in each.values() if link.state.failure]
         databases = f"{count} database{'' if count == 1 else 's'}, {here} on this node" if count else without
         return [
             StudioItem("Databases", "/studio/databases", databases),
             StudioItem(
                 "Conflicts", "/studio/conflicts", "Some need to be resolved" if conflicts else "None on this node"
             ),
-            StudioItem("Replication", "/studio/replication", "Has trouble" if troubles else "Between the nodes"),
+            StudioItem("Replication", "/studio/replication", "Has trouble" if failing else "Between the nodes"),
             StudioItem("Keyed tables", "/studio/tables", "Which node has which entries"),
         ]

@@ -272,14 +272,14 @@ async def take_attachment(
 
 
 def _task_response(record: TaskRecord, *, shows_address: bool = True) -> Response:
-    answer = {
+    document = {
         "name": record.name,
         **hide_secrets(record.document, shows_address=shows_address),
         "kind": record.definition.kind,
         "documents": record.documents,
         "lastRun": record.last_run or None,
     }
-    return text_response(write(answer))
+    return text_response(write(document))
 
 
 def _list_response(found: Undelivered) -> Response:

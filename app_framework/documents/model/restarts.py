@@ -25,11 +25,11 @@ RESTARTS_MAX = 16
 """The number of restarts that are remembered of each log."""
 IN_CURSORS = "restarts:"
 """Begins the key under which a reader that is no replica keeps its restarts."""
-MARK = ".restart"
+MARKER_SUFFIX = ".restart"
 """Ends the entries of a reader's vector that hold the time of a log's last restart."""
 AFTER = ".after"
 """Precedes, in such an entry, the number after which the log went on."""
-DOUBT = f".doubt{MARK}"
+DOUBT = f".doubt{MARKER_SUFFIX}"
 """Ends the entries with the time of a restart whose numbers a destination had before its task knew the restart."""
 
 
@@ -65,33 +65,33 @@ class Restarts:
         return next(map(Restarts.parse, texts), None)
 
     @staticmethod
-    def of_marks(marks: ChangeVector) -> Restarts:
-        """Return the restarts of a vector from `as_marks`.
+    def of_markers(markers: ChangeVector) -> Restarts:
+        """Return the restarts of a vector from `as_markers`.
 
         >>> restarts = NO_RESTARTS.add("A-x1", after=4, now_ms=1_000)
-        >>> str(restarts.as_marks()), Restarts.of_marks(restarts.as_marks()) == restarts
+        >>> str(restarts.as_markers()), Restarts.of_markers(restarts.as_markers()) == restarts
         ('A:1000-x1.after4.restart', True)
         """
-        parts = ((*key.removesuffix(MARK).rpartition(AFTER), time_ms) for key, time_ms in marks)
+        parts = ((*key.removesuffix(MARKER_SUFFIX).rpartition(AFTER), time_ms) for key, time_ms in markers)
         return Restarts(tuple(sorted((log, time_ms, int(after)) for log, _, after, time_ms in parts if log)))
 
-    def as_marks(self) -> ChangeVector:
+    def as_markers(self) -> ChangeVector:
         """Return all restarts as marks, for a reader that cannot go back and so must recognize lost changes."""
-        return ChangeVector({f"{log}{AFTER}{after}{MARK}": time_ms for log, time_ms, after in self.entries})
+        return ChangeVector({f"{log}{AFTER}{after}{MARKER_SUFFIX}": time_ms for log, time_ms, after in self.entries})
 
-    def tell_reader(self, cursors: Mapping[str, int]) -> dict[str, int]:
+    def add_to_cursors(self, cursors: Mapping[str, int]) -> dict[str, int]:
         """Return the cursors of a reader that has learned these restarts."""
         logs = {log: number for log, number in cursors.items() if not log.startswith(IN_CURSORS)}
         return logs | {f"{IN_CURSORS}{self.merge(Restarts.of_reader(cursors))}": 0}
 
     def mark(self, position: ChangeVector) -> ChangeVector:
         """Return the position of a reader together with these restarts, which tell what its numbers mean."""
-        times = {log + MARK: time_ms for log, time_ms, _ in self.entries if position[log]}
+        times = {log + MARKER_SUFFIX: time_ms for log, time_ms, _ in self.entries if position[log]}
         return position.merge(ChangeVector(times)) if times else position
 
     def find_reused(self, position: ChangeVector) -> dict[str, int]:
         """Return the logs that have given out numbers of a marked position again, with their last unambiguous one."""
-        unknown = [(after, log) for log, time_ms, after in self.entries if time_ms > position[log + MARK]]
+        unknown = [(after, log) for log, time_ms, after in self.entries if time_ms > position[log + MARKER_SUFFIX]]
         return {log: after for after, log in sorted(unknown, reverse=True) if position[log] > after}
 
     def rewind(self, position: ChangeVector) -> ChangeVector:
@@ -103,7 +103,11 @@ class Restarts:
         >>> restarts.rewind(position.advance("A-x1", 6))["A-x1"], str(NO_RESTARTS.rewind(position))
         (6, 'C:5-k9')
         """
-        numbers = {log: number for log, number in remove_marks(position) if position[log + MARK] <= self._last_ms(log)}
+        numbers = {
+            log: number
+            for log, number in remove_markers(position)
+            if position[log + MARKER_SUFFIX] <= self._last_ms(log)
+        }
         return self.mark(ChangeVector(numbers | self.find_reused(position)))
 
     def add(self, log: str, *, after: int, now_ms: int) -> Restarts:
@@ -138,12 +142,12 @@ class Restarts:
         unknown = (each for each in self.entries if each not in known.entries)
         return ChangeVector({log + DOUBT: time_ms for log, time_ms, after in unknown if there[log] > after})
 
-    def list_lost_logs(self, marks: ChangeVector) -> set[str]:
+    def list_lost_logs(self, markers: ChangeVector) -> set[str]:
         """Return the log ids that changes would get if they were lost in the restarts of `mark_doubts`."""
         return {
             _name_lost_log(log, former_ms, time_ms)
             for log, time_ms, _ in self.entries
-            if time_ms <= marks[log + DOUBT]
+            if time_ms <= markers[log + DOUBT]
             for former_ms in (0, *(each[1] for each in self.entries if each[0] == log))
         }
 
@@ -184,11 +188,11 @@ def _name_lost_log(log: str, former_ms: int, time_ms: int) -> str:
     return f"{log.partition('-')[0]}-{file}"
 
 
-def remove_marks(position: ChangeVector) -> ChangeVector:
+def remove_markers(position: ChangeVector) -> ChangeVector:
     """Return only the changes of a marked position."""
-    return position.only(log for log, _ in position if not log.endswith(MARK))
+    return position.only(log for log, _ in position if not log.endswith(MARKER_SUFFIX))
 
 
-def select_marks(position: ChangeVector) -> ChangeVector:
+def select_markers(position: ChangeVector) -> ChangeVector:
     """Return only the marks of a position."""
-    return position.only(log for log, _ in position if log.endswith(MARK))
+    return position.only(log for log, _ in position if log.endswith(MARKER_SUFFIX))

@@ -69,7 +69,7 @@ def merge(mine: Versions, theirs: Versions, my_seen: ChangeVector, their_seen: C
         + [each for each in mine if str(each.vector) in their_names or not their_seen.covers(each.vector)]
     )
     # Nothing that stays builds on this version of theirs, so only a message from here can tell them that it is gone.
-    is_gone = bool(both) and any(not any(kept.vector.covers(each.vector) for kept in both) for each in theirs)
+    is_gone = bool(both) and any(not any(retained.vector.covers(each.vector) for retained in both) for each in theirs)
     names = _names(both)
     return Merge(both, is_change=names != my_names or is_gone, is_news=names != their_names or is_gone)
 

@@ -25,7 +25,7 @@ PREFIX = "documents.databases"
 NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,62}\Z")
 """The names that databases can have."""
 
-DECISIONS_KEPT = 20
+DECISIONS_MAX = 20
 """The number of decisions of the supervisor that a record keeps."""
 
 MemberState = Literal["member", "promotable", "rehab"]
@@ -159,7 +159,7 @@ class DatabaseRecord:
 
     def decided(self, decision: Decision) -> DatabaseRecord:
         """Return the record with one more decision."""
-        return replace(self, decisions=(*self.decisions, decision)[-DECISIONS_KEPT:])
+        return replace(self, decisions=(*self.decisions, decision)[-DECISIONS_MAX:])
 
     def made(self, node: str, log: str, *, is_copy: bool) -> DatabaseRecord:
         """Return the record after a node has made its file.

@@ -25,11 +25,11 @@ class KnownRecords:
     cluster: str = ""  # the id of the cluster to which their revisions belong
     records: dict[str, DatabaseRecord] = field(default_factory=dict)  # the records of the cluster
     # Databases of this node that the cluster does not have, because it has others with their names.
-    strangers: dict[str, DatabaseRecord] = field(default_factory=dict)
+    conflicting: dict[str, DatabaseRecord] = field(default_factory=dict)
 
     def copy(self) -> KnownRecords:
         """Return a copy for another thread. Records themselves never change."""
-        return KnownRecords(self.cluster, dict(self.records), dict(self.strangers))
+        return KnownRecords(self.cluster, dict(self.records), dict(self.conflicting))
 
 
 def read_records(folder: Path) -> KnownRecords:
@@ -40,7 +40,7 @@ def read_records(folder: Path) -> KnownRecords:
     try:
         stored = json.loads(path.read_bytes())
     except ValueError:
-        _logger.warning("%s is damaged; the databases are opened when the consensus store answers", path)
+        _logger.warning("%s is damaged; the databases are opened when the consensus store responds", path)
         return KnownRecords()
     return KnownRecords(stored["cluster"], _records(stored["records"]), _records(stored["strangers"]))
 
@@ -51,7 +51,7 @@ def write_records(folder: Path, known: KnownRecords) -> None:
         "format": FORMAT,
         "cluster": known.cluster,
         "records": _stored(known.records.values()),
-        "strangers": _stored(known.strangers.values()),
+        "strangers": _stored(known.conflicting.values()),
     }
     replace_file(folder / NAME, json.dumps(stored).encode())
 

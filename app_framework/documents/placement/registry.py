@@ -31,7 +31,7 @@ from app_framework.documents.placement.supervisor import NEW_LOG, ReplicaProposa
 from app_framework.errors import ServiceUnavailableError, near_matches
 from app_framework.storage.deletion import confirm_deletion, write_new
 from app_framework.storage.folder_age import FolderAge
-from app_framework.storage.local_decisions import copy_decisions, mark_copied
+from app_framework.storage.local_metadata import copy_metadata, mark_copied
 from app_framework.storage.unused_files import UnusedFiles
 
 _logger = logging.getLogger("app_framework.documents.registry")
@@ -39,7 +39,7 @@ _logger = logging.getLogger("app_framework.documents.registry")
 READY_TIMEOUT_S = 10.0
 """The time that the creation of a database waits until its first replica is there."""
 RETRY_S = 1.0
-SAVE_PAUSE_S = 0.2
+SAVE_DELAY_S = 0.2
 LOOK_UP_S = 1.0
 ENTRIES = (
     "documents.transactions",
@@ -114,7 +114,7 @@ class DatabaseRegistry:
         self._tasks.start(self.unused.run(), "unused files")
 
     def _list_used(self) -> set[str]:
-        records = (*self.records.values(), *self.strangers.values())
+        records = (*self.records.values(), *self._known.conflicting.values())
         return {*self.opened(), *(each.id for each in records if not each.is_deleted)}
 
     async def stop(self) -> None:
@@ -141,15 +141,20 @@ class DatabaseRegistry:
 
     @property
     def strangers(self) -> Mapping[str, DatabaseRecord]:
-        """Databases of this node that are not in its cluster, because the cluster has others with their names."""
-        return self._known.strangers
+        """Databases of this node that are not in its cluster, because the cluster has others with their names.
 
-    def describe_kept(self) -> list[str]:
+        A released deprecation warning refers users to this name.
+        """
+        return self._known.conflicting
+
+    def describe_retained(self) -> list[str]:
         """Return a sentence for each kind of file that this node keeps although its cluster does not use it."""
         found = [self.unused.describe()]
-        if self.strangers:
+        if self._known.conflicting:
             files = (
-                str(file) for each in self.strangers.values() for file in (self._folder / each.folder).glob("*.db")
+                str(file)
+                for each in self._known.conflicting.values()
+                for file in (self._folder / each.folder).glob("*.db")
             )
             found.append(
                 f"not in the cluster, which has others of these names: {', '.join(sorted(self.strangers))}. Their "
@@ -341,7 +346,7 @@ class DatabaseRegistry:
             return  # this node had another name, and records the database again
         is_displaced = known is not None and known.id != record.id and not known.is_deleted
         if known is not None and is_displaced and not known.revision and [*known.logs] == [self._nodes.name]:
-            self._set_aside(known)
+            self._record_conflict(known)
         if record.is_deleted:
             self.unused.note_deletion(record.id)
         if record.is_deleted or is_displaced:
@@ -368,7 +373,7 @@ class DatabaseRegistry:
                     return False
                 break
             await asyncio.sleep(RETRY_S)
-        for records in (self._known.records, self._known.strangers):
+        for records in (self._known.records, self._known.conflicting):
             if (known := records.get(record.name)) is not None and known.id == record.id and not known.is_deleted:
                 del records[record.name]
         self._unsaved.set()
@@ -392,8 +397,8 @@ class DatabaseRegistry:
         else:
             self._forget(changed.name, changed.revision)
 
-    def _set_aside(self, record: DatabaseRecord) -> None:
-        self._known.strangers[record.name] = record
+    def _record_conflict(self, record: DatabaseRecord) -> None:
+        self._known.conflicting[record.name] = record
         self._tasks.start(self._forget_if_deleted(record), f"deletion of {record.name}")
         _logger.warning(
             "database %r of this node is not in the cluster, because the cluster has another one of this name. Its "
@@ -407,7 +412,7 @@ class DatabaseRegistry:
         while True:
             await self._unsaved.wait()
             await self.save_now()
-            await asyncio.sleep(SAVE_PAUSE_S)
+            await asyncio.sleep(SAVE_DELAY_S)
 
     async def save_now(self) -> None:
         """Write the records to the file."""
@@ -425,10 +430,10 @@ class DatabaseRegistry:
         """
         cluster = self._cluster() if self._nodes.is_in_cluster else f"{self._nodes.name}{ALONE}"
         if cluster != self._known.cluster and (cluster or self._known.cluster.endswith(ALONE)):
-            before = {**self._known.strangers, **self._known.records}
+            before = {**self._known.conflicting, **self._known.records}
             ours = {name: self._only_here(record) for name, record in before.items()}
             self._known.records = {name: record for name, record in ours.items() if record is not None}
-            self._known.strangers.clear()
+            self._known.conflicting.clear()
             self._known.cluster = cluster
             self.unused.check_soon()
             self._unsaved.set()
@@ -459,10 +464,10 @@ class DatabaseRegistry:
                     await self._forget_if_deleted(record)
         while True:
             self._check_cluster()
-            for name in [name for name, each in self.strangers.items() if self._only_here(each) is None]:
-                del self._known.strangers[name]  # an operator has deleted its file
+            for name in [name for name, each in self._known.conflicting.items() if self._only_here(each) is None]:
+                del self._known.conflicting[name]  # an operator has deleted its file
                 self._unsaved.set()
-            free = [each for each in self.strangers.values() if not self.has(each.name)]
+            free = [each for each in self._known.conflicting.values() if not self.has(each.name)]
             for record in [*(each for each in self.records.values() if not each.revision), *free]:
                 try:
                     await self._bring(record)
@@ -481,12 +486,12 @@ class DatabaseRegistry:
             self.receive(there)
             return
         if self._nodes.is_in_cluster:
-            count = await copy_decisions(self._folder, ENTRIES, record.id, self.store)
-            _logger.debug("%d decisions about database %r are in the cluster now", count, record.name)
+            count = await copy_metadata(self._folder, ENTRIES, record.id, self.store)
+            _logger.debug("%d metadata entries of database %r are in the cluster now", count, record.name)
         with suppress(EntryExistsError, ConflictError):  # the next attempt finds it
             ours = await write_new(self.store, record, there, ENTRIES)
             _logger.info("database %r of this node is in the cluster now", record.name)
-            self._known.strangers.pop(record.name, None)
+            self._known.conflicting.pop(record.name, None)
             if self._nodes.is_in_cluster:
                 await mark_copied(self._folder, record.id)
             self.receive(ours)

@@ -20,15 +20,15 @@ class ReplicaReport:
     log: str  # the log id of its file
     known: ChangeVector  # every change that it has
     is_indexed: bool = True  # whether its indexes are complete
-    trouble: str = ""  # why it does not accept changes; empty if it does
-    trouble_s: float = 0.0  # for how long it has not accepted any
+    failure: str = ""  # why it does not accept changes; empty if it does
+    failing_s: float = 0.0  # for how long it has not accepted any
 
 
 @dataclass(frozen=True, slots=True)
 class NodeReport:
     """The last report of a node."""
 
-    heard_s: float  # its time, on the clock of the supervisor
+    received_s: float  # its time, on the clock of the supervisor
     replicas: Mapping[str, ReplicaReport]  # its replicas by the id of their database
 
 
@@ -41,14 +41,14 @@ async def request_report(messenger: Messenger, node: str) -> dict[str, ReplicaRe
     """
     reply = await messenger.request(subject_of(node, "report"), timeout_s=TIMEOUT_S)
     return {
-        id_: ReplicaReport(log, ChangeVector.parse(known), is_indexed, trouble, trouble_s)
-        for id_, (log, known, is_indexed, trouble, trouble_s) in json.loads(reply.data).items()
+        id_: ReplicaReport(log, ChangeVector.parse(known), is_indexed, failure, failing_s)
+        for id_, (log, known, is_indexed, failure, failing_s) in json.loads(reply.data).items()
     }
 
 
 def report_bytes(replicas: Mapping[str, ReplicaReport]) -> bytes:
     """Return the report of a node as bytes."""
     return json.dumps({
-        id_: [each.log, str(each.known), each.is_indexed, each.trouble, each.trouble_s]
+        id_: [each.log, str(each.known), each.is_indexed, each.failure, each.failing_s]
         for id_, each in replicas.items()
     }).encode()  # fmt: skip

@@ -128,7 +128,7 @@ class _View:
 
     def _silent_s(self, node: str) -> float:
         report = self._reports.get(node)
-        return self._now_s - max(report.heard_s if report else self._since_s, self._since_s)
+        return self._now_s - max(report.received_s if report else self._since_s, self._since_s)
 
     def _is_here(self, member: DatabaseReplica) -> bool:
         return member.node in self._load
@@ -136,14 +136,14 @@ class _View:
     def _report(self, member: DatabaseReplica) -> ReplicaReport | None:
         """Return the last report of a replica; None if it is old, or about another file."""
         report = self._reports.get(member.node)
-        if report is None or not self._is_here(member) or self._now_s - report.heard_s > self._rules.fresh_s:
+        if report is None or not self._is_here(member) or self._now_s - report.received_s > self._rules.fresh_s:
             return None
         found = report.replicas.get(self._record.id)
         return found if found is not None and found.log == member.log else None
 
     def _accepts(self, member: DatabaseReplica) -> bool:
         report = self._report(member)
-        return report is not None and not report.trouble
+        return report is not None and not report.failure
 
     def _is_gone(self, member: DatabaseReplica, seconds: float) -> bool:
         return not self._is_here(member) or self._silent_s(member.node) >= seconds
@@ -168,7 +168,7 @@ class _View:
         """Promote the best remaining replica when all members are gone."""
         if not all(self._is_gone(member, self._rules.rehab_s) for member in self._members):
             return None
-        left = {member: report for member in self._others if (report := self._report(member)) and not report.trouble}
+        left = {member: report for member in self._others if (report := self._report(member)) and not report.failure}
         if not left:
             return None
         best = max(left, key=lambda member: (_covered(left[member], left.values()), left[member].known.distance(EMPTY)))
@@ -190,8 +190,8 @@ class _View:
             report = self._report(member)
             if self._is_gone(member, self._rules.rehab_s):
                 reason = self._silence(member)
-            elif report is not None and report.trouble and report.trouble_s >= self._rules.preferred_s:
-                reason = f"it accepts no changes: {report.trouble}"
+            elif report is not None and report.failure and report.failing_s >= self._rules.preferred_s:
+                reason = f"it accepts no changes: {report.failure}"
             else:
                 continue
             changed = self._record.move_last(member.node, state="rehab", reason=reason)
@@ -216,7 +216,7 @@ class _View:
         """Make a replica a member when it has all changes that the members had at their last but one report."""
         for member in self._others:
             report = self._report(member)
-            if report is None or report.trouble or not report.is_indexed:
+            if report is None or report.failure or not report.is_indexed:
                 continue
             if all(report.known.covers(self._former_changes(other)) for other in self._healthy):
                 changed = self._record.move_last(member.node, state="member", reason="")
@@ -243,7 +243,7 @@ class _View:
             for node in self._load
             if record.member(node) is None
             and (report := self._reports.get(node)) is not None
-            and self._now_s - report.heard_s <= rules.fresh_s
+            and self._now_s - report.received_s <= rules.fresh_s
         ]
         if not free:
             return None

@@ -93,7 +93,7 @@ class ReplicaFiles:
                 if not file.is_restored:
                     return file
                 file.close()
-            await self.keep_damaged(path)
+            await self.quarantine_damaged(path)
             return None
         if not file.is_restored:
             return file
@@ -105,12 +105,12 @@ class ReplicaFiles:
         """Remember that a file turned out to be damaged while it was open."""
         self._damage[file.path] = file.soundness.damage
 
-    async def keep_damaged(self, path: Path) -> None:
+    async def quarantine_damaged(self, path: Path) -> None:
         """Set a closed file aside, and delete its mark and its indexes."""
-        kept = await asyncio.to_thread(quarantine, path, self._folder)
+        moved_to = await asyncio.to_thread(quarantine, path, self._folder)
         await asyncio.to_thread(delete_replica, path, Evidence("copied", path.stem))
         self._damage.pop(path, None)
-        _logger.warning("the damaged file %s is kept as %s", path.name, kept)
+        _logger.warning("the damaged file %s is kept as %s", path.name, moved_to)
 
     async def begin_again(self, name: str, former: str, why: str) -> bool:
         """Give this node a new file in the record, which is a copy. Return whether that was possible.
@@ -185,7 +185,7 @@ class ReplicaFiles:
         path.parent.mkdir(parents=True, exist_ok=True)
         arriving = path.with_suffix(".copy")
         request = json.dumps({"id": record.id, "node": self._node, "log": member.log}).encode()
-        trouble: object = None
+        failure: object = None
         for other in others:
             try:
                 stream = self._messenger.stream(
@@ -196,10 +196,10 @@ class ReplicaFiles:
                         async for chunk in chunks:
                             await asyncio.to_thread(file.write, chunk)
             except (MessengerError, RemoteError) as error:
-                trouble = error
+                failure = error
             else:
                 if damage := await asyncio.to_thread(find_damage, arriving, check_pages, check_content):
-                    trouble = f"the copy from {other} {damage}"
+                    failure = f"the copy from {other} {damage}"
                     _logger.warning("database %r is not copied from %s, whose file %s", record.name, other, damage)
                     continue
                 copy = await asyncio.to_thread(
@@ -207,7 +207,7 @@ class ReplicaFiles:
                 )
                 _logger.info("database %r was copied from %s", record.name, other)
                 return copy
-        raise DatabaseUnavailableError(record.name, f"no copy of it can be made now: {trouble}", tuple(others))
+        raise DatabaseUnavailableError(record.name, f"no copy of it can be made now: {failure}", tuple(others))
 
 
 def delete_replica(path: Path, evidence: Evidence) -> None:

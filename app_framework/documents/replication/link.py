@@ -47,7 +47,7 @@ class LinkState:
     source_end: int = 0  # the end of its log, as far as this node knows
     source_gaps: NumberGaps = NO_GAPS  # the newest numbers that it has left out
     documents: int = 0  # the number of documents that the link has changed since the start
-    trouble: str = ""  # why the last attempt failed; empty if it did not
+    failure: str = ""  # why the last attempt failed; empty if it did not
     log: str = ""  # the log to which the positions belong; empty for any
 
     @property
@@ -110,21 +110,21 @@ class Link:
                 while await self._pull():
                     pass
                 delays = backoff(*RETRY_S)
-                self.state.trouble = self._logged = ""
+                self.state.failure = self._logged = ""
             except (MessengerError, RemoteError, BrokenPageError, ServiceUnavailableError) as error:
-                self.state.trouble = str(error)
+                self.state.failure = str(error)
                 delay_s = next(delays)
                 if delay_s >= LOGGED_FROM_S:
-                    self._log_trouble()
+                    self._log_failure()
                 if getattr(error, "code", "") == OutdatedReplicaError.code:
                     await self._outdated()
-                await self._pause(delay_s)
+                await self._back_off(delay_s)
             except Exception as error:
                 _logger.exception("the changes of database %r on %s cannot be taken over", self._database.name, self)
-                self.state.trouble = str(error) or type(error).__name__
-                await self._pause(RETRY_S[1])
+                self.state.failure = str(error) or type(error).__name__
+                await self._back_off(RETRY_S[1])
 
-    async def _pause(self, seconds: float) -> None:
+    async def _back_off(self, seconds: float) -> None:
         """Wait before the next attempt. News of the other replica ends the pause, because it is there again."""
         await wait_briefly(self._wake, seconds * (0.5 + random.random()))  # noqa: S311 (spreads the attempts)
         self._wake.set()
@@ -132,9 +132,9 @@ class Link:
     async def _pull(self) -> bool:
         return await pull_page(self._database, self.state, self._messenger, self._spool)
 
-    def _log_trouble(self) -> None:
-        if self.state.trouble != self._logged:
-            self._logged = self.state.trouble
+    def _log_failure(self) -> None:
+        if self.state.failure != self._logged:
+            self._logged = self.state.failure
             _logger.info("database %r cannot replicate from node %s: %s", self._database.name, self, self._logged)
 
     def __str__(self) -> str:

@@ -43,7 +43,7 @@ _logger = logging.getLogger("app_framework.documents.local_replicas")
 TIDY_EVERY_S = 10.0
 POSITIONS_EVERY_S = 5.0
 """The time between two announcements of all positions, from which replicas notice that a message was lost."""
-GAPS_TOLD = 5
+GAPS_ANNOUNCED = 5
 """The number of gaps in the log of a database that other nodes hear of, so that they know how far they are behind."""
 COMPARED_S = 1.0
 """The time that the files of a node wait for the consensus store, which knows whether they are the newest ones."""
@@ -115,7 +115,7 @@ class LocalReplicas:
             self._maintain_soon(name)
         if self._messenger is not None and self._service is not None:
             await self._service.open()
-            subscription = await self._messenger.subscribe(POSITIONS, self._hear_positions)
+            subscription = await self._messenger.subscribe(POSITIONS, self._receive_positions)
             self._close_service = [subscription.unsubscribe, self._service.close]
             self._tasks.start(self._announce_positions(), "positions")
         self._tasks.start(self._tidy(), "tidying")
@@ -312,7 +312,7 @@ class LocalReplicas:
         evidence = await self._hand_over(database, record)
         await self._close(record.name)
         if evidence is None or database.file.soundness.damage:
-            await self._files.keep_damaged(database.file.path)
+            await self._files.quarantine_damaged(database.file.path)
         else:
             await asyncio.to_thread(delete_replica, database.file.path, evidence)
 
@@ -337,7 +337,7 @@ class LocalReplicas:
         everything = await database.leave()
         others = [each.node for each in record.members if each.node != self._node and each.exists]
         request = json.dumps({"id": record.id, "node": self._node, "log": database.file.log}).encode()
-        trouble: object = "none of them has confirmed them"
+        failure: object = "none of them has confirmed them"
         is_refused = False
         if self._messenger is not None:
             for other in others:
@@ -345,7 +345,7 @@ class LocalReplicas:
                 try:
                     reply = await self._messenger.request(subject_of(other, "collect"), request, timeout_s=COPY_IDLE_S)
                 except (MessengerError, RemoteError) as error:
-                    trouble = error
+                    failure = error
                     is_refused |= isinstance(error, RemoteError)
                 else:
                     if ChangeVector.parse(reply.data.decode()).covers(everything):
@@ -353,7 +353,7 @@ class LocalReplicas:
         if is_refused and database.file.soundness.damage:
             return None
         raise DatabaseUnavailableError(
-            record.name, f"the last changes of its copy here have not reached the other nodes: {trouble}", tuple(others)
+            record.name, f"the last changes of its copy here have not reached the other nodes: {failure}", tuple(others)
         )
 
     async def _watch_files(self) -> None:
@@ -416,7 +416,7 @@ class LocalReplicas:
     async def _publish(self, databases: Sequence[DocumentDatabase], **more: object) -> None:
         if self._messenger is not None and (databases or any(more.values())):
             logs = {each.record.id: [each.file.log, each.file.end] for each in databases}
-            gaps = {each.record.id: each.file.gaps.newest(GAPS_TOLD) for each in databases if each.file.gaps.ends}
+            gaps = {each.record.id: each.file.gaps.newest(GAPS_ANNOUNCED) for each in databases if each.file.gaps.ends}
             document = {"node": self._node, "logs": logs, "gaps": gaps, **more}
             with suppress(MessengerError):  # the next announcement tells it again
                 await self._messenger.publish(POSITIONS, json.dumps(document).encode())
@@ -429,9 +429,9 @@ class LocalReplicas:
             for name, versions in self._versions.differences.items():
                 _logger.warning("conflicts stay open: %s", DifferentResolversError(name, versions))
 
-    async def _hear_positions(self, message: Message) -> None:
+    async def _receive_positions(self, message: Message) -> None:
         document = json.loads(message.data)
-        if "resolvers" in document and self._versions.hear(document["node"], document["resolvers"]):
+        if "resolvers" in document and self._versions.receive(document["node"], document["resolvers"]):
             self._compare_versions()
             await self._announce()  # the other node has just started
         for record in self._registry.records.values():

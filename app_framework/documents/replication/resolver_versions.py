@@ -57,7 +57,7 @@ class ResolverVersions:
         """The version of each function of this node; empty if it is not known."""
         return self._known[self._node]
 
-    def hear(self, node: str, versions: Mapping[str, str]) -> bool:
+    def receive(self, node: str, versions: Mapping[str, str]) -> bool:
         """Take over the versions that another node has announced, and return whether they are new."""
         is_new = node != self._node and self._known.get(node) != versions
         if is_new:

@@ -51,12 +51,12 @@ class ReplicaService:
         serve = self._messenger.serve
         node = self._node
         self._services = [
-            await serve(subject_of(node, "news"), self._answer_news),
-            await serve(subject_of(node, "pull"), self._answer_pull, direct=True),
-            await serve(subject_of(node, "copy"), self._answer_copy, direct=True),
-            await serve(subject_of(node, "attachment"), self._answer_attachment, direct=True),
-            await serve(subject_of(node, "collect"), self._answer_collect),
-            await serve(subject_of(node, "report"), self._answer_report),
+            await serve(subject_of(node, "news"), self._handle_news),
+            await serve(subject_of(node, "pull"), self._handle_pull, direct=True),
+            await serve(subject_of(node, "copy"), self._handle_copy, direct=True),
+            await serve(subject_of(node, "attachment"), self._handle_attachment, direct=True),
+            await serve(subject_of(node, "collect"), self._handle_collect),
+            await serve(subject_of(node, "report"), self._handle_report),
         ]
 
     async def close(self) -> None:
@@ -66,17 +66,17 @@ class ReplicaService:
             await service.unsubscribe()
         self._services.clear()
 
-    async def _answer_report(self, call: Call) -> bytes:
+    async def _handle_report(self, call: Call) -> bytes:
         return report_bytes({database.record.id: database.report() for database in self._replicas.values()})
 
-    async def _answer_news(self, call: Call) -> bytes:
+    async def _handle_news(self, call: Call) -> bytes:
         """Return the changes that another replica lacks, or nothing if they are many and need a stream."""
         id_, _, request = call.data.partition(b"\n")
         async with self._database(id_.decode()).answer(read_pull(request)) as page:
             chunk = next(page_chunks(page))
             return chunk if len(chunk) < CHUNK_BYTES else b""
 
-    async def _answer_pull(self, call: Call) -> AsyncIterator[bytes]:
+    async def _handle_pull(self, call: Call) -> AsyncIterator[bytes]:
         """Send the changes that another replica lacks."""
         id_, _, request = call.data.partition(b"\n")
         async with self._database(id_.decode()).answer(read_pull(request)) as page:
@@ -86,13 +86,13 @@ class ReplicaService:
                 yield chunk
                 chunk = await asyncio.to_thread(next, chunks, None) if len(chunk) >= CHUNK_BYTES else None
 
-    async def _answer_copy(self, call: Call) -> AsyncIterator[bytes]:
+    async def _handle_copy(self, call: Call) -> AsyncIterator[bytes]:
         """Send the whole file to a new replica."""
         await self._until_open()
         request = json.loads(call.data)
         database = self._database(request["id"])
         if database.record.logs.get(request["node"]) != request["log"]:
-            # Traces of deleted documents must stay here from now on, until the new replica has them.
+            # Tombstones must stay here from now on, until the new replica has them.
             raise DatabaseUnavailableError(database.name, f"this node does not know yet that {request['node']} has it")
         await database.confirm_with_others()
         copy = self._folder / f"{request['log']}{SENDING}"
@@ -104,12 +104,12 @@ class ReplicaService:
         finally:
             copy.unlink(missing_ok=True)
 
-    def _answer_attachment(self, call: Call) -> AsyncIterator[bytes]:
+    def _handle_attachment(self, call: Call) -> AsyncIterator[bytes]:
         """Send the content of an attachment; nothing if it is not here."""
         id_, _, digest = call.data.decode().partition("\n")
         return self._database(id_).stream_content(digest)
 
-    async def _answer_collect(self, call: Call) -> bytes:
+    async def _handle_collect(self, call: Call) -> bytes:
         """Take over the changes of a replica that was removed, and return everything that this one knows."""
         request = json.loads(call.data)
         database = self._database(request["id"])

@@ -18,7 +18,7 @@ _logger = logging.getLogger("app_framework.documents.index_updates")
 
 THREADS = ThreadPoolExecutor(2, thread_name_prefix="document-indexes")
 """The threads for the indexes of a node. They are few, so that queries and writes keep a processor."""
-PAUSE_S = 0.05
+DELAY_S = 0.05
 """The pause between two updates, in which changes gather."""
 RETRY_S = 5.0
 
@@ -55,7 +55,7 @@ class IndexUpdates:
         while self._is_wanted and not self._is_closed:
             self._is_wanted = False
             update = functools.partial(self.indexes.update, now_ms=self._now_ms())
-            pause_s = PAUSE_S
+            delay_s = DELAY_S
             try:
                 while not self._is_closed and await self._loop.run_in_executor(THREADS, update):
                     pass
@@ -66,12 +66,12 @@ class IndexUpdates:
                     break
                 _logger.warning("the indexes in %s cannot be written now: %s", self.indexes.path, error)
                 self._is_wanted = True
-                pause_s = RETRY_S
+                delay_s = RETRY_S
             except Exception:
                 _logger.exception("the indexes in %s cannot be written, and it is tried again", self.indexes.path)
                 self._is_wanted = True
-                pause_s = RETRY_S
-            await wait_briefly(self._closing, pause_s)
+                delay_s = RETRY_S
+            await wait_briefly(self._closing, delay_s)
         self._task = None
 
     async def close(self) -> None:

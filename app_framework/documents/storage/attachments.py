@@ -24,7 +24,7 @@ from app_framework.documents.errors import InvalidDocumentError
 FIELD = "@attachments"
 """The field of `@metadata` with the attachments."""
 PART_BYTES = 256 << 10
-KEPT_MS = 3_600_000
+RETENTION_MS = 3_600_000
 """The time for which content stays that no document refers to. Uploads and slow replicas need it."""
 NAME_CHARS_MAX = 255
 ATTACHMENTS_MAX = 1_000
@@ -157,7 +157,7 @@ def remove_unused(connection: sqlite3.Connection, now_ms: int) -> int:
     """Remove content to which no document, version or revision refers. Call it inside a transaction."""
     rows = connection.execute(
         f"SELECT id FROM attachments WHERE touched < ? AND (hash IS NULL OR hash NOT IN ({_REFERRED}))",  # noqa: S608
-        (now_ms - KEPT_MS,),
+        (now_ms - RETENTION_MS,),
     ).fetchall()
     connection.executemany("DELETE FROM attachment_parts WHERE attachment=?", rows)
     connection.executemany("DELETE FROM attachments WHERE id=?", rows)

@@ -50,7 +50,7 @@ class CommitQueue:
         self._committed = committed
         self._waiting: list[_Job] = []
         self._running: asyncio.Future[list[Any]] | None = None
-        self.trouble: DatabaseWriteError | None = None
+        self.failure: DatabaseWriteError | None = None
         """The reason why the disk did not accept the last transaction; None if it did."""
 
     def run(self, work: Callable[[], T]) -> asyncio.Future[T]:
@@ -114,9 +114,9 @@ class CommitQueue:
                     outcomes.append(self._run_one(job))
                 if changes:
                     outcomes += self._write_each(changes)
-            self.trouble = None
+            self.failure = None
         except Exception as error:
-            self.trouble = error if isinstance(error, DatabaseWriteError) else None
+            self.failure = error if isinstance(error, DatabaseWriteError) else None
             earlier = [each if isinstance(each, Exception) else error for each in outcomes]
             return earlier + [error] * (len(jobs) - len(earlier))
         return outcomes

@@ -248,7 +248,7 @@ class Page:
 
     def advance(self, cursors: Mapping[str, int]) -> dict[str, int]:
         """Return the cursors of a reader after this page."""
-        return (self.restarts or NO_RESTARTS).tell_reader({**cursors, self.log: self.end})
+        return (self.restarts or NO_RESTARTS).add_to_cursors({**cursors, self.log: self.end})
 
 
 def _retain_no_revisions(collection: str) -> int:
@@ -293,7 +293,7 @@ class DatabaseFile:
         self.soundness = Soundness(path, check_content)
         self.strategies: Strategies = _resolve_by_hand
         """Returns the strategy for the conflicts of a collection. Call `resolve_again` after a change."""
-        self.revisions_kept: Callable[[str], int] = _retain_no_revisions
+        self.retained_revisions: Callable[[str], int] = _retain_no_revisions
         """Returns how many revisions of a document a collection keeps; 0 for versions that lost a conflict only."""
         self._synchronous = _synchronous(is_durable)
         try:
@@ -502,7 +502,7 @@ class DatabaseFile:
             nodes.append(node)
         self._set_meta("telling", "\n".join(nodes))
 
-    def set_aside(self) -> None:
+    def mark_as_older(self) -> None:
         """Treat this file as an older copy from now on, also after the next start."""
         self.is_restored = True
         self._mark.remove()
@@ -591,7 +591,7 @@ class DatabaseFile:
         vector_text = str(vector)
         batch.put((key, self.end, vector_text, now_ms, collection, body, metadata), is_new=present is _ABSENT)
         self._move_count(old_collection if has_body else "", collection if body is not None else "")
-        if retained := self.revisions_kept(collection):
+        if retained := self.retained_revisions(collection):
             origin = entry_text(self.log, self.end)
             revision = (self.end, key, vector_text, origin, now_ms, collection, body, metadata, "written")
             self._writer.execute(_INSERT_REVISION, revision)
@@ -780,7 +780,7 @@ class DatabaseFile:
             "WHERE excluded.reason = 'conflicted' AND reason = 'written'",
             (sequence, revision.key, str(version.vector), origin, *content, version.metadata, revision.reason),
         )
-        self._remove_old_revisions(revision.key, self.revisions_kept(version.collection) or LOSERS_MAX)
+        self._remove_old_revisions(revision.key, self.retained_revisions(version.collection) or LOSERS_MAX)
 
     def _remove_old_revisions(self, key: str, retained: int) -> None:
         self._writer.execute(

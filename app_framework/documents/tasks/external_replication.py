@@ -16,13 +16,13 @@ from urllib.parse import quote
 from app_framework.documents.database import DocumentDatabase
 from app_framework.documents.model.change_vector import EMPTY, ChangeVector
 from app_framework.documents.model.query import DocumentQuery
-from app_framework.documents.model.restarts import AFTER, Restarts, remove_marks, select_marks
+from app_framework.documents.model.restarts import AFTER, Restarts, remove_markers, select_markers
 from app_framework.documents.replication.wire import page_chunks
 from app_framework.documents.search.results import QUERY_THREADS
 from app_framework.documents.storage.database_file import ChangedDocument, DatabaseFile, Item, Page, Pull
 from app_framework.documents.tasks.definition import ReplicationTarget
 from app_framework.documents.tasks.errors import DeliveryError
-from app_framework.documents.tasks.outgoing_http import HttpAnswer, OutgoingHttp
+from app_framework.documents.tasks.outgoing_http import HttpResponse, OutgoingHttp
 from app_framework.documents.tasks.record import TaskRecord
 from app_framework.documents.tasks.subscription import ReadDocuments
 from app_framework.documents.tasks.subscription_reader import NewDocuments, Wanted
@@ -97,13 +97,13 @@ class ReplicationSender:
         ):
             former = self._read(database.file, progress, position)
         batch = await former.content
-        marks = EMPTY.merge(*(select_marks(span.known) for span in record.progress.spans))
-        restarts = Restarts.of_marks(marks)
+        markers = EMPTY.merge(*(select_markers(span.known) for span in record.progress.spans))
+        restarts = Restarts.of_markers(markers)
         if any(batch.restarts.find_reused(span.known) for span in record.progress.spans):
             raise DeliveryError(NEEDS_NEW_DESTINATION)
         # The progress may have gone back with the same disks. Then only the destination shows what was sent.
-        marks = marks.merge(batch.restarts.mark_doubts(restarts, position.known))
-        if any(batch.seen[log] and not position.known[log] for log in batch.restarts.list_lost_logs(marks)):
+        markers = markers.merge(batch.restarts.mark_doubts(restarts, position.known))
+        if any(batch.seen[log] and not position.known[log] for log in batch.restarts.list_lost_logs(markers)):
             raise DeliveryError(NEEDS_NEW_DESTINATION)
         if restarts.forks(batch.restarts, batch.seen, own=database.file.log):
             raise DeliveryError(
@@ -114,13 +114,15 @@ class ReplicationSender:
             self._next = self._read(database.file, batch.progress, position)
         known = batch.progress.known if self.query == DocumentQuery() else EMPTY
         if batch.documents or not position.known.covers(known):
-            answer = await self._store(database, position, batch.content)
-            position = DestinationState(position.url, position.replica, ChangeVector.parse(str(answer["known"])))
+            response = await self._store(database, position, batch.content)
+            position = DestinationState(position.url, position.replica, ChangeVector.parse(str(response["known"])))
         # While there is more, its answer is the newest position. Later, others may have sent the same documents.
         self._position = None if batch.is_last else position
         # A replica that has been away may not know all restarts yet.
-        marks = marks.only(key for key, _ in marks if AFTER not in key).merge(restarts.merge(batch.restarts).as_marks())
-        progress = batch.progress.map_known(lambda each: batch.restarts.mark(each).merge(marks) if each else each)
+        markers = markers.only(key for key, _ in markers if AFTER not in key).merge(
+            restarts.merge(batch.restarts).as_markers()
+        )
+        progress = batch.progress.map_known(lambda each: batch.restarts.mark(each).merge(markers) if each else each)
         return record.sent(progress, batch.documents, now, replica=position.replica), batch.is_last
 
     def _read(self, file: DatabaseFile, progress: ReadDocuments, position: DestinationState) -> NextBatch:
@@ -136,7 +138,7 @@ class ReplicationSender:
 
         A replica may lack documents that another one of its database had accepted, before it was lost.
         """
-        progress = record.progress.map_known(remove_marks)
+        progress = record.progress.map_known(remove_markers)
         if self.query != DocumentQuery():
             return progress
         known = progress.known
@@ -149,8 +151,8 @@ class ReplicationSender:
         reasons = []
         for url in self.target.urls:
             try:
-                answer = await self._request("GET", url, "")
-                found = _accepted(url, answer)
+                response = await self._request("GET", url, "")
+                found = _accepted(url, response)
                 return DestinationState(url, str(found["replica"]), ChangeVector.parse(str(found["known"])))
             except (DeliveryError, KeyError) as error:
                 reasons.append(str(error) if isinstance(error, DeliveryError) else f"{url} is not a node")
@@ -159,23 +161,23 @@ class ReplicationSender:
     async def _store(self, database: DocumentDatabase, position: DestinationState, content: bytes) -> Mapping[str, Any]:
         """Write a page of changes into the other database, after the attachments that it does not have yet."""
         path = f"?replica={quote(position.replica, safe='')}"
-        answer = _accepted(position.url, await self._request("POST", position.url, path, content))
+        response = _accepted(position.url, await self._request("POST", position.url, path, content))
         sent: set[str] = set()
-        while missing := set(map(str, answer.get("missing", ()))) - sent:  # one answer names only some of them
+        while missing := set(map(str, response.get("missing", ()))) - sent:  # one answer names only some of them
             for digest in missing:
                 place = f"/attachments/{quote(digest, safe='')}"
                 late = DeliveryError("the content of an attachment has not arrived on this node yet")
                 parts = database.stream_content(digest, if_missing=late)
                 _accepted(position.url, await self._request("PUT", position.url, place + path, parts))
             sent |= missing
-            answer = _accepted(position.url, await self._request("POST", position.url, path, content))
-        if "known" not in answer:
+            response = _accepted(position.url, await self._request("POST", position.url, path, content))
+        if "known" not in response:
             raise DeliveryError(f"{position.url} lacks attachments, although they were sent")
-        return answer
+        return response
 
     async def _request(
         self, method: str, url: str, path: str, content: bytes | AsyncIterator[bytes] = b""
-    ) -> HttpAnswer:
+    ) -> HttpResponse:
         target = self.target
         return await self.http.send(
             method,
@@ -186,15 +188,15 @@ class ReplicationSender:
         )
 
 
-def _accepted(url: str, answer: HttpAnswer) -> Mapping[str, Any]:
+def _accepted(url: str, response: HttpResponse) -> Mapping[str, Any]:
     """Return the content of an answer.
 
     Raises:
         DeliveryError: the other side refuses.
     """
-    if not answer.is_success:
-        raise DeliveryError(f"{url} refuses: {answer}")
-    return answer.json()
+    if not response.is_success:
+        raise DeliveryError(f"{url} refuses: {response}")
+    return response.json()
 
 
 def read_for_replica(

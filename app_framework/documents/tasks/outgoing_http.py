@@ -19,13 +19,13 @@ if TYPE_CHECKING:
 CONNECT_S = 5.0
 TIMEOUT_S = 60.0
 """The time in which a request must be answered. While its content is sent in parts, it begins again with each part."""
-ANSWER_BYTES_MAX = 1 << 20
+RESPONSE_BYTES_MAX = 1 << 20
 SHOWN_CHARS_MAX = 300
 """The length of a message of another system that a task shows."""
 
 
 @dataclass(frozen=True, slots=True)
-class HttpAnswer:
+class HttpResponse:
     """An answer of another system."""
 
     status: int
@@ -76,7 +76,7 @@ class OutgoingHttp:
         content: bytes | AsyncIterator[bytes] = b"",
         headers: Mapping[str, str] | None = None,
         auth: tuple[str, str] | None = None,
-    ) -> HttpAnswer:
+    ) -> HttpResponse:
         """Send a request, and return the answer up to its largest size.
 
         Raises:
@@ -88,12 +88,15 @@ class OutgoingHttp:
         limit = asyncio.timeout(TIMEOUT_S)
         sent = content if isinstance(content, bytes) else _extending(limit, content)
         try:
-            async with limit, self._client(url).stream(method, url, content=sent, headers=headers, auth=auth) as answer:
-                async for part in answer.aiter_bytes():
+            async with (
+                limit,
+                self._client(url).stream(method, url, content=sent, headers=headers, auth=auth) as response,
+            ):
+                async for part in response.aiter_bytes():
                     received += part
-                    if len(received) > ANSWER_BYTES_MAX:
+                    if len(received) > RESPONSE_BYTES_MAX:
                         break
-                return HttpAnswer(answer.status_code, bytes(received))
+                return HttpResponse(response.status_code, bytes(received))
         except (httpx.HTTPError, httpx.InvalidURL, TimeoutError, OSError, ValueError) as error:
             raise DeliveryError(f"{shorten_address(url)} does not answer: {_reason(error)}") from None
 

@@ -29,7 +29,7 @@ class TaskRecord(ProgressRecord):
         document: its definition as the user wrote it, with its secrets.
         progress: the documents that were sent.
         owner: the node that does it; empty before the first one.
-        trouble: why the last attempt failed; empty if it did not.
+        trouble: why the last attempt failed; empty if it did not. The name is part of the stored record.
         documents: the number of documents that were sent.
         last_run: the time at which the last ones were accepted, in ISO 8601; empty before.
         replica: the log id of the replica that has accepted them, if the destination is a database.

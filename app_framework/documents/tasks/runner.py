@@ -91,7 +91,7 @@ class TaskRun:
     requested: asyncio.Event = field(default_factory=asyncio.Event)  # set when a user has changed something
     sender: Sender | None = None
     document: Mapping[str, Any] = field(default_factory=dict)  # the definition of the sender
-    trouble: str = ""  # why it does not get further; empty if it does
+    failure: str = ""  # why it does not get further; empty if it does
     is_stuck: bool = False  # whether it has failed so often that the pauses between attempts no longer grow
     saved_s: float = 0.0  # the time when its progress was last written
     progress: ReadDocuments = field(default_factory=ReadDocuments.begin)
@@ -207,7 +207,7 @@ class DatabaseTasks(TaskSource, WaitingStorage):
             count_new, database.file, definition.query, record.progress, time_s=COUNTING_S, wanted=wanted
         )
         run = self._runs.get(key)
-        reason = paused or reason or record.trouble or (run.trouble if run else "")
+        reason = paused or reason or record.trouble or (run.failure if run else "")
         return OngoingTask(
             record.name,
             definition.kind,
@@ -246,7 +246,7 @@ class DatabaseTasks(TaskSource, WaitingStorage):
             for run in self._runs.values()
             if run.is_stuck
             and isinstance(run.sender, ReplicationSender)
-            and run.trouble not in ("", NEEDS_NEW_DESTINATION)
+            and run.failure not in ("", NEEDS_NEW_DESTINATION)
         ]
         paused = [
             f"task {record.name!r} of database {database!r}: {PAUSED}"
@@ -362,7 +362,7 @@ class DatabaseTasks(TaskSource, WaitingStorage):
         return choose_node(self._records.key(database, record.name), record, members, silent)
 
     def _read_by_tasks(self, database: str) -> list[ChangeVector]:
-        """Return the changes that each task has sent, because it still needs the traces of later deletions."""
+        """Return the changes that each task has sent, because it still needs the tombstones of later deletions."""
         found = []
         for record in self.records(database):
             begun = [span.known for span in record.progress.spans if len(span.known)]
@@ -380,18 +380,18 @@ class DatabaseTasks(TaskSource, WaitingStorage):
                 try:
                     while not await self._step(run):
                         pass
-                    trouble = ""
+                    failure = ""
                     wait_s = CHECK_S if run.is_saved else SAVE_S
                     delays = backoff(*RETRY_S)
                 except (UserError, FrameworkError) as error:
-                    trouble = str(error)
+                    failure = str(error)
                     wait_s = next(delays)
-                except Exception as error:  # people see that the task has trouble, and not that it stands still
+                except Exception as error:  # people see that the task has failed, and not that it stands still
                     _logger.exception("task %r of database %r failed, retrying", run.name, run.database)
-                    trouble, wait_s = type(error).__name__, RETRY_S[1]
-                run.is_stuck = bool(trouble) and wait_s >= RETRY_S[1]
-                await self._report(run, trouble)
-                await wait_briefly(run.requested if trouble else run.changed, wait_s)
+                    failure, wait_s = type(error).__name__, RETRY_S[1]
+                run.is_stuck = bool(failure) and wait_s >= RETRY_S[1]
+                await self._report(run, failure)
+                await wait_briefly(run.requested if failure else run.changed, wait_s)
         finally:
             stop_listening()
 
@@ -422,9 +422,9 @@ class DatabaseTasks(TaskSource, WaitingStorage):
             after = step.record
             is_last = step.is_last
             if step.refused is not None:
-                await self._set_aside(run, *step.refused)
+                await self._add_dead_letter(run, *step.refused)
         run.progress = after.progress
-        run.trouble = ""
+        run.failure = ""
         is_idle = is_last and after.documents == record.documents and not record.trouble
         now_s = self._clock.monotonic_s()
         run.is_saved = after == record or not is_idle or now_s - run.saved_s >= SAVE_S
@@ -440,7 +440,7 @@ class DatabaseTasks(TaskSource, WaitingStorage):
         assert isinstance(target, WebhookTarget), "nodes do not share tasks that fill tables"
         return WebhookSender(target, definition.query, self._http)
 
-    async def _set_aside(self, run: TaskRun, id_: str, refusal: RefusedDocument) -> None:
+    async def _add_dead_letter(self, run: TaskRun, id_: str, refusal: RefusedDocument) -> None:
         """Put a refused document into the list, before the progress says that it is processed.
 
         Raises:
@@ -465,21 +465,21 @@ class DatabaseTasks(TaskSource, WaitingStorage):
                 edit = functools.partial(_after_attempt, id_, refusal)
                 await self._edit_list(database.name, record.name, edit)
 
-    async def _report(self, run: TaskRun, trouble: str) -> None:
+    async def _report(self, run: TaskRun, failure: str) -> None:
         """Tell all nodes why a task does not get further. Without a majority, only this node knows it."""
-        if run.trouble != trouble:
-            run.trouble = trouble
+        if run.failure != failure:
+            run.failure = failure
             _logger.info(
-                "task %r of database %r %s", run.name, run.database, f"waits: {trouble}" if trouble else "continues"
+                "task %r of database %r %s", run.name, run.database, f"waits: {failure}" if failure else "continues"
             )
         with suppress(ServiceUnavailableError, UserError):
             key = self._records.key(run.database, run.name)
             known = self._records.find(key)
-            if known is None or known.trouble == trouble:
+            if known is None or known.trouble == failure:
                 return
             record = await self.get(run.database, run.name)
             if record.owner == self._databases.node:
-                await self._write(key, replace(record, trouble=trouble))
+                await self._write(key, replace(record, trouble=failure))
 
     async def _write(self, key: str, record: TaskRecord) -> TaskRecord | None:
         """Write a changed record. Returns None if it has changed meanwhile, or the result is not known."""

@@ -337,7 +337,7 @@ class Subscriptions(TaskSource):
         raise UnknownSubscriptionError(name, near_matches(name, known))
 
 
-async def answer_worker(
+async def serve_worker(
     subscriptions: Subscriptions, database: str, name: str, operation: str, request: Mapping[str, Any] | None
 ) -> Mapping[str, Any]:
     """Return the answer to a request of a client inside the cluster, as the routes of subscriptions do over HTTP."""

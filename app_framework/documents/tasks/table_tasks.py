@@ -112,8 +112,8 @@ class TableTasks(TaskSource):
         is_current = False
         listed: tuple[Entry, ...] | None = None
         if self._messenger is not None:
-            services.append(await self._messenger.serve(subject_of(node, "tables"), self._answer_tasks))
-            services.append(await self._messenger.serve(subject_of(node, "table-check"), self._answer_check))
+            services.append(await self._messenger.serve(subject_of(node, "tables"), self._handle_tasks))
+            services.append(await self._messenger.serve(subject_of(node, "table-check"), self._handle_check))
         try:
             while True:
                 if self._database is not None and self._databases.records:
@@ -206,8 +206,8 @@ class TableTasks(TaskSource):
         """
         request = json.dumps([self._key(database, name), asdict(target)]).encode()
         nodes = self._databases.other_nodes()
-        answers = await asyncio.gather(*(self._request(node, "table-check", request) for node in nodes))
-        found = {node: json.loads(answer) for node, answer in zip(nodes, answers, strict=True) if answer is not None}
+        replies = await asyncio.gather(*(self._request(node, "table-check", request) for node in nodes))
+        found = {node: json.loads(reply) for node, reply in zip(nodes, replies, strict=True) if reply is not None}
         found[self._databases.node] = await self._problem(self._key(database, name), target)
         if wrong := [f"on node {node}, {problem}" for node, problem in sorted(found.items()) if problem]:
             raise TaskChangeError("table", "; ".join(wrong))
@@ -253,9 +253,9 @@ class TableTasks(TaskSource):
     async def tasks_of(self, database: str) -> list[OngoingTask]:
         """Return a task for each table and node. Nodes that do not answer are left out."""
         nodes = self._databases.other_nodes()
-        answers = await asyncio.gather(*(self._request(node, "tables", database.encode()) for node in nodes))
+        replies = await asyncio.gather(*(self._request(node, "tables", database.encode()) for node in nodes))
         found = self._own(database)
-        found += [OngoingTask.of(task) for answer in answers if answer is not None for task in json.loads(answer)]
+        found += [OngoingTask.of(task) for reply in replies if reply is not None for task in json.loads(reply)]
         names = {task.name for task in found}
         for record in await self._tasks.list_records(database):
             if record.fills_table and record.name not in names:
@@ -295,10 +295,10 @@ class TableTasks(TaskSource):
         except (MessengerError, RemoteError):
             return None
 
-    async def _answer_tasks(self, call: Call) -> bytes:
+    async def _handle_tasks(self, call: Call) -> bytes:
         return json.dumps([task.as_answer() for task in self._own(call.data.decode())]).encode()
 
-    async def _answer_check(self, call: Call) -> bytes:
+    async def _handle_check(self, call: Call) -> bytes:
         key, target = json.loads(call.data)
         return json.dumps(await self._problem(key, TableTarget(**target))).encode()
 

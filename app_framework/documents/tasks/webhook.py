@@ -21,7 +21,7 @@ from app_framework.documents.storage.document import document_text, metadata_tex
 from app_framework.documents.tasks.dead_letters import RefusedDocument
 from app_framework.documents.tasks.definition import HIDDEN, WebhookTarget
 from app_framework.documents.tasks.errors import DeliveryError
-from app_framework.documents.tasks.outgoing_http import HttpAnswer, OutgoingHttp
+from app_framework.documents.tasks.outgoing_http import HttpResponse, OutgoingHttp
 from app_framework.documents.tasks.record import TaskRecord
 from app_framework.documents.tasks.subscription_reader import DELETED, read_batch
 
@@ -76,19 +76,19 @@ class WebhookSender:
         count = len(batch.documents)
         if not count:
             return WebhookStep(record.sent(batch.progress, 0, now), batch.is_last)
-        answer = await self._post(database.name, record.name, batch.documents)
-        if not answer.is_success:
-            self._check(answer)
+        response = await self._post(database.name, record.name, batch.documents)
+        if not response.is_success:
+            self._check(response)
             if count > 1:
                 self._singles = count
                 return WebhookStep(record, is_last=False)
         else:
             self._failures = 0
         self._singles = max(0, self._singles - count)
-        if answer.is_success:
+        if response.is_success:
             return WebhookStep(record.sent(batch.progress, count, now), batch.is_last)
         id_ = str(parse(batch.documents[0])["@metadata"]["@id"])
-        return WebhookStep(record.sent(batch.progress, 0, now), batch.is_last, (id_, _refusal(answer, now)))
+        return WebhookStep(record.sent(batch.progress, 0, now), batch.is_last, (id_, _refusal(response, now)))
 
     async def send_again(
         self, database: DocumentDatabase, record: TaskRecord, id_: str, now: str
@@ -102,27 +102,27 @@ class WebhookSender:
             text = _text_of(database, id_)
         except DocumentConflictError as error:
             return RefusedDocument(str(error)[:REASON_CHARS_MAX], now)
-        answer = await self._post(database.name, record.name, [text])
-        if answer.is_success:
+        response = await self._post(database.name, record.name, [text])
+        if response.is_success:
             return None
-        if answer.status in _BUSY | _OF_THE_ADDRESS:
-            raise DeliveryError(f"{self.target.shown_url}: {answer}")
-        return _refusal(answer, now)
+        if response.status in _BUSY | _OF_THE_ADDRESS:
+            raise DeliveryError(f"{self.target.shown_url}: {response}")
+        return _refusal(response, now)
 
-    def _check(self, answer: HttpAnswer) -> None:
+    def _check(self, response: HttpResponse) -> None:
         """Decide whether the documents are to blame for an answer.
 
         Raises:
             DeliveryError: they are not, or the receiver gets another attempt.
         """
-        is_of_the_address = answer.status in _BUSY | _OF_THE_ADDRESS or answer.status < 400
-        if not is_of_the_address and answer.status >= 500:
+        is_of_the_address = response.status in _BUSY | _OF_THE_ADDRESS or response.status < 400
+        if not is_of_the_address and response.status >= 500:
             self._failures += 1
             is_of_the_address = self._failures < self.target.attempts
         if is_of_the_address:
-            raise DeliveryError(f"{self.target.shown_url}: {answer}")
+            raise DeliveryError(f"{self.target.shown_url}: {response}")
 
-    async def _post(self, database: str, task: str, documents: Sequence[str]) -> HttpAnswer:
+    async def _post(self, database: str, task: str, documents: Sequence[str]) -> HttpResponse:
         """Send documents. The same documents have the same key, from which a receiver sees that they come again."""
         content = (
             f'{{"database":{quoted(database)},"task":{quoted(task)},"documents":[{",".join(documents)}]}}'.encode()
@@ -133,8 +133,8 @@ class WebhookSender:
             "Idempotency-Key": hashlib.sha256(content).hexdigest()[:32],
         }
         url = self.target.urls[0]
-        answer = await self.http.send("POST", url, content=content, headers=headers)
-        return answer if answer.is_success else HttpAnswer(answer.status, _hide_address(answer.content, url))
+        response = await self.http.send("POST", url, content=content, headers=headers)
+        return response if response.is_success else HttpResponse(response.status, _hide_address(response.content, url))
 
 
 def _hide_address(content: bytes, url: str) -> bytes:
@@ -148,8 +148,8 @@ def _hide_address(content: bytes, url: str) -> bytes:
     return content
 
 
-def _refusal(answer: HttpAnswer, now: str) -> RefusedDocument:
-    return RefusedDocument(str(answer)[:REASON_CHARS_MAX], now)
+def _refusal(response: HttpResponse, now: str) -> RefusedDocument:
+    return RefusedDocument(str(response)[:REASON_CHARS_MAX], now)
 
 
 def _text_of(database: DocumentDatabase, id_: str) -> str:

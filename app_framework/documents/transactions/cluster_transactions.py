@@ -62,7 +62,7 @@ VALUES = "documents.values"
 TAG = "TX"
 """The tag of transactions in change vectors."""
 ATTEMPTS_MAX = 100
-PAUSE_S = 0.02
+BACKOFF_S = 0.02
 RETRY_S = 1.0
 
 
@@ -82,7 +82,7 @@ class ExchangeValue:
 
 
 @dataclass(frozen=True, slots=True)
-class CommitAnswer:
+class CommitResult:
     """The result of a transaction.
 
     Args:
@@ -135,7 +135,7 @@ class ClusterTransactions:
         changes: Sequence[Change] = (),
         *,
         operation: str = "",
-    ) -> CommitAnswer:
+    ) -> CommitResult:
         """Write documents and values if all values are as expected. Else nothing is written.
 
         Args:
@@ -170,7 +170,7 @@ class ClusterTransactions:
                     raise unclear from None
                 if committed is not None:
                     return committed
-                await asyncio.sleep(PAUSE_S * secrets.choice(range(1, 10)))
+                await asyncio.sleep(BACKOFF_S * secrets.choice(range(1, 10)))
         raise DatabaseUnavailableError(database, "too many concurrent cluster transactions from other nodes; try again")
 
     async def _attempt(
@@ -180,7 +180,7 @@ class ClusterTransactions:
         changes: Sequence[Change],
         operation: str,
         more: frozenset[int] = frozenset(),
-    ) -> CommitAnswer | None:
+    ) -> CommitResult | None:
         """Try once. Returns None if another node was quicker. Values may also get a place in the buckets `more`."""
         id_ = database.record.id
         store = self._databases.store
@@ -192,7 +192,7 @@ class ClusterTransactions:
         await self._apply(database, log)
         if (done := log.operations.get(operation)) is not None:
             documents = next((each.documents for each in log.transactions if each.number == done), ())
-            return CommitAnswer(done, tuple(ChangeVector.parse(each.vector) for each in documents))
+            return CommitResult(done, tuple(ChangeVector.parse(each.vector) for each in documents))
         check_exchanges(exchanges, buckets)
         if changes and await self._replace_lost(database, log):
             return None
@@ -215,7 +215,7 @@ class ClusterTransactions:
             return None
         with suppress(ServiceUnavailableError):  # the transaction counts, and `run` tries again to write its documents
             await self._apply(database, new)
-        return CommitAnswer(
+        return CommitResult(
             transaction.number, tuple(ChangeVector.parse(each.vector) for each in transaction.documents)
         )
 
@@ -442,8 +442,8 @@ def _written(database: DocumentDatabase, change: Change, log: str, number: int) 
     metadata = change.metadata
     if found and change.body is not None:  # a document keeps its attachments when its fields change
         ordered = sorted(found.versions, key=lambda version: version.modified_ms)
-        kept = {name: each for version in ordered for name, each in attachments_of(version.metadata).items()}
-        metadata = with_attachments(metadata, kept) if kept else metadata
+        attachments = {name: each for version in ordered for name, each in attachments_of(version.metadata).items()}
+        metadata = with_attachments(metadata, attachments) if attachments else metadata
     return WrittenDocument(change.key, str(vector), collection, change.body, metadata)
 
 
@@ -455,7 +455,7 @@ def _page(transaction: CountedTransaction, database: DocumentDatabase) -> Page:
         version = Version(
             ChangeVector.parse(each.vector), each.body, transaction.time_ms, each.collection, each.metadata
         )
-        if database.file.revisions_kept(each.collection):
+        if database.file.retained_revisions(each.collection):
             items.append(Revision(each.id, version, origin, "written"))
         items.append(ChangedDocument(each.id, (version,)))
     return Page(transaction.log, transaction.number, origin, items)

@@ -25,7 +25,7 @@ SPARE_BYTES = 512
 KEY_BYTES_MAX = 512
 TRANSACTION_SIZE_MAX = 256 << 10
 """The largest transaction, as JSON. It is stored whole in the consensus store."""
-OPERATIONS_KEPT = 128
+OPERATIONS_RETAINED = 128
 
 
 class TransactionTooLargeError(UserError):
@@ -128,19 +128,19 @@ class TransactionLog:
         return self.last.number if self.last else 0
 
     def after(
-        self, transaction: CountedTransaction, operation: str, kept: Iterable[CountedTransaction]
+        self, transaction: CountedTransaction, operation: str, retained: Iterable[CountedTransaction]
     ) -> TransactionLog:
         """Return the log with one more transaction.
 
         Args:
             transaction: the new one.
             operation: its operation id.
-            kept: the earlier ones that a member may lack.
+            retained: the earlier ones that a member may lack.
         """
         operations = {**self.operations, operation: transaction.number}
-        last = dict(list(operations.items())[-OPERATIONS_KEPT:])
+        last = dict(list(operations.items())[-OPERATIONS_RETAINED:])
         chain = (transaction.log, transaction.number) if transaction.documents else self.chain
-        return TransactionLog((*kept, transaction), last, chain, self.revision)
+        return TransactionLog((*retained, transaction), last, chain, self.revision)
 
     @property
     def required(self) -> dict[str, int]:

@@ -13,7 +13,7 @@ from typing import Any
 
 from app_framework.errors import near_matches
 from app_framework.tables.errors import InvalidOperationError
-from app_framework.tables.operations import mistake_in_key, text_of
+from app_framework.tables.operations import explain_invalid_key, text_of
 from app_framework.tables.properties import read_seconds
 
 BODY_BYTES_MAX = 2 << 20
@@ -57,16 +57,16 @@ def prepare_request(body: object) -> list[dict[str, Any]]:
     if not isinstance(operations, list) or not 0 < len(operations) <= OPERATIONS_MAX:
         raise InvalidOperationError(f"operations is a list of 1 to {OPERATIONS_MAX:,} objects", "operations")
     prepared = []
-    mistakes = []
+    errors = []
     for at, operation in enumerate(operations):
         try:
             prepared.append(prepare_operation(operation, f"operations.{at}."))
         except InvalidOperationError as error:
-            mistakes += list(error.problems or [error])
-            if len(mistakes) >= ERRORS_MAX:
+            errors += list(error.problems or [error])
+            if len(errors) >= ERRORS_MAX:
                 break
-    if mistakes:
-        raise InvalidOperationError.of(mistakes[:ERRORS_MAX])
+    if errors:
+        raise InvalidOperationError.of(errors[:ERRORS_MAX])
     return prepared
 
 
@@ -86,7 +86,7 @@ def prepare_operation(operation: object, place: str = "") -> dict[str, Any]:
     if not isinstance(do := operation.get("do"), str) or do not in FIELDS:
         raise InvalidOperationError(f"there is no operation {shorten(do)}; there are {', '.join(FIELDS)}", f"{place}do")
     prepared: dict[str, Any] = {"do": do}
-    mistakes: list[InvalidOperationError] = []
+    errors: list[InvalidOperationError] = []
     for name, value in islice(operation.items(), ERRORS_MAX):
         sent_as = _SENT_AS.get(name, name)
         if name == "do" or (
@@ -94,23 +94,23 @@ def prepare_operation(operation: object, place: str = "") -> dict[str, Any]:
         ):
             continue
         if sent_as not in _PREPARED[do]:
-            mistakes.append(_refuse_field(do, name, ("key", *FIELDS[do]), place))
+            errors.append(_refuse_field(do, name, ("key", *FIELDS[do]), place))
         elif sent_as.startswith("expires") and ("expires-in" in prepared or "expires-at" in prepared):
-            mistakes.append(InvalidOperationError("an entry has one expiry: give expiresIn or expiresAt", place + name))
+            errors.append(InvalidOperationError("an entry has one expiry: give expiresIn or expiresAt", place + name))
         else:
             try:
                 prepared[sent_as] = _READERS[name](value)
             except InvalidOperationError as error:
-                mistakes.append(InvalidOperationError(str(error), place + name))
+                errors.append(InvalidOperationError(str(error), place + name))
             except (ValueError, TypeError, OverflowError):
-                mistakes.append(
+                errors.append(
                     InvalidOperationError(f"{name} is {_KINDS[name]}, and not {shorten(value)}", place + name)
                 )
     for name in ("key", *_NEEDS.get(do, ())):
-        if name not in operation and not any(name in each.near for each in mistakes):  # else it is only misspelled
-            mistakes.append(InvalidOperationError(f"{name} is missing", place + name))
-    if mistakes:
-        raise InvalidOperationError.of(mistakes)
+        if name not in operation and not any(name in each.near for each in errors):  # else it is only misspelled
+            errors.append(InvalidOperationError(f"{name} is missing", place + name))
+    if errors:
+        raise InvalidOperationError.of(errors)
     _check_value(operation, place)
     return prepared
 
@@ -143,8 +143,8 @@ def _check_value(operation: Mapping[str, Any], place: str) -> None:
 
 
 def _read_key(key: Any) -> object:
-    if mistake := mistake_in_key(key):
-        raise InvalidOperationError(mistake)
+    if problem := explain_invalid_key(key):
+        raise InvalidOperationError(problem)
     if not key.isascii():
         text_of(key)
     return key

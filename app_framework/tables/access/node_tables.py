@@ -11,7 +11,6 @@ from app_framework._internal.text.json_text import parse
 from app_framework._internal.text.json_values import exact_number, to_json_value
 from app_framework.client.access.modes import in_node
 from app_framework.client.access.tables import TableAccess
-from app_framework.tables.access.answers import describe_conflicts, describe_restored, describe_table, list_keys
 from app_framework.tables.access.checks import (
     BODY_BYTES_MAX,
     KEYS_MAX,
@@ -19,6 +18,7 @@ from app_framework.tables.access.checks import (
     prepare_operation,
     prepare_request,
 )
+from app_framework.tables.access.descriptions import describe_conflicts, describe_restored, describe_table, list_keys
 from app_framework.tables.errors import InvalidOperationError, OperationRefusedError
 from app_framework.tables.keyed_tables import KeyedTables
 from app_framework.tables.operations import shown

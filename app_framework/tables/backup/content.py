@@ -21,7 +21,7 @@ from app_framework.documents.errors import DatabaseExistsError
 from app_framework.errors import ServiceUnavailableError
 from app_framework.tables.errors import EntryValueError
 from app_framework.tables.keyed_tables import KeyedTables
-from app_framework.tables.operations import REQUEST_MARK, RESTORING, EntryRow, encoded
+from app_framework.tables.operations import REQUEST_PREFIX, RESTORING, EntryRow, encoded
 from app_framework.tables.partition import FeedPosition, Row
 from app_framework.tables.record import TableSettings
 
@@ -66,7 +66,7 @@ async def write_entries(
         async with aclosing(tables.read_all(name, positions)) as changes:
             while (found := await asyncio.wait_for(anext(changes, None), stall_s)) is not None:
                 if is_incremental and any(each.begins_again for each in found.values()):
-                    break  # the traces of removed entries are gone
+                    break  # the tombstones are gone
                 await asyncio.to_thread(_store, connection, [row for each in found.values() for row in each.rows])
                 positions |= {number: each.position for number, each in found.items()}
             else:
@@ -163,7 +163,7 @@ def merge_entries(files: Sequence[Path]) -> int:
 
 
 def _store(connection: sqlite3.Connection, rows: Sequence[Row]) -> None:
-    connection.executemany(_PUT, [(row.key, row.value) for row in rows if not row.key.startswith(REQUEST_MARK)])
+    connection.executemany(_PUT, [(row.key, row.value) for row in rows if not row.key.startswith(REQUEST_PREFIX)])
 
 
 def _next_rows(rows: Iterator[tuple[str, str]]) -> list[tuple[str, str]]:

@@ -11,7 +11,7 @@ from typing_extensions import TypedDict
 from app_framework.tables import defaults
 from app_framework.tables.access.checks import BODY_BYTES_MAX, OPERATIONS_MAX, TAG_CHARS_MAX, TAGS_MAX
 from app_framework.tables.errors import TableSettingsError
-from app_framework.tables.operations import mistake_in_key
+from app_framework.tables.operations import explain_invalid_key
 from app_framework.tables.record import TableSettings
 from app_framework.web.content.encoding import loads_exact
 from app_framework.web.content.request_body import FieldError, RequestBody, Seconds
@@ -22,8 +22,8 @@ COPIES_MAX = 100
 
 
 def _checked_key(key: str) -> str:
-    if mistake := mistake_in_key(key):
-        raise FieldError(mistake)
+    if problem := explain_invalid_key(key):
+        raise FieldError(problem)
     return key
 
 

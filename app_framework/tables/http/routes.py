@@ -19,7 +19,6 @@ from starlette.responses import Response
 
 from app_framework.documents.http.requests import DeletedName
 from app_framework.errors import near_matches
-from app_framework.tables.access.answers import describe_conflicts, describe_restored, describe_table, list_keys
 from app_framework.tables.access.checks import (
     BODY_BYTES_MAX,
     FIELDS,
@@ -29,6 +28,7 @@ from app_framework.tables.access.checks import (
     prepare_operation,
     prepare_request,
 )
+from app_framework.tables.access.descriptions import describe_conflicts, describe_restored, describe_table, list_keys
 from app_framework.tables.http.bodies import (
     CONFLICT,
     KEYS,
@@ -192,7 +192,9 @@ async def read_entry(
     """
     is_value_only = request.headers.get("accept") == BYTES
     takes_copy = consistency == "stale"
-    return await _answer(tables, table, {"do": "get", "key": key}, is_value_only=is_value_only, takes_copy=takes_copy)
+    return await _run_operation(
+        tables, table, {"do": "get", "key": key}, is_value_only=is_value_only, takes_copy=takes_copy
+    )
 
 
 @router.put("/tables/{table}/entries/{key:path}")
@@ -203,7 +205,9 @@ async def write_entry(table: Name, key: Key, request: Request, tables: Tables, r
     If the body is the value itself, `expiresIn`, `expiresAt` and `tags` are query parameters.
     """
     operation = await _read_operation(request, do="put", key=key)
-    return await _answer(tables, table, operation, request_id=request_id, may_read=_may_read(request, table, key))
+    return await _run_operation(
+        tables, table, operation, request_id=request_id, may_read=_may_read(request, table, key)
+    )
 
 
 @router.post("/tables/{table}/entries/{key:path}")
@@ -211,7 +215,9 @@ async def write_entry(table: Name, key: Key, request: Request, tables: Tables, r
 async def create_entry(table: Name, key: Key, request: Request, tables: Tables, request_id: RequestId = "") -> Response:
     """Insert an entry that must not exist yet. The body is the same as for `PUT`."""
     operation = await _read_operation(request, do="insert", key=key)
-    return await _answer(tables, table, operation, 201, request_id=request_id, may_read=_may_read(request, table, key))
+    return await _run_operation(
+        tables, table, operation, 201, request_id=request_id, may_read=_may_read(request, table, key)
+    )
 
 
 @router.delete("/tables/{table}/entries/{key:path}")
@@ -220,14 +226,14 @@ async def delete_entry(table: Name, key: Key, request: Request, tables: Tables, 
     """Remove an entry, and return its last value."""
     may_read = _may_read(request, table, key)
     operation = {"do": "remove", "key": key}
-    return await _answer(tables, table, operation, request_id=request_id, shows_before=True, may_read=may_read)
+    return await _run_operation(tables, table, operation, request_id=request_id, shows_before=True, may_read=may_read)
 
 
 @router.post("/tables/{table}/cas")
 @answers(TableEntry, "CONCURRENCY", *_CODES, takes=Swap)
 async def compare_and_swap(table: Name, request: Request, tables: Tables, request_id: RequestId = "") -> Response:
     """Replace a value if it is the expected one. A refusal contains the present value."""
-    return await _answer(tables, table, await _read_operation(request, do="cas"), request_id=request_id)
+    return await _run_operation(tables, table, await _read_operation(request, do="cas"), request_id=request_id)
 
 
 @router.post("/tables/{table}/operations")
@@ -286,7 +292,7 @@ async def purge(table: Name, tables: Tables) -> Response:
     return json_response({"removed": await tables.purge(table)})
 
 
-async def _answer(
+async def _run_operation(
     tables: KeyedTables,
     table: str,
     operation: Mapping[str, Any],
@@ -317,12 +323,12 @@ async def _answer(
         value = b64decode(entry.value) if entry.encoding else dumps(entry.value)
         return Response(value, status, {"Cache-Control": "no-store"}, BYTES if entry.encoding else "application/json")
     if not may_read:
-        kept = EntryRow(text).fields.items()  # tags stay unless the operation has others
-        own = {} if shows_before else {name: value for name, value in kept if name != "tags" or name in operation}
+        fields = EntryRow(text).fields.items()  # tags stay unless the operation has others
+        own = {} if shows_before else {name: value for name, value in fields if name != "tags" or name in operation}
         return json_response({"key": key, **own, "version": result["version"], "sourcenode": tables.node}, status)
     # The stored text is an object with the value. It becomes a part of the answer without being parsed.
-    answer = f'{{"key":{_text(key)},{text[1:-1]},"version":{result["version"]},"sourcenode":{_text(tables.node)}}}'
-    return Response(answer, status, {"Cache-Control": "no-store"}, "application/json")
+    document = f'{{"key":{_text(key)},{text[1:-1]},"version":{result["version"]},"sourcenode":{_text(tables.node)}}}'
+    return Response(document, status, {"Cache-Control": "no-store"}, "application/json")
 
 
 def _may_read(request: Request, table: str, key: str) -> bool:
@@ -346,8 +352,8 @@ def _embed(text: str | None) -> object:
 def _refusal(refused: Mapping[str, Any], field: str) -> Response:
     """Return the problem of a refused operation, with the present value."""
     facts = {"value": EntryRow(refused["entry"]).value} if refused["entry"] else {}
-    mistake = ErrorEntry(refused["code"], refused["detail"], field)
-    return Problem(refused["code"], refused["detail"], (mistake,), facts).response()
+    entry = ErrorEntry(refused["code"], refused["detail"], field)
+    return Problem(refused["code"], refused["detail"], (entry,), facts).response()
 
 
 async def _read_operation(request: Request, **of_path: str) -> dict[str, Any]:

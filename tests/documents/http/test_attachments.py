@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from app_framework.documents.storage.attachments import KEPT_MS, remove_unused
+from app_framework.documents.storage.attachments import RETENTION_MS, remove_unused
 from app_framework.documents.storage.database_file import DatabaseFile
 from tests.documents.http.document_nodes import DocumentCluster, document_nodes, until
 
@@ -118,7 +118,7 @@ def removed(path: Path) -> int:
     """Return how much content is removed from a copy of a database long after the last upload."""
     file = DatabaseFile(path)
     with file.transaction():
-        count = remove_unused(file.writer, 2**50 + KEPT_MS)
+        count = remove_unused(file.writer, 2**50 + RETENTION_MS)
     file.close()
     return count
 

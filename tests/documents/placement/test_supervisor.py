@@ -112,7 +112,7 @@ def test_another_node_creates_the_first_copy_when_the_first_node_is_gone() -> No
 
 
 def test_a_full_disk_demotes_with_its_reason() -> None:
-    full = report("a", trouble="database or disk is full", trouble_s=6.0)
+    full = report("a", failure="database or disk is full", failing_s=6.0)
     proposal = decide(record_of("a", "b"), {**all_reports("b"), "a": full})
     assert proposal is not None
     assert layout(proposal.record) == ["b", "a:rehab"]

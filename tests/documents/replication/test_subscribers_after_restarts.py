@@ -15,7 +15,7 @@ from app_framework.documents.storage.document import change_of
 from app_framework.documents.tasks.definition import ReplicationTarget, WebhookTarget
 from app_framework.documents.tasks.errors import DeliveryError
 from app_framework.documents.tasks.external_replication import ReplicationSender
-from app_framework.documents.tasks.outgoing_http import HttpAnswer
+from app_framework.documents.tasks.outgoing_http import HttpResponse
 from app_framework.documents.tasks.record import TaskRecord
 from app_framework.documents.tasks.replication_receiver import take_page
 from app_framework.documents.tasks.subscriptions import Subscriptions
@@ -44,7 +44,7 @@ async def replicate(source, copy, record):
     async def answer(method, url, *, content, **_):
         if method == "POST":
             await take_page(copy, io.BytesIO(content))
-        return HttpAnswer(200, json.dumps({"replica": copy.file.log, "known": str(copy.file.known)}).encode())
+        return HttpResponse(200, json.dumps({"replica": copy.file.log, "known": str(copy.file.known)}).encode())
 
     sender = ReplicationSender(ReplicationTarget(("there",), "Copy"), DocumentQuery(), SimpleNamespace(send=answer))
     return (await sender.send(source["Shop"], record, ""))[0]
@@ -207,7 +207,7 @@ async def read_as_webhook(databases, record):
 
     async def answer(method, url, *, content, **_):
         ids.extend(id_ for id_ in (*LOST, *NEW) if id_.encode() in content)
-        return HttpAnswer(200, b"")
+        return HttpResponse(200, b"")
 
     sender = WebhookSender(WebhookTarget(("there",)), DocumentQuery(), SimpleNamespace(send=answer))
     return ids, (await sender.send(databases["Shop"], record or TaskRecord("hook", {}), "")).record

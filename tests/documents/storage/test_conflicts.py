@@ -36,7 +36,7 @@ class Pair:
         self.a, self.b = self.replicas.databases
         for replica in self.replicas.databases:
             replica.file.strategies = settings.strategy
-            replica.file.revisions_kept = settings.revisions_of
+            replica.file.retained_revisions = settings.revisions_of
 
     def write(self, replica: DocumentDatabase, id_: str, document: object, now_ms: int = 0) -> None:
         change = Change(id_, None) if document is None else change_of(id_, json.dumps(document))

@@ -221,7 +221,7 @@ async def test_a_task_goes_on_with_the_file_that_replaces_a_restored_one(nodes: 
             await a["Shop"].write([change_of("orders/1", b"{}")])
             await until(lambda: len(receiver.received) == 1)
             before = a["Shop"]
-            before.file.set_aside()
+            before.file.mark_as_older()
             before.restored()
             await until(lambda: "Shop" in a and a["Shop"] is not before)
             await a["Shop"].write([change_of("orders/2", b"{}")])

@@ -116,7 +116,7 @@ async def replicate(nodes: Nodes, query: dict[str, Any], chance: random.Random) 
 async def test_any_number_of_attachments_arrives(nodes: Nodes) -> None:
     """One answer has space for some of the missing ones only."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(outgoing_http, "ANSWER_BYTES_MAX", 500)
+        patch.setattr(outgoing_http, "RESPONSE_BYTES_MAX", 500)
         patch.setattr(replication_receiver, "MISSING_MAX", 3, raising=False)
         async with nodes.node("a") as a:
             shop, copy = [(await a.create(name, nodes=["a"]), a[name])[1] for name in ("Shop", "Copy")]

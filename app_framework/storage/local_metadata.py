@@ -1,7 +1,7 @@
-"""Decisions of a node without a cluster, such as its tasks and subscriptions, for the cluster that it enters later.
+"""Metadata of a node without a cluster, such as its tasks and subscriptions, for the cluster that it enters later.
 
-They are copied before the cluster has the database, so every node finds them with it. The local file remembers what was
-copied. If the node is alone again and then enters another cluster, only later decisions are copied.
+It is copied before the cluster has the database, so every node finds it there, too. The local file remembers what was
+copied. If the node is alone again and then enters another cluster, only later changes are copied.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ COPIED = "documents.copied"
 """The prefix of the marks. The id of the database follows. Their revision is that of the last copied decision."""
 
 
-async def copy_decisions(folder: Path, prefixes: Iterable[str], id_: str, store: ConsensusStore) -> int:
+async def copy_metadata(folder: Path, prefixes: Iterable[str], id_: str, store: ConsensusStore) -> int:
     """Copy the decisions about a database into the store of a cluster, and return their number.
 
     Args:

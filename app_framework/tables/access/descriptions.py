@@ -30,13 +30,13 @@ def describe_table(record: TableRecord) -> dict[str, Any]:
 async def list_keys(tables: KeyedTables, table: str, prefix: str, tag: str, limit: int, scope: str) -> dict[str, Any]:
     """Return keys with their versions, and the reasons why there may be more."""
     found, missing = await tables.keys(table, prefix=prefix, tag=tag, limit=limit + 1, everywhere=scope == "cluster")
-    answer: dict[str, Any] = {
+    document: dict[str, Any] = {
         "table": table,
         "scope": scope,
         "entries": [{"key": key, "version": version} for key, version in found[:limit]],
         "partial": bool(missing),
     }
-    return answer | ({"missing": missing} if missing else {}) | ({"truncated": True} if len(found) > limit else {})
+    return document | ({"missing": missing} if missing else {}) | ({"truncated": True} if len(found) > limit else {})
 
 
 def describe_conflicts(conflicts: Sequence[Mapping[str, Any]]) -> list[dict[str, Any]]:
