@@ -44,6 +44,7 @@ from app_framework.distribution.query_cube import QueryCube
 from app_framework.distribution.shared.comparison import CopyComparison
 from app_framework.distribution.shared.writer import SharedTables, SharedWriter
 from app_framework.distribution.startup_checks import check_query_cube
+from app_framework.distribution.writing.forwarder import Forwarder
 from app_framework.distribution.writing.guard import WriteGuard
 from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError, near_matches
 from app_framework.messaging.memory import MemoryNetwork
@@ -240,11 +241,11 @@ class Distribution(CubeSource):
         return [*problems, *check_copied_tables(models, self._declared, self._query_cubes_declared.values(), database)]
 
     @override
-    def _find_forwarder(self, cube: str) -> SharedWriter | None:
+    def _find_forwarder(self, cube: str) -> Forwarder | None:
         local = self._local.get(cube)
         if self._shared is None or local is None or local.outside is not None or cube in self._declared:
             return None
-        return SharedWriter(self._shared, tables_behind(local.model, {}))
+        return SharedWriter(self._shared, tables_behind(local.model, {})).forwarder
 
     @override
     def _take_over(self, cubes: Sequence[Cube]) -> Mapping[str, Queryable]:

@@ -46,7 +46,7 @@ from app_framework.distribution.writing.guard import WriteGuard
 from app_framework.distribution.writing.table_write import Caller, TableWrite
 from app_framework.errors import ServiceUnavailableError
 from app_framework.olap.access.deletion_rights import check_filtered_columns, explain_closed
-from app_framework.olap.base_cube import BaseCube
+from app_framework.olap.base_cube import BaseCube, FrameworkCube
 from app_framework.olap.errors import QueryError, QueryProblem, WriteRefusedError
 from app_framework.olap.model.aggregation import AGGREGATIONS, Aggregations, describe_aggregations
 from app_framework.olap.query import CubeQuery
@@ -76,7 +76,7 @@ T = TypeVar("T")
 QueryCubeState = Literal["closed", "started", "stopped"]
 
 
-class QueryCube(BaseCube, Forwarder):
+class QueryCube(FrameworkCube):
     """A cube over the data cubes of some applications; implements `app_framework.olap.Queryable`.
 
     Args:
@@ -283,9 +283,8 @@ class QueryCube(BaseCube, Forwarder):
         parts += [f"{id_} {published.turn} {published.masks_version}" for id_, published in view.published.items()]
         return blake2b("\n".join(parts).encode(), digest_size=16).hexdigest()
 
-    @property
-    def _condition(self) -> str:
-        """The state that decides the marks of answers; see `olap.freshness.read_state`."""
+    def _read_condition(self) -> str:
+        """Return the state that decides the marks of answers; see `olap.freshness.read_state`."""
         if (registry := self._registry) is None:
             return ""
         view = registry.view.newest
@@ -520,7 +519,7 @@ class QueryCube(BaseCube, Forwarder):
         if shared is None or registry.is_restricted:
             return await CubeWriter(registry).write(write, node)
         if registry.view.topology.gate.placement is None:  # its data cubes are all on this node
-            return await SharedWriter(shared, self._list_own_tables())._send_write(write, node)
+            return await SharedWriter(shared, self._list_own_tables()).write(write, node)
         async with shared.changing(write.branch, needs_all=False):  # the writer checks the nodes that it needs
             return await CubeWriter(registry).write(write, node)
 
@@ -530,7 +529,7 @@ class QueryCube(BaseCube, Forwarder):
         if shared is None or registry.is_restricted:
             return await BranchWriter(registry, change, caller).run()
         if registry.view.topology.gate.placement is None:
-            return await SharedWriter(shared, self._list_own_tables())._send_branch_change(change, caller)
+            return await SharedWriter(shared, self._list_own_tables()).change_branch(change, caller)
         async with shared.changing(change.name, needs_all=False):
             return await BranchWriter(registry, change, caller, shared.list_frozen(self._list_own_tables())).run()
 
@@ -539,6 +538,26 @@ class QueryCube(BaseCube, Forwarder):
         return {name for each in cubes for name in (*each._tables, *each._looked_up)}
 
     # -- for other packages --------------------------------------------------------------------------------------------
+
+    @cached_property
+    def _af_base_cube(self) -> BaseCube:
+        return BaseCube(
+            is_part=self._is_part,
+            read_condition=self._read_condition,
+            find_dates=lambda: self._dates,
+            find_rows_max=lambda: self._rows_max,
+            with_timeout=self._with_timeout,
+            has_same_rows=self._has_same_rows,
+            catch_up=self._catch_up,
+            list_branches=self._list_branches,
+            open_batch=lambda queries: QueryBatch(self._started, queries),
+            run_from_thread=self._run_from_thread,
+            forwarder=self._forwarder,
+        )
+
+    @property
+    def _forwarder(self) -> Forwarder:
+        return Forwarder(self._send_write, self._send_branch_change)
 
     @cached_property
     def _dates(self) -> RelativeDates:
@@ -573,9 +592,6 @@ class QueryCube(BaseCube, Forwarder):
     def _list_branches(self) -> frozenset[str]:
         """Return the branches beside master that data cubes do not conceal."""
         return self._registry.view.newest.topology.branches if self._registry else frozenset()
-
-    def _open_batch(self, queries: Sequence[CubeQuery]) -> QueryBatch:
-        return QueryBatch(self._started, queries)
 
     def _list_nodes_sync(self, tree: str, query: CubeQuery) -> Mapping[object, TreeNode]:
         """Return the nodes of a tree in the branch and the versions of a query, and block this thread until then."""
@@ -750,9 +766,8 @@ class ReadableQueryCube(QueryCube):
         """A digest of the model, of the data cubes that answer, and of the readable part."""
         return f"{self._whole.fingerprint}-{self._part.digest}"
 
-    @property
-    def _condition(self) -> str:
-        return self._whole._condition
+    def _read_condition(self) -> str:
+        return self._whole._read_condition()
 
     def _list_branches(self) -> frozenset[str]:
         return self._whole._list_branches()

@@ -17,18 +17,18 @@ if TYPE_CHECKING:
 
 def read_state(cube: Queryable) -> str:
     """Return a text that changes with the model, and whenever the same versions may give other values or marks."""
-    return cube.fingerprint + as_base(cube)._condition
+    return cube.fingerprint + as_base(cube).read_condition()
 
 
 def has_same_rows(cube: Queryable, query: CubeQuery, old: Mapping[str, int], new: Mapping[str, int]) -> bool:
     """Return whether it is certain that no table of a query has changed from some versions of master to later ones."""
     is_later = old.keys() == new.keys() and all(old[node] <= new[node] for node in old)
-    return is_later and as_base(cube)._has_same_rows(query, old, new)
+    return is_later and as_base(cube).has_same_rows(query, old, new)
 
 
 async def catch_up(cube: Queryable, query: CubeQuery) -> None:
     """Wait until a cube knows the commits that a query must see. Call it before looking for a kept answer."""
-    await as_base(cube)._catch_up(query)
+    await as_base(cube).catch_up(query)
 
 
 def is_repeatable(cells: CellSet | CellStream) -> bool:

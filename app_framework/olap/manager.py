@@ -196,8 +196,8 @@ class Manager:
 
     def _find_forwarder(self, cube: str) -> WriteForwarder | None:
         """Return the sender of the writes through a cube; None if this node commits them alone."""
-        if isinstance(base := as_base(self.cube(cube)), WriteForwarder):
-            return base
+        if (forwarder := as_base(self.cube(cube)).forwarder) is not None:
+            return forwarder
         return next(filter(None, (source._find_forwarder(cube) for source in self.unrestricted()._sources)), None)
 
     def _is_distributed(self, cube: str) -> bool:
@@ -243,7 +243,7 @@ class Manager:
 
         seen = self._for_caller()
         found = seen.cube(cube)
-        rows_max = as_base(found)._rows_max or self.batch_rows_max
+        rows_max = as_base(found).find_rows_max() or self.batch_rows_max
         return cast("Queryable", SideBySide(found, seen._closed_branches, rows_max))
 
     def read(self, cube: str, document: object) -> CubeQuery:

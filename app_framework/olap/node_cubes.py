@@ -229,7 +229,7 @@ class NodeCubeAccess(CubeAccess):
         forwarder = self._manager._find_forwarder(cube)
         body = await asyncio.to_thread(write.encode) if write.is_long else write.encode()
         if forwarder is not None:
-            return await forwarder._forward_write(write, body)
+            return await forwarder.forward_write(write, body)
         local = check_local_write(self._whole, cube, write.table, write.node)
         table = local.database.tables[write.table]
         try:
@@ -254,7 +254,7 @@ class NodeCubeAccess(CubeAccess):
             raise WriteRefusedError(text, "FORBIDDEN")
         with self._using_branch(change.name):
             if forwarder is not None:
-                await forwarder._forward_branch_change(change)
+                await forwarder.forward_branch_change(change)
             else:
                 await change_local_branch(self._whole, cube, change)
 

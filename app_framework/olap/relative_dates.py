@@ -350,7 +350,7 @@ def has_periods(query: CubeQuery) -> bool:
 
 def dates_of(cube: Queryable) -> RelativeDates | None:
     """Return the resolver of a cube, None for a cube of user code."""
-    return as_base(cube)._dates
+    return as_base(cube).find_dates()
 
 
 async def pin_periods(cube: Queryable, query: CubeQuery) -> CubeQuery:

@@ -87,7 +87,7 @@ class PrivateCopy:
         # A sample of the rows must not decide anew which tables are calendars.
         self.cube = Cube(replace(cube._models.get(), _roles=None), self._database)
         # The definition of a part also has what its user must not see, so no other model is built from it.
-        self._definition = None if as_base(cube)._is_part else cube.model.definition
+        self._definition = None if as_base(cube).is_part else cube.model.definition
         self._variants: dict[Variant, Cube | None] = {"same": self.cube}
         self.changes = [self._add_rows, self._remove_rows]
 

@@ -82,7 +82,7 @@ class RawRows:
         Raises:
             NotVerifiedError: the rows of the cube are not one kind of facts.
         """
-        is_part = as_base(cube)._is_part
+        is_part = as_base(cube).is_part
         periods = {level.full_name: level.period for level in list_levels(cube)}
         if not isinstance(cube, Cube):
             merged = definition_of(cast("QueryCube", cube))

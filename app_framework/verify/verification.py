@@ -377,7 +377,7 @@ def verify(
     if isinstance(cube, Cube) and cube.outside is not None:
         reason = f"its rows are in engine {cube.outside.engine!r}; `af engines check` compares it with DuckDB"
         return Report(cube.name, seed, not_checked={cube.name: reason})
-    if not as_base(cube)._reads_here():
+    if not as_base(cube).reads_here(None):
         reason = "this node has no current copy of its rows; verify it on a node that has one"
         return Report(cube.name, seed, not_checked={cube.name: reason})
     with ExitStack() as opened:

@@ -2,28 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Awaitable, Mapping, Sequence
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, cast
 
 from app_framework.database.errors import StaleTableError
 from app_framework.distribution.copies.messages import Read, keep_own_version
 from app_framework.distribution.copies.remote_cube import RemoteCube
 from app_framework.olap.access.reads import READS, CubeProxy, find_request
+from app_framework.olap.base_cube import BaseCube, as_base
 from app_framework.olap.relative_dates import RelativeDates, dates_of
 from app_framework.security.cube_rules import WHOLE, ReadablePart
 
 if TYPE_CHECKING:
     from app_framework.database import CommitListener
     from app_framework.distribution.copies.cube_copies import CubeCopies
-    from app_framework.olap.interfaces import Queryable
+    from app_framework.olap.interfaces import CubeBatch, Queryable
     from app_framework.olap.query import CubeQuery
 
 _AWAITED = ("query", "query_arrow", "query_stream", "drillthrough")
-
-
-def _route_member(name: str) -> Any:
-    """Return a property with a member of the cube that answers ordinary requests now."""
-    return property(lambda cube: getattr(cube._local if cube._copies.serves_here() else cube._remote, name))
 
 
 class CopiedCube(CubeProxy):
@@ -35,7 +32,7 @@ class CopiedCube(CubeProxy):
         part: the part that `local` shows.
     """
 
-    __slots__ = ("_copies", "_dates", "_local", "_remote")
+    __slots__ = ("_af_base_cube", "_copies", "_dates", "_local", "_remote", "_remote_base")
 
     def __init__(self, local: Queryable, copies: CubeCopies, part: ReadablePart = WHOLE) -> None:
         self._local = local
@@ -44,10 +41,18 @@ class CopiedCube(CubeProxy):
         dates = dates_of(local)
         assert dates is not None, "cubes over a database and query cubes resolve periods"
         self._dates = RelativeDates(cast("Queryable", self), dates._clock, dates._model_for)
-
-    _condition = _route_member("_condition")
-    _list_branches = _route_member("_list_branches")
-    _run_from_thread = _route_member("_run_from_thread")
+        self._remote_base = self._remote.base
+        self._af_base_cube = replace(
+            as_base(local),
+            read_condition=lambda: self._choose_base().read_condition(),
+            find_dates=lambda: self._dates,
+            has_same_rows=self._has_same_rows,
+            catch_up=self._catch_up,
+            list_branches=lambda: self._choose_base().list_branches(),
+            open_batch=self._open_batch,
+            run_from_thread=lambda work: self._choose_base().run_from_thread(work),
+            reads_here=self._reads_here,
+        )
 
     def listen(self) -> CommitListener:
         """Return a listener that also receives the commits of the node that answers instead of this one."""
@@ -89,23 +94,27 @@ class CopiedCube(CubeProxy):
             return getattr(self._local, method)(read and keep_own_version(read, copies.node), *args, **kwargs)
         return getattr(self._remote, method)(read, *args, **kwargs)
 
-    def _has_same_rows(self, query: CubeQuery, old: Mapping[str, int], new: Mapping[str, int]) -> Any:
-        return self._route("_has_same_rows", query, old, new)
+    def _choose_base(self) -> BaseCube:
+        """Return the internal operations of the cube that serves ordinary requests now."""
+        return as_base(self._local) if self._copies.serves_here() else self._remote_base
 
-    def _catch_up(self, query: CubeQuery) -> Any:
-        return self._route("_catch_up", query)
+    def _has_same_rows(self, query: CubeQuery, old: Mapping[str, int], new: Mapping[str, int]) -> bool:
+        if self._copies.serves_here(query):
+            return as_base(self._local).has_same_rows(keep_own_version(query, self._copies.node), old, new)
+        return self._remote_base.has_same_rows(query, old, new)
 
-    def _open_batch(self, queries: Any) -> Any:
-        return cast("Any", self._local)._open_batch(queries) if all(map(self._reads_here, queries)) else None
+    def _catch_up(self, query: CubeQuery) -> Awaitable[None]:
+        if self._copies.serves_here(query):
+            return as_base(self._local).catch_up(keep_own_version(query, self._copies.node))
+        return self._remote_base.catch_up(query)
 
-    def _reads_here(self, query: Read | None = None) -> bool:
+    def _open_batch(self, queries: Sequence[CubeQuery]) -> CubeBatch | None:
+        return as_base(self._local).open_batch(queries) if all(map(self._reads_here, queries)) else None
+
+    def _reads_here(self, query: Read | None) -> bool:
         return self._copies.serves_here(query) and (
             query is None or keep_own_version(query, self._copies.node) is query
         )
-
-    @property
-    def _af_base_cube(self) -> CopiedCube:
-        return self
 
     def __setattr__(self, name: str, value: object) -> None:
         object.__setattr__(self if name in CopiedCube.__slots__ else self._local, name, value)

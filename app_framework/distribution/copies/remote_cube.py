@@ -5,13 +5,13 @@ from __future__ import annotations
 import time
 from collections.abc import Collection, Coroutine, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.copies.messages import Read, Request, read_cells, read_rows
 from app_framework.errors import ServiceUnavailableError
-from app_framework.olap.base_cube import as_base
+from app_framework.olap.base_cube import BaseCube, as_base
 from app_framework.olap.cube import milliseconds_since
 from app_framework.olap.execution.arrow import cell_stream
 from app_framework.olap.freshness import mark_members
@@ -31,7 +31,7 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, eq=False)
 class RemoteCube:
-    """Has the members of `Queryable` and `BaseCube` that depend on rows."""
+    """Has the members of `Queryable` and of `BaseCube` that depend on rows."""
 
     local: Queryable  # checks names
     copies: CubeCopies
@@ -104,15 +104,23 @@ class RemoteCube:
     async def untouched(self, query: CubeQuery, since: int, changed: frozenset[str]) -> None:
         """Return None: only another query shows whether an answer has changed."""
 
-    def _has_same_rows(self, query: CubeQuery, old: Mapping[str, int], new: Mapping[str, int]) -> bool:
-        return False
+    @property
+    def base(self) -> BaseCube:
+        """The internal operations, as the other node would do them."""
+        return replace(
+            as_base(self.local),
+            read_condition=self._read_condition,
+            has_same_rows=lambda query, old, new: False,
+            catch_up=self._catch_up,
+            list_branches=self._list_branches,
+            run_from_thread=self._run_from_thread,
+        )
 
     async def _catch_up(self, query: CubeQuery) -> None:
         """Fetch the newest versions, because their announcement may arrive after a write was acknowledged."""
         await self._send("status", query, {})
 
-    @property
-    def _condition(self) -> str:
+    def _read_condition(self) -> str:
         status = self.copies.find_serving_node()
         return f"{status.node} {status.cubes[self.copies.name]}" if status else "unavailable"
 
@@ -125,9 +133,9 @@ class RemoteCube:
 
     async def _send(self, kind: str, read: Read, document: Any = None) -> tuple[Mapping[str, Any], bytes]:
         if isinstance(read, CubeQuery):
-            read = as_base(self.local)._with_timeout(read)
+            read = as_base(self.local).with_timeout(read)
         else:
-            read = read._with_filters(as_base(self.local)._with_timeout(read.query))
+            read = read._with_filters(as_base(self.local).with_timeout(read.query))
         copies = self.copies
         document = read.to_dict() if document is None else document
         request = Request(copies.name, kind, document, self.part, copies.model, copies.rules)

@@ -79,7 +79,9 @@ def add_writes(router: APIRouter, find: Callable[[], Distribution | None]) -> No
     def open_writer(cube: str) -> Forwarder | None:
         if (distribution := find()) is None:
             return None
-        return distribution.query_cubes.get(cube) or distribution._find_forwarder(cube)
+        if (query_cube := distribution.query_cubes.get(cube)) is not None:
+            return query_cube._forwarder
+        return distribution._find_forwarder(cube)
 
     @router.post("/cubes/{cube}/tables/{table}/rows", dependencies=[Depends(_check_rights)])
     @answers(CubeCommit, *ROW_CODES, *_CODES, "NO_OWNER", takes=ROWS, body_formats=BODY_FORMATS)
@@ -157,7 +159,7 @@ async def _check_rights(request: Request, manager: Autowired[Manager]) -> None:
 
 
 async def _forward(request: Request, writer: Forwarder, write: TableWrite, node: str | None) -> Response:
-    commit = await writer._send_write(replace(write, caller=Caller.of(principal_of(request))), node)
+    commit = await writer.send_write(replace(write, caller=Caller.of(principal_of(request))), node)
     note_write(request, branch=write.branch, rows=commit.rows, nodes=",".join(commit.versions))
     own = commit.versions.get(writer.shared.comparison.node) if isinstance(writer, SharedWriter) else None
     return Response(dumps(asdict(commit) | ({} if own is None else {"version": own})), media_type=JSON)

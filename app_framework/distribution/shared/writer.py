@@ -190,13 +190,19 @@ async def _call(client: DataCubeClient, nodes: Collection[str], step: _Step, tim
 
 
 @dataclass(frozen=True)
-class SharedWriter(Forwarder):
+class SharedWriter:
     """Writes for a cube that each node computes from its own tables."""
 
     shared: SharedTables
     tables: Collection[str]  # those of the cube
 
-    async def _send_write(self, write: TableWrite, node: str | None) -> CubeCommit:
+    @property
+    def forwarder(self) -> Forwarder:
+        """The entry for the writes of components and requests."""
+        return Forwarder(self.write, self.change_branch)
+
+    async def write(self, write: TableWrite, node: str | None) -> CubeCommit:
+        """Carry out a write. `QueryCube.insert` describes `node` and the errors."""
         own = self.shared.comparison
         if write.table not in self.tables:
             raise UnknownTableError(write.table, near_matches(write.table, sorted(self.tables)))
@@ -221,7 +227,8 @@ class SharedWriter(Forwarder):
                 raise NoSuchBranchError(write.branch, ())
             return await write_copies(client, write, [DataCubeId(name, _NAME) for name in sorted(nodes)])
 
-    async def _send_branch_change(self, change: BranchChange, caller: Caller | None) -> dict[str, int]:
+    async def change_branch(self, change: BranchChange, caller: Caller | None) -> dict[str, int]:
+        """Create or delete a branch, and return its version by node."""
         async with self.shared.changing(change.name) as client:
             steps = BranchSteps(client, change, caller, self.shared.list_frozen(self.tables))
             nodes = [DataCubeId(name, _NAME) for name in sorted(self.shared.comparison.records)]

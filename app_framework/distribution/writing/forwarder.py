@@ -1,9 +1,12 @@
-"""The base of everything that sends the writes through a cube to other nodes."""
+"""The way of a write through a cube to the writer that sends it to other nodes."""
 
 from __future__ import annotations
 
-from abc import abstractmethod
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
+
+from typing_extensions import override
 
 from app_framework.distribution.writing.table_write import Caller, TableWrite
 from app_framework.olap.base_cube import WriteForwarder
@@ -13,23 +16,24 @@ if TYPE_CHECKING:
     from app_framework.security.principal import Principal
 
 
+@dataclass(frozen=True)
 class Forwarder(WriteForwarder):
     """Turns the writes of components and requests into those that nodes send."""
 
-    @abstractmethod
-    async def _send_write(self, write: TableWrite, node: str | None) -> CubeCommit:
-        """Carry out a write. `QueryCube.insert` describes `node` and the errors."""
+    send_write: Callable[[TableWrite, str | None], Awaitable[CubeCommit]]
+    """Carries out a write, optionally on one node. `QueryCube.insert` describes that and the errors."""
+    send_branch_change: Callable[[BranchChange, Caller | None], Awaitable[dict[str, int]]]
+    """Creates or deletes a branch, and returns its version by node."""
 
-    @abstractmethod
-    async def _send_branch_change(self, change: BranchChange, caller: Caller | None) -> dict[str, int]:
-        """Create or delete a branch, and return its version by node."""
-
-    async def _forward_write(self, write: CubeWrite, body: bytes) -> CubeCommit:
+    @override
+    async def forward_write(self, write: CubeWrite, body: bytes) -> CubeCommit:
         sent = TableWrite(write.table, write.branch, write.format, body, request_id=write.key)
-        return await self._send_write(sent, write.node)
+        return await self.send_write(sent, write.node)
 
-    async def _forward_branch_change(self, change: BranchChange) -> dict[str, int]:
-        return await self._send_branch_change(change, None)
+    @override
+    async def forward_branch_change(self, change: BranchChange) -> dict[str, int]:
+        return await self.send_branch_change(change, None)
 
-    async def _forward_branch_request(self, change: BranchChange, sender: Principal | None) -> dict[str, int]:
-        return await self._send_branch_change(change, Caller.of(sender))
+    @override
+    async def forward_branch_request(self, change: BranchChange, sender: Principal | None) -> dict[str, int]:
+        return await self.send_branch_change(change, Caller.of(sender))

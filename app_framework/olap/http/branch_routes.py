@@ -65,7 +65,7 @@ async def _change_branch(request: Request, manager: Manager, cube: str, change: 
     access.check_route(method, path)
     access.check_branch(change.name, method)
     if forwarder := manager._find_forwarder(cube):
-        versions = await forwarder._forward_branch_request(change, principal_of(request))
+        versions = await forwarder.forward_branch_request(change, principal_of(request))
     else:
         versions = await change_local_branch(manager, cube, change)
     note_write(request, branch=change.name, nodes=",".join(versions))

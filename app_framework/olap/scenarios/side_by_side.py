@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -20,7 +20,7 @@ from app_framework.database.errors import QueryTimeoutError
 from app_framework.database.versions.branches import MASTER
 from app_framework.errors import ServiceUnavailableError, UserError
 from app_framework.olap.access.cube_proxies import find_branch_refusal
-from app_framework.olap.base_cube import BaseCube, as_base
+from app_framework.olap.base_cube import BaseCube, FrameworkCube, as_base
 from app_framework.olap.batch import answer_all
 from app_framework.olap.cellset import CellSet
 from app_framework.olap.cube import MEMBERS_MAX, Cube, milliseconds_since
@@ -53,15 +53,12 @@ ANNOUNCEMENT_S = 0.05
 
 
 @dataclass(frozen=True, slots=True)
-class SideBySide(BaseCube):
+class SideBySide(FrameworkCube):
     """A cube with the level `@branch`. It has the methods of `Queryable` that take a request."""
 
     cube: Queryable
     closed: ClosedBranches
     rows_max: int  # for the answers of all branches together
-
-    _condition = ""  # it is a part of the fingerprint
-    _dates = None  # the latest day with data may differ between branches
 
     @property
     def name(self) -> str:
@@ -75,7 +72,7 @@ class SideBySide(BaseCube):
 
     def list_branches(self) -> list[str]:
         """Return the members of the level, master first."""
-        names = as_base(self.cube)._list_branches() if self.closed.may_list else ()
+        names = as_base(self.cube).list_branches() if self.closed.may_list else ()
         return [MASTER, *sorted(name for name in names if name not in self.closed.names)]
 
     async def members(
@@ -120,7 +117,7 @@ class SideBySide(BaseCube):
 
     async def query(self, query: CubeQuery) -> CellSet:
         """Answer a query."""
-        query = self._with_timeout(query)
+        query = as_base(self.cube).with_timeout(query)
         started = time.perf_counter()
         deadline_s = loop_time_s() + query.timeout_s
         ask = partial(self._ask, self.cube.query, query, deadline_s)
@@ -142,11 +139,11 @@ class SideBySide(BaseCube):
 
     def query_sync(self, query: CubeQuery) -> CellSet:
         """Answer a query and block this thread until then."""
-        return self._run_from_thread(self.query(query))
+        return as_base(self.cube).run_from_thread(self.query(query))
 
     async def explain(self, query: CubeQuery) -> dict[str, object]:
         """Return how each branch is answered."""
-        query = self._with_timeout(query)
+        query = as_base(self.cube).with_timeout(query)
         ask = partial(self._ask, self.cube.explain, query, loop_time_s() + query.timeout_s)
         await self._prepare(query)
         found: dict[str, Any] = {part.branch: await ask(part) for part in self._split(query) or [_probe_master(query)]}
@@ -178,27 +175,23 @@ class SideBySide(BaseCube):
         return self.cube.drillthrough_sync(self._narrow_cell(cell))
 
     @property
-    def _is_part(self) -> bool:
-        return as_base(self.cube)._is_part
-
-    @property
-    def _rows_max(self) -> int:
-        return self.rows_max
-
-    def _with_timeout(self, query: CubeQuery) -> CubeQuery:
-        return as_base(self.cube)._with_timeout(query)
-
-    def _has_same_rows(self, query: CubeQuery, old: Mapping[str, int], new: Mapping[str, int]) -> bool:
-        return False
+    def _af_base_cube(self) -> BaseCube:
+        base = as_base(self.cube)
+        return BaseCube(
+            is_part=base.is_part,
+            read_condition=lambda: "",  # it is a part of the fingerprint
+            find_dates=lambda: None,  # the latest day with data may differ between branches
+            find_rows_max=lambda: self.rows_max,
+            with_timeout=base.with_timeout,
+            has_same_rows=lambda query, old, new: False,
+            catch_up=self._catch_up,
+            list_branches=self._list_branches,
+            open_batch=lambda queries: None,
+            run_from_thread=base.run_from_thread,
+        )
 
     def _list_branches(self) -> list[str]:
         return self.list_branches()[1:]
-
-    def _open_batch(self, queries: Sequence[CubeQuery]) -> None:
-        return None
-
-    def _run_from_thread(self, work: Coroutine[Any, Any, T]) -> T:
-        return as_base(self.cube)._run_from_thread(work)
 
     def _narrow_cell(self, cell: Drillthrough) -> Drillthrough:
         query = cell.query

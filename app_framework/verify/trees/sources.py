@@ -67,7 +67,7 @@ def _find_local(cube: Cube, base: str, place: str, tree: TreeDefinition) -> Naiv
 
     values = ", ".join(f"CAST({read(text)} AS VARCHAR)" for text in (own, tree.parent, tree.name, tree.sign))
     kind = table.columns[own].type
-    is_part = as_base(cube)._is_part
+    is_part = as_base(cube).is_part
     members = VARCHAR if tree.name or kind.family == "text" else kind
     select = f"SELECT {values} FROM {quote(name)} WHERE {quote(own)} IS NOT NULL"
     return NaiveTree(place, (path, tree.key, tree.parent), select, kind.numeric, None if is_part else key, members)

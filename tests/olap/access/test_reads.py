@@ -11,7 +11,7 @@ from app_framework.distribution.copies.remote_cube import RemoteCube
 from app_framework.distribution.placement import cube as _placed  # noqa: F401 - it defines a kind of cube
 from app_framework.olap import restricted_cube as _restricted  # noqa: F401
 from app_framework.olap.access.reads import READS
-from app_framework.olap.base_cube import BaseCube
+from app_framework.olap.base_cube import FrameworkCube
 from app_framework.olap.interfaces import Queryable
 from app_framework.olap.scenarios import side_by_side as _side_by_side  # noqa: F401
 
@@ -22,7 +22,7 @@ OTHER_METHODS = {
 }
 
 
-def list_kinds(base=BaseCube):
+def list_kinds(base=FrameworkCube):
     own = [each for each in base.__subclasses__() if each.__module__.startswith("app_framework.")]
     return [kind for each in own for kind in (each, *list_kinds(each))]
 

@@ -74,7 +74,7 @@ def test_every_class_of_cube_has_a_kind():
         each for each in package.rglob("[!_]*.py") if each.parent.name not in ("http", "notebook")
     ]  # other `Cube`s
     classes = [each for file in files for each in pattern.findall(file.read_text(encoding="utf-8"))]
-    found = {*(abstract := {"BaseCube", "ForeignCube", "CubeReader", "CellEngine"})}
+    found = {*(abstract := {"FrameworkCube", "CubeReader", "CellEngine"})}
     while new := {name for name, bases in classes if not found.isdisjoint(bases.split(", "))} - found:
         found |= new
     assert found - abstract == {name for kind in KINDS.values() for name in kind.classes}
