@@ -340,10 +340,6 @@ class DatabaseCore:
         """Put a job into the writer's queue, so that no commit is made while it runs."""
         return self.commits.submit(job, timeout_s or self.limits.commit_timeout_s)
 
-    def submit_checkpoint(self) -> PendingResult[None]:
-        """Make a checkpoint without waiting for a pause. It compresses rows in memory, unless readers prevent it."""
-        return self.submit_commit_job(lambda _: self.writer.make_checkpoint(), BACKGROUND_TIMEOUT_S)
-
     def add_references(
         self, cursor: Cursor, references: Sequence[str | Reference], dropped: Sequence[Reference] = ()
     ) -> None:

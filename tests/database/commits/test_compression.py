@@ -22,6 +22,7 @@ from app_framework.database.engine.duckdb import Cursor
 from app_framework.database.model.rows import Row
 from app_framework.database.versions.history import DataView
 from app_framework.testing import ContextRunner, DistributionTestHelper
+from tests.database.checkpoints import submit_checkpoint
 
 pytestmark = pytest.mark.slow
 
@@ -254,7 +255,7 @@ def test_queries_without_enough_memory_fail_alone(file: Path) -> None:
             database.query("SELECT len(list(i)) FROM range(100000000) t(i)")
 
     with open_sales(file, memory_limit=compression.MEMORY_BYTES_MIN) as database:
-        core_of(database).submit_checkpoint()
+        submit_checkpoint(database)
         await_compression(database, exhaust)
         assert read_total(database)[1] == (ROWS, ROWS)
 
@@ -317,6 +318,6 @@ def test_an_inline_database_does_nothing_in_the_background(file: Path) -> None:
     threads = {*threading.enumerate()}
     with Database.open(tables=[Table("sales", Source.of(parquet=file), key="id")], inline=True) as database:
         correct_row(database, 1)
-        core_of(database).submit_checkpoint().result()
+        submit_checkpoint(database).result()
         assert is_small(database)
         assert {*threading.enumerate()} <= threads

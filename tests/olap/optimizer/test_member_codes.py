@@ -14,13 +14,13 @@ import pyarrow.parquet as pq
 import pytest
 
 from app_framework.database import Condition, Database, DatabaseLimits, Delete, Insert, ModelError, Source, Table
-from app_framework.database.database import core_of
 from app_framework.database.engine.duckdb import Cursor
 from app_framework.database.versions import snapshot
 from app_framework.olap import Cube, CubeDefinition, CubeQuery, Rewrites
 from app_framework.olap.optimizer.statistics import STALE_USES_MAX
 from app_framework.olap.partial import PartialExecutor
 from app_framework.security.cube_rules import ReadablePart
+from tests.database.checkpoints import submit_checkpoint
 from tests.olap.partial.splitting import SplitCube
 
 CODES, NEVER = Rewrites({"member-codes": "always"}, "never"), Rewrites(default="never")
@@ -244,6 +244,6 @@ def test_codes_apply_by_themselves_to_several_keys_of_compressed_rows(tmp_path: 
             return "member-codes" in asyncio.run(cube.explain(query))["rewrites"]
 
         assert not has_codes("channel", "size")
-        core_of(database).submit_checkpoint().result()
+        submit_checkpoint(database).result()
         assert has_codes("channel", "size")
         assert not any([has_codes("channel"), has_codes("channel", "id"), has_codes("channel", "size", size=1)])
