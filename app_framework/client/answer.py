@@ -15,7 +15,7 @@ from itertools import product
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 from uuid import UUID
 
-from app_framework._internal.marks import DOCUMENTS, count_left_out, has_faults
+from app_framework._internal.result_warnings import DOCUMENTS, count_left_out, has_faults
 from app_framework._internal.text.format import Format, FormatError, NumberFormat, time_format
 from app_framework.client.access.json_answer import JsonAnswer
 from app_framework.client.errors import UnavailableProblemError

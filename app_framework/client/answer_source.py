@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from app_framework._internal.marks import has_faults
+from app_framework._internal.result_warnings import has_faults
 from app_framework.client.access.modes import BlockedLoopError, complete
 from app_framework.client.description import Document, levels_of
 from app_framework.errors import ServiceUnavailableError, UserError

@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from html import escape
 from typing import Any
 
-from app_framework._internal.marks import describe_marks
+from app_framework._internal.result_warnings import describe_warnings
 
 GAP = "  "
 CELL_CHARS_MAX = 200
@@ -144,7 +144,7 @@ def missing_text(missing: Sequence[Mapping[str, Any]]) -> str:
     >>> missing_text([{"node": "c", "members": {"origin": ["LGA", None]}}])
     'Partial result: node c does not answer for origin LGA, N/A.'
     """
-    return one_line(describe_marks(missing, cell_text))
+    return one_line(describe_warnings(missing, cell_text))
 
 
 def left_out_text(left_out: Mapping[str, int]) -> str:

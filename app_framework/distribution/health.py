@@ -6,19 +6,19 @@ import asyncio
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from app_framework._internal.marks import REFUSED, describe_mark
+from app_framework._internal.result_warnings import REFUSED, describe_warning
 from app_framework.boot import Endpoint, EndpointRequest, EndpointResponse, Health, HealthIndicator
 from app_framework.errors import FrameworkError, UserError
 
 if TYPE_CHECKING:
-    from app_framework._internal.marks import Mark
+    from app_framework._internal.result_warnings import ResultWarning
     from app_framework.distribution.data_cube import DataCube
     from app_framework.distribution.discovery.description import DataNode
     from app_framework.distribution.distribution import Distribution
     from app_framework.distribution.query_cube import QueryCube
 
 
-MARKS_S = 1.0
+WARNINGS_TIMEOUT_S = 1.0
 """The time that the indicator waits for nodes to compare their rows."""
 MEMBERS_SHOWN_MAX = 10
 
@@ -42,10 +42,10 @@ class DistributionHealth(HealthIndicator):
         """Return the state with the cubes that take part, and the required and missing data cubes."""
         distribution = self._distribution
         cubes = distribution.query_cubes
-        marks = dict(zip(cubes, await asyncio.gather(*map(_list_marks, cubes.values())), strict=True))
+        warnings = dict(zip(cubes, await asyncio.gather(*map(_list_result_warnings, cubes.values())), strict=True))
         details: dict[str, object] = {
             "dataCubes": {name: _data_cube(cube) for name, cube in distribution.data_cubes.items()},
-            "queryCubes": {name: _counts(cube, marks[name]) for name, cube in cubes.items()},
+            "queryCubes": {name: _counts(cube, warnings[name]) for name, cube in cubes.items()},
         }
         placement = distribution._placement
         details |= placement.describe()
@@ -63,7 +63,7 @@ class DistributionHealth(HealthIndicator):
         if lost := [*placement.list_lost_copies(), *placement.list_differences()]:
             return Health.unknown(reason=" ".join(lost), **details)
         if marked := [
-            f"{n}: {describe_mark(e)}" for n, own in marks.items() for e in own if e.get("reason") != REFUSED
+            f"{n}: {describe_warning(e)}" for n, own in warnings.items() for e in own if e.get("reason") != REFUSED
         ]:
             return Health.unknown(reason="; ".join(marked), **details)
         return Health.up(**details)
@@ -94,16 +94,18 @@ def _data_cube(cube: DataCube) -> dict[str, object]:
     return {"application": cube.application, "state": cube.state}
 
 
-async def _list_marks(cube: QueryCube) -> list[Mark]:
+async def _list_result_warnings(cube: QueryCube) -> list[ResultWarning]:
     """Return the marks that answers may have. Comparisons are kept, so this is cheap while nothing changes."""
     try:
-        marks = await cube._started.list_marks(MARKS_S)
+        warnings = await cube._started.list_result_warnings(WARNINGS_TIMEOUT_S)
     except (UserError, FrameworkError):  # the cube is stopped, or the nodes are busy
         return []
-    return [{**each, "members": {n: own[:MEMBERS_SHOWN_MAX] for n, own in each["members"].items()}} for each in marks]
+    return [
+        {**each, "members": {n: own[:MEMBERS_SHOWN_MAX] for n, own in each["members"].items()}} for each in warnings
+    ]
 
 
-def _counts(cube: QueryCube, marks: list[Mark]) -> dict[str, object]:
+def _counts(cube: QueryCube, warnings: list[ResultWarning]) -> dict[str, object]:
     counts: dict[str, object] = {
         "state": cube.state,
         "required": sum(node.required for node in cube.nodes),
@@ -111,8 +113,8 @@ def _counts(cube: QueryCube, marks: list[Mark]) -> dict[str, object]:
     }
     if missing := list(_missing(cube)):
         counts["missing"] = missing
-    if marks:
-        counts["marks"] = marks
+    if warnings:
+        counts["marks"] = warnings
     if cube.problems:
         counts["problems"] = list(cube.problems)
     if cube.differences:

@@ -12,13 +12,13 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 from urllib.parse import quote_plus
 
-from app_framework._internal.marks import Mark, describe_marks, write_marks
+from app_framework._internal.result_warnings import ResultWarning, describe_warnings, write_warnings
 from app_framework.mcp.arguments import checked, tool
 from app_framework.mcp.cube_search import rank_cubes
 from app_framework.mcp.member_check import MemberCheck, find_containing, find_similar
 from app_framework.olap import CubeQuery, Manager
-from app_framework.olap.change_explanation import ChangeQuestion, explain_change
-from app_framework.olap.freshness import list_marks
+from app_framework.olap.change_explanation import ChangeQuery, explain_change
+from app_framework.olap.freshness import list_result_warnings
 from app_framework.olap.http.section import widest_first
 from app_framework.olap.model.level_names import named_levels
 from app_framework.security.data_use import DataUse
@@ -173,11 +173,11 @@ class CubeTools:
         """Return the members that contain a text, those that begin with it first."""
         target, described = self._cube(cube)
         known: dict[object, None] = {}
-        missing: list[Mark] = []
+        missing: list[ResultWarning] = []
         for name in _list_trees(described).get(level, [level]):
             read = self._access.check_members(cube, name)
             listed = await target.members(name, limit=SEARCHED_MAX)
-            missing += [each for each in list_marks(listed) if each not in missing]
+            missing += [each for each in list_result_warnings(listed) if each not in missing]
             own = [each for each in listed if each is not None]
             read.note(len(own))
             known |= dict.fromkeys(own)
@@ -251,7 +251,7 @@ class CubeTools:
     ) -> Mapping[str, Any]:
         """Return the members that moved a measure between two periods."""
         _, described = self._cube(cube)
-        question = ChangeQuestion(measure, periods["from"], periods["to"], where or {}, levels)
+        question = ChangeQuery(measure, periods["from"], periods["to"], where or {}, levels)
         filters = {**question.where, **question.before, **question.after}
         read = self._access.check_query(cube, CubeQuery([measure], levels, filters))
         answer = await explain_change(self._manager, cube, question)
@@ -273,9 +273,9 @@ class CubeTools:
         return self._manager.cube(name), self._manager.describe(name)
 
 
-def _warn(missing: Sequence[Mark]) -> Mapping[str, object]:
+def _warn(missing: Sequence[ResultWarning]) -> Mapping[str, object]:
     """Return the marks of a partial answer, with a sentence that the assistant passes on."""
-    return {**write_marks(missing), "warning": f"{describe_marks(missing)} Tell the user."} if missing else {}
+    return {**write_warnings(missing), "warning": f"{describe_warnings(missing)} Tell the user."} if missing else {}
 
 
 def _shown(items: Sequence[Mapping[str, Any]]) -> list[Mapping[str, Any]]:

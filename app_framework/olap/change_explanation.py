@@ -13,10 +13,10 @@ from decimal import localcontext
 from functools import partial
 from typing import Any
 
-from app_framework._internal.marks import write_marks
+from app_framework._internal.result_warnings import write_warnings
 from app_framework.olap.cellset import CellSet
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
-from app_framework.olap.long_queries import is_long, run_aside
+from app_framework.olap.long_queries import is_long, run_off_loop
 from app_framework.olap.manager import Manager
 from app_framework.olap.model.aggregation import ADDITIVE
 from app_framework.olap.query import DEFINED_MAX, is_period
@@ -34,7 +34,7 @@ NUMERIC = ("int", "uint", "decimal", "double", "float")
 
 
 @dataclass(frozen=True, slots=True)
-class ChangeQuestion:
+class ChangeQuery:
     """A question why a measure changed.
 
     Args:
@@ -61,7 +61,7 @@ class ChangeQuestion:
         return {**given, "measures": [self.measure], "levels": [*self.levels], "where": {**self.where, **period}}
 
 
-async def explain_change(manager: Manager, cube: str, question: ChangeQuestion) -> dict[str, Any]:
+async def explain_change(manager: Manager, cube: str, question: ChangeQuery) -> dict[str, Any]:
     """Return the values of a measure in two periods, and the members that changed it by level, largest effect first.
 
     Raises:
@@ -70,7 +70,7 @@ async def explain_change(manager: Manager, cube: str, question: ChangeQuestion) 
     described: Mapping[str, Any] = manager.describe(cube)
     for period in (question.before, question.after):
         read = manager.read(cube, question.query_of(period))
-        if problems := await run_aside(partial(manager._route_query(cube, read).check, read), if_long=is_long(read)):
+        if problems := await run_off_loop(partial(manager._route_query(cube, read).check, read), if_long=is_long(read)):
             raise QueryError.of(problems)
     question = await _pinned(manager, cube, question)
     measure = await _describe_measure(manager, cube, question, described)
@@ -94,12 +94,12 @@ async def explain_change(manager: Manager, cube: str, question: ChangeQuestion) 
         "levels": found,
         "left_out": explainer.left_out,
         "versions": explainer.versions,
-        **write_marks(explainer.missing),
+        **write_warnings(explainer.missing),
     }
 
 
 async def _describe_measure(
-    manager: Manager, cube: str, question: ChangeQuestion, described: Mapping[str, Any]
+    manager: Manager, cube: str, question: ChangeQuery, described: Mapping[str, Any]
 ) -> Mapping[str, Any]:
     """Return the type and the kind of the measure. Only an answer tells the type of one that the question defines."""
     if known := next((each for each in described["measures"] if each["name"] == question.measure), None):
@@ -109,7 +109,7 @@ async def _describe_measure(
     return {"type": cells.columns[-1].type, "kind": kind}
 
 
-async def _pinned(manager: Manager, cube: str, question: ChangeQuestion) -> ChangeQuestion:
+async def _pinned(manager: Manager, cube: str, question: ChangeQuery) -> ChangeQuery:
     """Return a question with dates in its relative periods, so that its queries agree also around midnight."""
 
     async def pinned(where: Mapping[str, Any]) -> Any:
@@ -126,10 +126,10 @@ async def _pinned(manager: Manager, cube: str, question: ChangeQuestion) -> Chan
 class _Explainer:
     """Asks the cube for the values behind one explanation, all of the same version of the data."""
 
-    def __init__(self, manager: Manager, cube: str, question: ChangeQuestion, kind: str) -> None:
+    def __init__(self, manager: Manager, cube: str, question: ChangeQuery, kind: str) -> None:
         self._manager = manager
         self._cube = cube
-        self._question = question
+        self._change = question
         self._is_additive = kind in ADDITIVE
         self._is_estimated = kind in ESTIMATED
         bounds = MEMBERS_MAX if self._is_additive or self._is_estimated else COMPUTED_MAX
@@ -164,7 +164,7 @@ class _Explainer:
             return None
         if may_name_periods and not any(row[3] and row[4] for row in cells.rows):
             return None
-        if not self._question.levels and await self._renames(level, cells):
+        if not self._change.levels and await self._renames(level, cells):
             return None
         rows = [row for row in cells.rows if row[1] is not None or row[2] is not None]
         values = {row[0]: row[1:3] for row in rows}
@@ -173,12 +173,12 @@ class _Explainer:
             likely = [*values]
             if self._is_estimated:
                 ranked = sorted(rows, key=self._estimate(rows), reverse=True)
-                likely = [row[0] for row in ranked[: self._question.limit + CANDIDATES]]
+                likely = [row[0] for row in ranked[: self._change.limit + CANDIDATES]]
             unchanged = await self._without_change(level, *([member] for member in likely))
             effects = {
                 member: _difference(total, self._totals[1]) for member, total in zip(likely, unchanged, strict=True)
             }
-        largest = sorted(effects, key=lambda member: -abs(effects[member]))[: self._question.limit]
+        largest = sorted(effects, key=lambda member: -abs(effects[member]))[: self._change.limit]
         listed = [
             {"member": member, "before": values[member][0], "after": values[member][1], "effect": effects[member]}
             for member in largest
@@ -219,7 +219,7 @@ class _Explainer:
 
     async def _without_change(self, level: str, *groups: Sequence[Any]) -> Sequence[Any]:
         """Return the measure in the second period for each group of members, as if they had their rows of the first."""
-        question = self._question
+        question = self._change
         found = list[Any]()
         at_once = max(1, DEFINED_MAX - len(question.scope.get("define", ())))
         for first in range(0, len(groups), at_once):
@@ -235,7 +235,7 @@ class _Explainer:
 
     async def _ask_both(self, levels: Sequence[str]) -> CellSet:
         """Return the measure in both periods, and the numbers of rows."""
-        question = self._question
+        question = self._change
         define: dict[str, Any] = {"all rows": {"count": "*"}}
         for name, measure in (("value", question.measure), ("rows", "all rows")):
             for period, where in (("before", question.before), ("after", question.after)):
@@ -249,7 +249,7 @@ class _Explainer:
 
     async def _ask(self, query: Mapping[str, Any]) -> CellSet:
         """Return cells with the filters of the question, of the version that the first answer had."""
-        question = self._question
+        question = self._change
         shared = question.query_of({}) | {"levels": []} | ({"version": self.versions} if self.versions else {})
         shared |= {"any": [question.before, question.after]} if self._reads_periods else {}
         document = {**shared, **query, "define": {**shared.get("define", {}), **query["define"]}}
@@ -258,7 +258,7 @@ class _Explainer:
         return cells
 
 
-def _other_levels(described: Mapping[str, Any], question: ChangeQuestion) -> Iterator[tuple[str, bool]]:
+def _other_levels(described: Mapping[str, Any], question: ChangeQuery) -> Iterator[tuple[str, bool]]:
     """Yield the visible levels of the hierarchies that the periods do not filter, and that can be added up.
 
     Each comes with whether the periods filter its dimension.

@@ -20,7 +20,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from app_framework._internal.marks import Mark, describe_marks
+from app_framework._internal.result_warnings import ResultWarning, describe_warnings
 from app_framework.database.errors import ResultTooLargeError
 from app_framework.errors import NoSuchNameError, ServiceUnavailableError, UserError, with_near
 
@@ -195,11 +195,11 @@ class TooManyQuestionsError(UserError):
 class IncompleteAnswerError(ServiceUnavailableError):
     """Raised in the place of a marked answer, if the cube or the client accepts none."""
 
-    missing: Sequence[Mark]
+    missing: Sequence[ResultWarning]
     action: str  # how to get the answer anyway
 
     def __str__(self) -> str:
-        return f"{describe_marks(self.missing)} {self.action}"
+        return f"{describe_warnings(self.missing)} {self.action}"
 
 
 @dataclass(eq=False)

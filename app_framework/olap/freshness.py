@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from app_framework._internal.marks import Mark, has_faults
+from app_framework._internal.result_warnings import ResultWarning, has_faults
 from app_framework.olap.base_cube import as_base
 
 if TYPE_CHECKING:
@@ -31,7 +31,7 @@ async def catch_up(cube: Queryable, query: CubeQuery) -> None:
     await as_base(cube).catch_up(query)
 
 
-def is_repeatable(cells: CellSet | CellStream) -> bool:
+def is_cacheable(cells: CellSet | CellStream) -> bool:
     """Return whether the versions of an answer decide its rows and its marks, so that it can be kept."""
     return not has_faults(cells.missing) if cells.missing else not cells.partial
 
@@ -39,10 +39,10 @@ def is_repeatable(cells: CellSet | CellStream) -> bool:
 class MarkedMembers(tuple[object, ...]):
     """The members of a level, with the reasons why there may be others."""
 
-    missing: Sequence[Mark] = ()
+    missing: Sequence[ResultWarning] = ()
 
 
-def mark_members(members: Iterable[object], missing: Sequence[Mark]) -> tuple[object, ...]:
+def attach_warnings(members: Iterable[object], missing: Sequence[ResultWarning]) -> tuple[object, ...]:
     """Return members with their marks."""
     if not missing:
         return tuple(members)
@@ -51,6 +51,6 @@ def mark_members(members: Iterable[object], missing: Sequence[Mark]) -> tuple[ob
     return marked
 
 
-def list_marks(members: tuple[object, ...]) -> Sequence[Mark]:
+def list_result_warnings(members: tuple[object, ...]) -> Sequence[ResultWarning]:
     """Return the marks of a list of members."""
     return members.missing if isinstance(members, MarkedMembers) else ()

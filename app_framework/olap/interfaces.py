@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 ROWS_MAX = 1_000_000
 """The default for the number of rows in the largest answer of a cube."""
 
-Question: TypeAlias = "tuple[str, CubeQuery] | Exception"
+CubeRequest: TypeAlias = "tuple[str, CubeQuery] | Exception"
 """A cube and a query, or the error of a query that could not be read."""
 
 

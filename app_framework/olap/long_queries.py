@@ -34,7 +34,7 @@ def is_long(query: CubeQuery) -> bool:
     return query._filter_values > LONG_VALUES or has_long_definitions(query.define)
 
 
-async def run_aside(work: Callable[[], T], *, if_long: bool) -> T:
+async def run_off_loop(work: Callable[[], T], *, if_long: bool) -> T:
     """Return the result of some work, which runs in the thread if it is long."""
     return await asyncio.get_running_loop().run_in_executor(_THREAD, work) if if_long else work()
 
@@ -43,4 +43,4 @@ async def read_ahead(plan: Callable[[], object], *, if_long: bool) -> None:
     """Plan a long query in the thread, so that the event loop finds the results in their caches."""
     if if_long:
         with suppress(UserError, ServiceUnavailableError):  # the caller gets it again when it plans
-            await run_aside(plan, if_long=True)
+            await run_off_loop(plan, if_long=True)

@@ -21,7 +21,7 @@ from app_framework.olap.base_cube import WriteForwarder, as_base
 from app_framework.olap.catalog import Catalog, CubeSource
 from app_framework.olap.cube import Cube
 from app_framework.olap.errors import QueryError, TooManyQuestionsError, UnknownCubeError
-from app_framework.olap.interfaces import Queryable, Question
+from app_framework.olap.interfaces import CubeRequest, Queryable
 from app_framework.olap.long_queries import is_long
 from app_framework.olap.modeler import ModelChange, Modeler
 from app_framework.olap.scenarios.level import BRANCH_LEVEL, is_in_branch, uses_branch_level
@@ -282,7 +282,7 @@ class Manager:
         """
         return await self._route_query(cube, query).query(query)
 
-    async def query_all(self, questions: Sequence[Question]) -> list[CellSet | Exception]:
+    async def query_all(self, questions: Sequence[CubeRequest]) -> list[CellSet | Exception]:
         """Answer several queries concurrently. Each has an answer or an error of its own.
 
         Queries to a large cube with the same filters read its rows together.
@@ -315,7 +315,7 @@ class Manager:
         """Return how a query is answered: plan, SQL, nodes, milliseconds."""
         return await self._route_query(cube, query).explain(query)
 
-    async def explain_all(self, questions: Sequence[Question]) -> list[dict[str, object] | Exception]:
+    async def explain_all(self, questions: Sequence[CubeRequest]) -> list[dict[str, object] | Exception]:
         """Return how each query of a batch is answered, which shows the scans that they share. See `query_all`."""
         from app_framework.olap.batch import explain_batch
 
@@ -324,7 +324,7 @@ class Manager:
         return await self._for_caller()._run_batch(explain_batch, questions)
 
     async def _run_batch(
-        self, run: Callable[[Manager, Sequence[Question]], Awaitable[list[T]]], questions: Sequence[Question]
+        self, run: Callable[[Manager, Sequence[CubeRequest]], Awaitable[list[T]]], questions: Sequence[CubeRequest]
     ) -> list[T]:
         return await run(self, questions)
 

@@ -20,7 +20,7 @@ from operator import itemgetter
 from typing import TYPE_CHECKING, Any, NoReturn, Self, TypeVar
 
 from app_framework._internal.current_user import NoUser, acting_as, find_user
-from app_framework._internal.marks import write_marks
+from app_framework._internal.result_warnings import write_warnings
 from app_framework._internal.text import json_text
 from app_framework._internal.text.json_values import to_json_value
 from app_framework.client.access.cubes import ARROW, XLSX, CubeAccess
@@ -34,7 +34,7 @@ from app_framework.client.errors import MissingLibraryError, ProblemError
 from app_framework.client.text import missing_text
 from app_framework.errors import FrameworkError, UserError
 from app_framework.olap.errors import INVALID_REQUEST, QueryError, QueryProblem, WriteRefusedError
-from app_framework.olap.freshness import catch_up, list_marks
+from app_framework.olap.freshness import catch_up, list_result_warnings
 from app_framework.olap.local_writes import check_local_write
 from app_framework.olap.scenarios.local_branches import change_local_branch
 
@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from app_framework.olap.cellset import CellSet
     from app_framework.olap.continuous.service import AnswerMessage, ContinuousQueries, FailureMessage
     from app_framework.olap.execution.drillthrough import RowSet
-    from app_framework.olap.interfaces import Question
+    from app_framework.olap.interfaces import CubeRequest
     from app_framework.olap.manager import Manager
     from app_framework.security.principal import Principal
 
@@ -142,7 +142,7 @@ class NodeCubeAccess(CubeAccess):
     async def query_all(self, queries: Sequence[Document], /) -> list[Answer | ProblemError]:
         """Run several queries as one batch."""
         answers: list[Answer | ProblemError] = []
-        for each in await self._manager.query_all([self._read_question(query) for query in queries]):
+        for each in await self._manager.query_all([self._read_request(query) for query in queries]):
             answer = self.convert_error(each) if isinstance(each, Exception) else await _convert_cells(each)
             if not isinstance(answer, Answer | ProblemError):
                 raise answer
@@ -152,7 +152,7 @@ class NodeCubeAccess(CubeAccess):
             raise refused[0]
         return answers
 
-    def _read_question(self, query: Document) -> Question:
+    def _read_request(self, query: Document) -> CubeRequest:
         if not isinstance(cube := query.get("cube"), str):
             return QueryError.of([QueryProblem(INVALID_REQUEST, "cube", "`cube` is required: the name of a cube.")])
         try:
@@ -207,7 +207,7 @@ class NodeCubeAccess(CubeAccess):
         await catch_up(found, CubeQuery(["-"], branch=options["branch"], min_version=least))
         members = await found.members(**options)
         in_utc = [shown_in(UTC, each) if getattr(each, "tzinfo", None) else each for each in members]
-        return dict(to_json_value({"members": in_utc, **write_marks(list_marks(members))}))
+        return dict(to_json_value({"members": in_utc, **write_warnings(list_result_warnings(members))}))
 
     @in_node
     async def write(self, cube: str, write: CubeWrite, /) -> CubeCommit:

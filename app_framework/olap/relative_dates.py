@@ -24,8 +24,8 @@ from app_framework.olap.calendars.placeholders import LAST_DAY, is_placeholder
 from app_framework.olap.date_levels import DateLevels, DayLevels
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
 from app_framework.olap.fiscal_periods import FiscalCalendar, Span
-from app_framework.olap.freshness import is_repeatable
-from app_framework.olap.long_queries import is_long, run_aside
+from app_framework.olap.freshness import is_cacheable
+from app_framework.olap.long_queries import is_long, run_off_loop
 from app_framework.olap.query import CubeQuery, FilterShapeError, In, is_period, read_period
 
 if TYPE_CHECKING:
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 Filters = Mapping[str, object]
 
 PERIODS_MAX = 100
-LATEST_KEPT = 100
+LATEST_CACHED = 100
 _ROWS = "rows until the latest day"
 _LAST = "the latest day"
 
@@ -80,8 +80,8 @@ class RelativeDates:
         self._time_zone = time_zone or "UTC"
         self._clock = clock
         self._model_for = model_for
-        self._latest = RecentValues[str, tuple[Mapping[str, int], date | None]](LATEST_KEPT)
-        self._fiscal = RecentValues[tuple[str, RelativePeriod], tuple[Mapping[str, int], Span]](LATEST_KEPT)
+        self._latest = RecentValues[str, tuple[Mapping[str, int], date | None]](LATEST_CACHED)
+        self._fiscal = RecentValues[tuple[str, RelativePeriod], tuple[Mapping[str, int], Span]](LATEST_CACHED)
 
     def today(self, query: CubeQuery) -> date:
         """Return the present day in the time zone of a query."""
@@ -96,13 +96,13 @@ class RelativeDates:
         if not has_periods(query):
             return query
         latest = {}
-        for name, (levels, probe) in (await run_aside(lambda: self._probes(query), if_long=is_long(query))).items():
+        for name, (levels, probe) in (await run_off_loop(lambda: self._probes(query), if_long=is_long(query))).items():
             key = self._key(probe)
             known = self._recall(key, probe) or self._keep(key, levels, probe, await self._cube.query(probe))
             latest[name] = known[1]
         pinned = self._pinned(query, latest)
         found = {}
-        for each in await run_aside(lambda: self._list_fiscal(pinned), if_long=is_long(query)):
+        for each in await run_off_loop(lambda: self._list_fiscal(pinned), if_long=is_long(query)):
             found[each.name, each.period] = self._recall_days(each) or self._count(
                 each, await self._cube.query(each.probe)
             )
@@ -197,7 +197,7 @@ class RelativeDates:
             days = fiscal.calendar.count(fiscal.period, fiscal.day, cells.rows)
         except FilterShapeError as error:
             raise QueryError.of([QueryProblem(INVALID_QUERY, fiscal.field, str(error))]) from None
-        if is_repeatable(cells):
+        if is_cacheable(cells):
             self._fiscal.keep((self._key(fiscal.probe), fiscal.period), (cells.versions, days))
         return days
 
@@ -243,7 +243,7 @@ class RelativeDates:
             with suppress(OverflowError):  # the last days of the calendar do not exist in every zone
                 days.append(levels.read_day([_in_zone(member, zone) for member in members]))
         found = cells.versions, max((day for day in days if day and not is_placeholder(day)), default=None)
-        return self._latest.keep(key, found) if is_repeatable(cells) else found
+        return self._latest.keep(key, found) if is_cacheable(cells) else found
 
 
 class _Expander:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 from app_framework.olap.access.cube_proxies import BranchGuard, find_branch_refusal, hide_branches
 from app_framework.olap.catalog import Catalog
 from app_framework.olap.cube import Cube
-from app_framework.olap.interfaces import Queryable, Question
+from app_framework.olap.interfaces import CubeRequest, Queryable
 from app_framework.olap.manager import Manager
 from app_framework.olap.model.hidden_columns import list_unused_columns
 from app_framework.security.cube_rules import WHOLE, UserValues
@@ -76,7 +76,7 @@ class ReadableManager(Manager):
         return await self._whole._exchange(change)
 
     async def _run_batch(
-        self, run: Callable[[Manager, Sequence[Question]], Awaitable[list[T]]], questions: Sequence[Question]
+        self, run: Callable[[Manager, Sequence[CubeRequest]], Awaitable[list[T]]], questions: Sequence[CubeRequest]
     ) -> list[T]:
         """Check the branches here, because queries that share their work do not call the methods of their cube."""
         closed = self._closed_branches

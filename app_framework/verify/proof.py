@@ -18,14 +18,14 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 from zipfile import ZipFile
 
-from app_framework._internal.marks import describe_marks
+from app_framework._internal.result_warnings import describe_warnings
 from app_framework.database.model.quoting import literal
 from app_framework.errors import FrameworkError, UserError
 from app_framework.olap.builder.query_measures import define_aliases
 from app_framework.olap.builder.row_formulas import split_formulas
 from app_framework.olap.cube import Cube
 from app_framework.olap.errors import TooLargeError
-from app_framework.olap.freshness import is_repeatable
+from app_framework.olap.freshness import is_cacheable
 from app_framework.olap.query import CubeQuery
 from app_framework.olap.relative_dates import resolve_periods
 from app_framework.verify.aggregations import NotVerifiedError
@@ -115,7 +115,7 @@ def prove(cube: Queryable, query: CubeQuery, coordinates: Mapping[str, object]) 
         query = replace(query, fresh=False, min_version=cube.query_sync(query).versions)
     query = resolve_periods(cube, query)
     answer = cube.query_sync(query)
-    if not is_repeatable(answer):
+    if not is_cacheable(answer):
         raise NoProofError("A partial answer cannot be proved: its `missing` says which data it lacks.")
     query = replace(query, define={name: part.declaration for name, part in split_formulas(query.definitions).items()})
     raw = RawRows.of(cube)
@@ -185,7 +185,7 @@ def _proved(
         f"{measure} of cube {cube.name}{f' at {members}' if members else ''}: {value}",
         f"Query: {json.dumps(question, ensure_ascii=False, default=str)}",
         f"Data version: {', '.join(f'{node} {version}' for node, version in versions.items())}",
-        *([describe_marks(answer.missing)] if answer.missing else []),
+        *([describe_warnings(answer.missing)] if answer.missing else []),
         f"{ROWS_FILE} has the {rows:,} rows that the statement reads.",
         *[LOOKED_UP] * any("." in column.name for column in columns),
         f"Run it in this folder: duckdb < {SQL_FILE}",

@@ -35,7 +35,7 @@ class StreamsProperties(ConfigProperties):
         description="Maximum size of a client message. Larger ones get TOO_LARGE and are not read.",
     )
     patience: Duration = Field(
-        default=timedelta(seconds=defaults.STREAM_PATIENCE_S),
+        default=timedelta(seconds=defaults.STREAM_SEND_TIMEOUT_S),
         description="Time for a client to receive a message; the connection is closed after it.",
     )
 

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from app_framework._internal.marks import LeftOut
+from app_framework._internal.result_warnings import LeftOut
 from app_framework._internal.trace import current_traceparent, with_traceparent
 from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.database import Database, Insert, Table

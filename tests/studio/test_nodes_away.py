@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from playwright.async_api import async_playwright, expect
 
-from app_framework._internal.marks import LeftOut
+from app_framework._internal.result_warnings import LeftOut
 from app_framework.boot import ApplicationContext
 from app_framework.database import Database
 from app_framework.database.database import core_of

@@ -11,7 +11,7 @@ from decimal import ROUND_HALF_UP, Context, Decimal
 from typing import TYPE_CHECKING
 from zlib import crc32
 
-from app_framework._internal.marks import LeftOut
+from app_framework._internal.result_warnings import LeftOut
 from app_framework.database.commits.staging import ROW, RowReader
 from app_framework.database.database import Database, core_of
 from app_framework.database.errors import EngineError

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Protocol
 
-from app_framework._internal.marks import LeftOut, Mark, mark_tables
+from app_framework._internal.result_warnings import LeftOut, ResultWarning, list_table_warnings
 from app_framework.database.commits.commit_listener import CommitNews
 from app_framework.database.versions.branches import MASTER
 
@@ -44,14 +44,16 @@ class SourceStatus:
         return found if found and found.count else None
 
 
-class CopyMarks(Protocol):
+class CopyWarnings(Protocol):
     """The differences between the rows of this node and their copies on other nodes."""
 
     @property
     def condition(self) -> str:
         """A text that changes with the marks; empty if no answer has any."""
 
-    def list_marks(self, tables: Container[str], branch: str, *, is_local: bool = True) -> tuple[Mark, ...]:
+    def list_result_warnings(
+        self, tables: Container[str], branch: str, *, is_local: bool = True
+    ) -> tuple[ResultWarning, ...]:
         """Return the marks of an answer from some tables."""
 
     def is_doubtful(self, branch: str) -> bool:
@@ -73,12 +75,12 @@ class SourceStatuses:
 
     def __init__(self, snapshots: Snapshots, clock: Clock, notify: Callable[[list[CommitNews]], None]) -> None:
         self.by_table: Mapping[str, SourceStatus] = {}
-        self.copies: CopyMarks | None = None
+        self.copies: CopyWarnings | None = None
         self._snapshots = snapshots
         self._clock = clock
         self._notify = notify
 
-    def compare_copies(self, copies: CopyMarks) -> None:
+    def compare_copies(self, copies: CopyWarnings) -> None:
         """Let a comparison with the tables of other nodes add its warnings to those of the sources."""
         self.copies = copies
 
@@ -129,13 +131,13 @@ class SourceStatuses:
         found = (each.find_left_out(version) for name, each in self.by_table.items() if name in tables)
         return tuple(filter(None, found))
 
-    def list_marks(
+    def list_result_warnings(
         self, node: str, tables: Container[str], branch: str = MASTER, version: int | None = None
-    ) -> tuple[Mark, ...]:
+    ) -> tuple[ResultWarning, ...]:
         """Return the marks of an answer that has read some tables. A frozen branch is never behind."""
         behind = {} if self._find_frozen_base(branch) else self.list_behind()
-        marks = mark_tables(node, tables, behind, self.list_left_out(tables, branch, version))
-        return (*marks, *self.copies.list_marks(tables, branch)) if self.copies else marks
+        marks = list_table_warnings(node, tables, behind, self.list_left_out(tables, branch, version))
+        return (*marks, *self.copies.list_result_warnings(tables, branch)) if self.copies else marks
 
     @property
     def has_gaps(self) -> bool:

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from functools import cached_property, partial
 from typing import TYPE_CHECKING
 
-from app_framework._internal.marks import DIFFERS, LeftOut, Mark, mark_tables, merge_marks
+from app_framework._internal.result_warnings import DIFFERS, LeftOut, ResultWarning, list_table_warnings, merge_warnings
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.checks.digests import LOOKED_UP
 from app_framework.distribution.checks.joined_tables import TableComparison, TableCopy
@@ -19,7 +19,7 @@ from app_framework.distribution.querying.routing import select_members
 from app_framework.olap.partial.query import TIME_ZONE, AnyRestriction, PartialCuboid, Restriction
 
 if TYPE_CHECKING:
-    from app_framework.database.feeding.source_status import CopyMarks
+    from app_framework.database.feeding.source_status import CopyWarnings
     from app_framework.distribution.checks.digest_reader import DigestReader
     from app_framework.distribution.protocol.contribution import Contribution
 
@@ -39,7 +39,7 @@ class AnswerCheck:
     asked: Set[str]  # the data cubes that have answered
     is_strict: bool  # whether the query refuses partial answers
     left_out: Mapping[str, Sequence[LeftOut]]  # of the data cubes that have sent cells, for exactly their version
-    marks: list[Mark] = field(default_factory=list, init=False)
+    warnings: list[ResultWarning] = field(default_factory=list, init=False)
     _unread: dict[str, set[str]] = field(default_factory=dict, init=False)  # joined tables, by data cube
 
     async def check_applications(self, reads: Reads) -> None:
@@ -49,7 +49,7 @@ class AnswerCheck:
         for cube in (each for each in view.refused.values() if not each.edition):  # others have its parts
             cuboids = reads.get(cube.application, ()) if cube.application in known else _list_shared(cube, reads)
             if cuboids:
-                self._add(await UncountedRows(self.reader, view).mark(cube, _list_filters(cuboids)))
+                self._add(await UncountedRows(self.reader, view).list_warnings(cube, _list_filters(cuboids)))
         for id_, unread in view.unread.items():
             if (cuboids := reads.get(unread.application, ())) and self._may_count(id_, unread.application, cuboids):
                 self._add([{**missing_of(unread.node, {}), "reason": unread.reason}])
@@ -59,19 +59,21 @@ class AnswerCheck:
             if cuboids and cubes:
                 await self._check_tables(application, cubes, cuboids)
             if cuboids and application in known and (view.lacking or view.differences):
-                self._add(self._mark_facts(application, cuboids))
+                self._add(self._list_fact_warnings(application, cuboids))
             if cuboids and application in known:
                 for cube in known[application].cubes:
                     if cube.masks and self.reader.find_state(cube)[0] != MASTER:
-                        self._add(await UncountedRows(self.reader, view).mark_left_behind(cube, _list_filters(cuboids)))
+                        self._add(await UncountedRows(self.reader, view).warn_left_behind(cube, _list_filters(cuboids)))
 
-    def check_copies(self, reads: Reads, copies: CopyMarks) -> None:
+    def check_copies(self, reads: Reads, copies: CopyWarnings) -> None:
         """Add the marks for written tables and branches that differ between nodes, after `check_applications`."""
         cubes = (each for each in self._cubes if reads.get(each.application))
         tables = {name for each in cubes for name in each.tables if name not in self._unread.get(str(each.id), ())}
-        self._add(copies.list_marks(tables, self.reader.branch, is_local=not self.view.topology.gate.placement))
+        self._add(
+            copies.list_result_warnings(tables, self.reader.branch, is_local=not self.view.topology.gate.placement)
+        )
 
-    async def check_lookup(self, own: TableCopy, gaps: Iterable[Mark]) -> None:
+    async def check_lookup(self, own: TableCopy, gaps: Iterable[ResultWarning]) -> None:
         """Add the marks for a table of this node that lookups read. `gaps` are those for its source."""
         name = own.described.table
         cubes = (each for each in self._cubes if each.id.node != own.node)
@@ -97,7 +99,7 @@ class AnswerCheck:
         admitted = {str(cube.id): cube for each in self.view.topology.applications.values() for cube in each.cubes}
         return [*{**admitted, **self._refused}.values()]
 
-    def _mark_facts(self, application: str, cuboids: Sequence[PartialCuboid]) -> Iterator[Mark]:
+    def _list_fact_warnings(self, application: str, cuboids: Sequence[PartialCuboid]) -> Iterator[ResultWarning]:
         """Yield the marks for lost and missed writes, and for replicas that differ."""
         view = self.view
         table = self.view.table(application)
@@ -143,7 +145,7 @@ class AnswerCheck:
             left_out = self._list_left_out(cube)
             if (behind or left_out) and self._may_count(str(cube.id), application, cuboids):
                 tables = {*behind, *(each.table for each in left_out)} - (unread - read)
-                self._add(mark_tables(cube.id.node, tables, behind, left_out))
+                self._add(list_table_warnings(cube.id.node, tables, behind, left_out))
         lists_members = any(each.members for each in cuboids) and not registry.is_restricted
         for (path, columns), having in alike.items():
             # If the table decides which nodes are queried, its stale copy may have left one out.
@@ -185,12 +187,12 @@ class AnswerCheck:
             others = [each for each in copies if each.node != error.node]
             await self._compare(path, columns, others, lists_members=lists_members)
             return
-        marks = [
+        warnings = [
             {**missing_of(node, {}), "reason": DIFFERS, "table": copies[0].described.table} for node in found.nodes
         ]
         if found.is_initial and self.is_strict and self.reader.branch == MASTER:
-            raise TablesDifferError(marks)
-        self._add(marks)
+            raise TablesDifferError(warnings)
+        self._add(warnings)
 
     def _may_count(self, id_: str, application: str, cuboids: Sequence[PartialCuboid]) -> bool:
         """Return whether rows that a data cube has not told of may belong to the answer."""
@@ -201,8 +203,8 @@ class AnswerCheck:
         is_replaced = table.overlap and not self.asked.isdisjoint(table.holders)
         return not is_replaced and not all(table.owns_all(routed_by(each), id_) for each in _list_filters(cuboids))
 
-    def _add(self, marks: Iterable[Mark]) -> None:
-        self.marks = [*merge_marks((*self.marks, *marks))]
+    def _add(self, warnings: Iterable[ResultWarning]) -> None:
+        self.warnings = [*merge_warnings((*self.warnings, *warnings))]
 
 
 def _list_shared(cube: Contribution, reads: Reads) -> list[PartialCuboid]:

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from app_framework._internal.marks import MISPLACED, REFUSED, Mark
+from app_framework._internal.result_warnings import MISPLACED, REFUSED, ResultWarning
 from app_framework.database.errors import QueryTimeoutError
 from app_framework.database.model.datatype import DataType
 from app_framework.distribution.checks.digests import FACTS, SAMPLE, request_digest
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 _UNKNOWN = (DataCubeFailedError, VersionMovedError, PartTooLargeError, QueryError, ServiceUnavailableError)
 """The errors after which it is not known which rows a data cube has."""
-_MOVING: Mark = {"reason": MISPLACED, "moving": True}
+_MOVING: ResultWarning = {"reason": MISPLACED, "moving": True}
 _WHOLE: Members = frozenset([None])
 """The only member of an application without a distributing level."""
 
@@ -38,7 +38,7 @@ class UncountedRows:
     reader: DigestReader
     view: View
 
-    async def mark(self, cube: Contribution, filters: Sequence[Sequence[Restriction]]) -> list[Mark]:
+    async def list_warnings(self, cube: Contribution, filters: Sequence[Sequence[Restriction]]) -> list[ResultWarning]:
         """Return the marks for a refused contribution, given the filters of each cuboid of a query."""
         application = self.view.topology.applications.get(cube.application)
         foreign = self.view.foreign.get(str(cube.id))
@@ -47,21 +47,23 @@ class UncountedRows:
         owners = application.cubes if application else ()
         owners = tuple(each for each in owners if each.id != cube.id)
         if not owners or not levels or any(_find_family(cube, n) != _find_family(owners[0], n) for n in names):
-            return [] if foreign is not None else await self._mark_whole(cube, () if levels else owners)
+            return [] if foreign is not None else await self._warn_of_whole_cube(cube, () if levels else owners)
         lacking = {}
         moving = {}
         for level in levels:
             held = cube.answered(level.name, names) if foreign is None else foreign[level.name]
             owned = [(each, each.answered(level.name, names)) for each in owners]
             lacking[level.label], moving[level.label] = await self._sort_members(cube, level, held, owned, filters)
-        reason: Mark = {"reason": REFUSED if foreign is None else MISPLACED}
+        reason: ResultWarning = {"reason": REFUSED if foreign is None else MISPLACED}
         return [
             {**missing_of(cube.id.node, {label: each for label, each in members.items() if each}), **more}
             for members, more in [(lacking, reason), (moving, _MOVING)]
             if any(members.values())
         ]
 
-    async def mark_left_behind(self, cube: Contribution, filters: Sequence[Sequence[Restriction]]) -> list[Mark]:
+    async def warn_left_behind(
+        self, cube: Contribution, filters: Sequence[Sequence[Restriction]]
+    ) -> list[ResultWarning]:
         """Return the mark for masked rows on a branch that the node which answers for them there lacks.
 
         A move copies the rows of master, so a branch from the middle of it has only some of them on the new node.
@@ -90,7 +92,7 @@ class UncountedRows:
                     found |= moved
         return frozenset(found)
 
-    async def _mark_whole(self, cube: Contribution, owners: Sequence[Contribution]) -> list[Mark]:
+    async def _warn_of_whole_cube(self, cube: Contribution, owners: Sequence[Contribution]) -> list[ResultWarning]:
         """Return the mark for a data cube whose rows cannot be told apart by members."""
         try:
             lacking, moving = await self._compare(cube, "", _WHOLE, [(each, _WHOLE) for each in owners])

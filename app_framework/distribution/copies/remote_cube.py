@@ -14,7 +14,7 @@ from app_framework.errors import ServiceUnavailableError
 from app_framework.olap.base_cube import BaseCube, as_base
 from app_framework.olap.cube import milliseconds_since
 from app_framework.olap.execution.arrow import cell_stream
-from app_framework.olap.freshness import mark_members
+from app_framework.olap.freshness import attach_warnings
 from app_framework.olap.query import CubeQuery
 
 if TYPE_CHECKING:
@@ -72,7 +72,7 @@ class RemoteCube:
     async def members(self, level: str, **options: object) -> tuple[object, ...]:
         """Return the members of a level."""
         head, _ = await self._send("members", CubeQuery(["-"]), {"level": level, **options})
-        return mark_members(head["members"], head["missing"])
+        return attach_warnings(head["members"], head["missing"])
 
     def check(self, query: CubeQuery, known: Sequence[QueryProblem] = ()) -> tuple[QueryProblem, ...]:
         """Return the mistakes that this node can find. The other one knows its branches and versions."""

@@ -21,8 +21,8 @@ from app_framework.distribution.protocol.json_documents import write_json
 from app_framework.errors import ServiceUnavailableError
 from app_framework.olap.errors import QueryError
 from app_framework.olap.execution.drillthrough import read_drillthrough
-from app_framework.olap.freshness import list_marks
-from app_framework.olap.long_queries import LONG_BYTES, run_aside
+from app_framework.olap.freshness import list_result_warnings
+from app_framework.olap.long_queries import LONG_BYTES, run_off_loop
 from app_framework.olap.query import CubeQuery
 
 if TYPE_CHECKING:
@@ -33,7 +33,7 @@ async def handle_forwarded_read(cluster: CopyHost, call: Call) -> bytes:
     """Answer a forwarded read with the local cube. It is never forwarded again."""
     data = b"".join([piece async for piece in REPLIES.unpack(cluster.messenger, call.data)])
     is_long = len(data) > LONG_BYTES
-    request = await run_aside(lambda: Request.parse(data), if_long=is_long)
+    request = await run_off_loop(lambda: Request.parse(data), if_long=is_long)
     copies = cluster.cubes.get(request.cube)
     if copies is None or copies.read_status().state not in STATES:
         raise ServiceUnavailableError(f"it {LOADING}")
@@ -56,14 +56,16 @@ async def _read(copies: CubeCopies, request: Request, *, is_long: bool) -> list[
     cube = copies.restrict(request.part)
     if request.kind == "members":
         members = await cube.members(**request.document)
-        return [write_line(members=members, missing=list_marks(members))]
+        return [write_line(members=members, missing=list_result_warnings(members))]
     if request.kind == "drillthrough":
-        cell, problems = await run_aside(lambda: read_drillthrough(request.document), if_long=is_long)
+        cell, problems = await run_off_loop(lambda: read_drillthrough(request.document), if_long=is_long)
         if problems:
             raise QueryError.of(problems)
         with await cube.drillthrough(keep_own_version(cell, copies.node)) as rows:
             return await asyncio.to_thread(write_rows, rows, check_size)
-    query = await run_aside(lambda: keep_own_version(CubeQuery.parse(request.document), copies.node), if_long=is_long)
+    query = await run_off_loop(
+        lambda: keep_own_version(CubeQuery.parse(request.document), copies.node), if_long=is_long
+    )
     if request.kind == "explain":
         return [write_line(explanation=await cube.explain(query))]
     if request.kind == "query":

@@ -16,8 +16,8 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from app_framework._internal.concurrency.background import BackgroundTasks
-from app_framework._internal.marks import BEHIND, REFUSED
 from app_framework._internal.recent import RecentValues
+from app_framework._internal.result_warnings import BEHIND, REFUSED
 from app_framework.database.commits.commit_listener import CommitFeed, CommitNews
 from app_framework.database.errors import ModelError
 from app_framework.database.versions.branches import MASTER

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
-from app_framework._internal.marks import LOST, MISSED
+from app_framework._internal.result_warnings import LOST, MISSED
 from app_framework.distribution.protocol.contribution import StoredVersions
 from app_framework.distribution.protocol.json_documents import Text, Whole, read_json
 

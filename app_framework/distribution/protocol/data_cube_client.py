@@ -39,7 +39,7 @@ from app_framework.olap.errors import (
     QueryProblem,
 )
 from app_framework.olap.execution.arrow import ArrowRows
-from app_framework.olap.long_queries import run_aside
+from app_framework.olap.long_queries import run_off_loop
 from app_framework.olap.partial.paths import Paths, WrongPathsError
 from app_framework.olap.partial.query import PartialAnswer, PartialAnswerError, PartialCuboid, PartialQuery, are_long
 
@@ -128,7 +128,7 @@ class DataCubeClient:
             raise QueryTimeoutError(query.timeout_s)
         bounded = replace(query, timeout_s=left_s, rows_max=self._limits.rows_max)
         with request_span(contribution, "query") as span:
-            data = await run_aside(bounded.to_bytes, if_long=query.is_long)
+            data = await run_off_loop(bounded.to_bytes, if_long=query.is_long)
             pieces = await self._fetch_answer(contribution, "partial", data, left_s)
             try:
                 answer = PartialAnswer.read(pieces)
@@ -142,7 +142,7 @@ class DataCubeClient:
     async def rows(self, contribution: Contribution, query: RowsQuery) -> ArrowRows:
         """Return rows of a data cube. Raises the same errors as `query`."""
         with request_span(contribution, "drillthrough") as span:
-            data = await run_aside(query.to_bytes, if_long=are_long(query.where))
+            data = await run_off_loop(query.to_bytes, if_long=are_long(query.where))
             pieces = await self._fetch_answer(contribution, "rows", data, query.timeout_s)
             try:
                 rows = ArrowRows.read(b"".join(pieces))

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from app_framework._internal.marks import write_marks
+from app_framework._internal.result_warnings import write_warnings
 from app_framework.distribution.discovery.description import without_members
 from app_framework.distribution.querying.scatter_gather import GatheredAnswer, NodeWork, labels_of
 from app_framework.olap.restricted_cube import without_statement
@@ -47,7 +47,7 @@ class MergedAnswer:
             "bytes": sum(each.bytes for each in work),
             "round_trips": max((each.round_trips for each in work), default=0),
             "partial": False,
-            **write_marks(self.cells.missing),
+            **write_warnings(self.cells.missing),
             "elapsed_ms": round(self.cells.elapsed_ms, 3),
         }
         return without_members(without_statement(explained, self.query)) if self.is_restricted else explained

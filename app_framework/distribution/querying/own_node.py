@@ -25,7 +25,7 @@ from app_framework.olap.partial.query import PartialCuboid, PartialQuery, Table
 if TYPE_CHECKING:
     from app_framework.database import CommitListener, Database
     from app_framework.database.engine.duckdb import Cursor
-    from app_framework.database.feeding.source_status import CopyMarks
+    from app_framework.database.feeding.source_status import CopyWarnings
     from app_framework.database.versions.history import DataView
     from app_framework.distribution.checks.digest_reader import State
     from app_framework.distribution.data_cube import DataCube
@@ -56,7 +56,7 @@ class OwnNode:
         self.name = name
         self.database = database
         self.list_cubes = list_cubes
-        self.copies: CopyMarks | None = None  # set if other nodes have copies of the tables of the query cube
+        self.copies: CopyWarnings | None = None  # set if other nodes have copies of the tables of the query cube
         self._rows_max = limits.rows_max
         self._digests = NodeDigests(database, None, limits.compared_rows_max)
         self._copies = RecentValues[object, Table](CACHED_BYTES, weigh)

@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Literal, TypeVar
 
 from app_framework._internal.concurrency.background import loop_time_s
-from app_framework._internal.marks import LeftOut, has_faults
+from app_framework._internal.result_warnings import LeftOut, has_faults
 from app_framework.database.database import core_of
 from app_framework.database.feeding.refresh import refresh_tables
 from app_framework.distribution.checks.answer_check import AnswerCheck
@@ -35,8 +35,8 @@ from app_framework.distribution.querying.scatter_gather import (
 from app_framework.distribution.querying.source_refresh import SourceRefresh
 from app_framework.distribution.querying.view_choice import ViewChoice
 from app_framework.olap.errors import IncompleteAnswerError, QueryProblem, refuse_fresh
-from app_framework.olap.freshness import mark_members
-from app_framework.olap.long_queries import is_long, run_aside
+from app_framework.olap.freshness import attach_warnings
+from app_framework.olap.long_queries import is_long, run_off_loop
 from app_framework.olap.partial.cell_merger import CellMerger
 from app_framework.olap.partial.paths import members_of
 from app_framework.olap.partial.plan_splitter import Replication, Split, resolve_defaults, split
@@ -46,7 +46,7 @@ from app_framework.olap.query import CubeQuery
 from app_framework.olap.restricted_cube import without_names
 
 if TYPE_CHECKING:
-    from app_framework._internal.marks import Mark
+    from app_framework._internal.result_warnings import ResultWarning
     from app_framework.distribution.checks.answer_check import Reads
     from app_framework.distribution.definition import OnIncomplete
     from app_framework.distribution.discovery.data_cube_registry import DataCubeRegistry
@@ -173,7 +173,7 @@ class QueryRunner:
 
     async def route(self, view: View, query: CubeQuery, deadline_s: float) -> RoutedQuery:
         """Return the requests for a prepared query, and the data cubes that get them."""
-        plan = await run_aside(lambda: self.plan(query, view=view), if_long=is_long(query))
+        plan = await run_off_loop(lambda: self.plan(query, view=view), if_long=is_long(query))
         return await self._route_plan(view, plan, self.dates.expand(query).query, deadline_s)
 
     async def finish(
@@ -237,7 +237,7 @@ class QueryRunner:
         cell = cell._with_filters(await self.prepare(cell.query))
 
         async def work(view: View, deadline_s: float) -> RowSet:
-            plan = await run_aside(lambda: self.plan_cell(cell, view=view), if_long=is_long(cell.query))
+            plan = await run_off_loop(lambda: self.plan_cell(cell, view=view), if_long=is_long(cell.query))
             plain = cell._with_filters(self.dates.expand(cell.query).query)
             routed = await self._route_plan(view, plan, plain.query, deadline_s)
             self.gatherer.check_complete(view, routed.split, routed.plans)
@@ -263,7 +263,7 @@ class QueryRunner:
         for measured in (each.measured for each in levels if each.measured is not None):
             filters = {} if prefix is None else {level: {"prefix": prefix}}
             cells = (await self.answer(CubeQuery((measured.of,), levels=(level,), where=filters, branch=branch))).cells
-            return mark_members((row[0] for row in cells.rows[:limit]), cells.missing)
+            return attach_warnings((row[0] for row in cells.rows[:limit]), cells.missing)
         query = await self.prepare(CubeQuery(("-",), branch=branch))
 
         async def work(view: View, deadline_s: float) -> tuple[object, ...]:
@@ -271,7 +271,7 @@ class QueryRunner:
             found = await self._members.find_paths(view, name, query, deadline_s)
             reads = {each: [PartialCuboid((name,))] for each in view.federated.knowing(name)}
             check = await self._check(view, query, reads, {id_ for id_, _ in found} & self.registry.usable, deadline_s)
-            return mark_members(members_of([paths for _, paths in found], name, prefix, limit), self._accept(check))
+            return attach_warnings(members_of([paths for _, paths in found], name, prefix, limit), self._accept(check))
 
         return await self._run("members", work, query)
 
@@ -284,18 +284,18 @@ class QueryRunner:
 
     # -- marks ---------------------------------------------------------------------------------------------------------
 
-    async def list_marks(self, timeout_s: float) -> list[Mark]:
+    async def list_result_warnings(self, timeout_s: float) -> list[ResultWarning]:
         """Return the marks of a query for all levels and measures, without reading its cells."""
         query = CubeQuery(("-",), unavailable="partial", timeout=timeout_s)
 
-        async def work(view: View, deadline_s: float) -> list[Mark]:
+        async def work(view: View, deadline_s: float) -> list[ResultWarning]:
             reads = {
                 name: [PartialCuboid(tuple(outline.levels), cells=tuple(map(PartialCell, outline.measure)))]
                 for name, outline in view.topology.outlines.items()
             }
             check = await self._check(view, query, reads, self.registry.usable, deadline_s)
             await self._copy_lookups(check, list_looked_up(view.federated.model.measures.values()), query)
-            return check.marks
+            return check.warnings
 
         return await self.views.run(work, query)
 
@@ -323,15 +323,18 @@ class QueryRunner:
             sources = core_of(self.own.database).sources
             for name in sorted(tables):
                 found[name], copy = await self.own.copy_table(name, state)
-                await check.check_lookup(copy, sources.list_marks(copy.node, {name}, *state))
+                await check.check_lookup(copy, sources.list_result_warnings(copy.node, {name}, *state))
         return found
 
-    def _accept(self, check: AnswerCheck, unavailable: Sequence[Mark] = ()) -> tuple[Mark, ...]:
+    def _accept(self, check: AnswerCheck, unavailable: Sequence[ResultWarning] = ()) -> tuple[ResultWarning, ...]:
         """Return the `missing` of an answer, unless the query cube refuses marked ones."""
-        if has_faults(check.marks) and check.is_strict and self.on_incomplete == "refuse":
+        if has_faults(check.warnings) and check.is_strict and self.on_incomplete == "refuse":
             action = "The query cube refuses it (`on-incomplete`), unless the query requests a partial answer."
-            raise IncompleteAnswerError(check.marks, action)
-        missing = (*unavailable, *(each for each in check.marks if not any(_covers(one, each) for one in unavailable)))
+            raise IncompleteAnswerError(check.warnings, action)
+        missing = (
+            *unavailable,
+            *(each for each in check.warnings if not any(_covers(one, each) for one in unavailable)),
+        )
         return without_names(missing) if self.registry.is_restricted else missing
 
     async def _run(
@@ -372,11 +375,12 @@ def _find_all_versions(view: View, usable: frozenset[str]) -> dict[str, int]:
     return {each.contribution.id.node: each.contribution.version for each in view.published.values()}
 
 
-def _covers(unavailable: Mark, mark: Mark) -> bool:
+def _covers(unavailable: ResultWarning, warning: ResultWarning) -> bool:
     """Return whether the entry for a node that does not answer names all members of a mark."""
     named = unavailable["members"]
-    if any(named.values()) and not mark["members"] and "table" not in mark:  # it may have members that nobody knows
+    # It may have members that nobody knows.
+    if any(named.values()) and not warning["members"] and "table" not in warning:
         return False
-    return unavailable["node"] == mark["node"] and all(
-        not named.get(level) or {*members} <= {*named[level]} for level, members in mark["members"].items()
+    return unavailable["node"] == warning["node"] and all(
+        not named.get(level) or {*members} <= {*named[level]} for level, members in warning["members"].items()
     )

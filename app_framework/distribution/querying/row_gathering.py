@@ -31,7 +31,7 @@ from app_framework.olap.errors import (
 )
 from app_framework.olap.execution.arrow import ArrowRows
 from app_framework.olap.execution.drillthrough import Drillthrough, RowSet, RowSetColumn
-from app_framework.olap.long_queries import run_aside
+from app_framework.olap.long_queries import run_off_loop
 from app_framework.olap.planner.statement import Statement
 
 if TYPE_CHECKING:
@@ -78,7 +78,7 @@ class RowGatherer:
         came = [each for several in await all_of(coming) for each in several]
         came = came or await self._fetch_columns(view, plans, drillthrough, deadline_s)
         is_long = bool(drillthrough.order) and sum(len(rows) for _, _, rows in came) > SORTED_IN_LOOP_MAX
-        return await run_aside(lambda: self._merged(name, came, drillthrough), if_long=is_long)
+        return await run_off_loop(lambda: self._merged(name, came, drillthrough), if_long=is_long)
 
     async def _fetch_columns(
         self, view: View, plans: Sequence[ApplicationPlan], drillthrough: Drillthrough, deadline_s: float

@@ -9,7 +9,7 @@ from operator import itemgetter
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from app_framework._internal.marks import LeftOut
+from app_framework._internal.result_warnings import LeftOut
 from app_framework.database.errors import QueryTimeoutError
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.discovery.view import View, missing_of

@@ -27,7 +27,7 @@ from app_framework.distribution.writing.table_service import TableService
 from app_framework.distribution.writing.table_write import WRITE
 from app_framework.errors import ServiceUnavailableError
 from app_framework.olap.errors import UNKNOWN_BRANCH, QueryError, QueryProblem, TooLargeError
-from app_framework.olap.long_queries import LONG_BYTES, run_aside
+from app_framework.olap.long_queries import LONG_BYTES, run_off_loop
 
 if TYPE_CHECKING:
     from app_framework.database import Database
@@ -145,7 +145,7 @@ class DataCubeService:
         from app_framework.olap.partial import PartialQuery
 
         self._check(call)
-        query = await run_aside(lambda: PartialQuery.parse(call.data), if_long=len(call.data) > LONG_BYTES)
+        query = await run_off_loop(lambda: PartialQuery.parse(call.data), if_long=len(call.data) > LONG_BYTES)
         self._check_branch(query.branch)
         bounded = replace(query, timeout_s=max(0.001, min(query.timeout_s, call.remaining_s)))
         try:
@@ -163,7 +163,7 @@ class DataCubeService:
         from app_framework.olap.execution.arrow import row_pieces
 
         self._check(call)
-        query = await run_aside(lambda: RowsQuery.parse(call.data), if_long=len(call.data) > LONG_BYTES)
+        query = await run_off_loop(lambda: RowsQuery.parse(call.data), if_long=len(call.data) > LONG_BYTES)
         self._check_branch(query.branch)
         reader = DataCubeRowReader(self._model, self._concealed, self._database, self._limits.rows_max)
         bounded = replace(query, timeout_s=max(0.001, min(query.timeout_s, call.remaining_s)))

@@ -22,7 +22,7 @@ from app_framework.olap.execution.drillthrough import (
     open_rows,
     plan_rows,
 )
-from app_framework.olap.long_queries import run_aside
+from app_framework.olap.long_queries import run_off_loop
 from app_framework.olap.model.cube_model import CubeModel
 from app_framework.olap.partial.executor import bind
 from app_framework.olap.partial.query import PartialCuboid, Restriction, are_long
@@ -129,7 +129,7 @@ class DataCubeRowReader:
             TooLargeError: there are more rows than may be sent, and no limit is given.
             QueryTimeoutError, OverloadedError: the time is over, or the database has too many queries.
         """
-        plan = await run_aside(lambda: self._plan(query), if_long=are_long(query.where))
+        plan = await run_off_loop(lambda: self._plan(query), if_long=are_long(query.where))
         try:
             return await delivered(
                 self._database.submit_stream(

@@ -14,7 +14,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from app_framework._internal.concurrency.background import BackgroundTasks
-from app_framework._internal.marks import DIFFERS, LOST, Mark
+from app_framework._internal.result_warnings import DIFFERS, LOST, ResultWarning
 from app_framework.cluster.store.records import change_record, follow_records
 from app_framework.database.database import core_of
 from app_framework.database.errors import NoSuchBranchError
@@ -109,7 +109,9 @@ class CopyComparison:
         """A text that changes with the marks; empty if no answer has any."""
         return str(found) if (found := self._differences) else ""
 
-    def list_marks(self, tables: Container[str], branch: str, *, is_local: bool = True) -> tuple[Mark, ...]:
+    def list_result_warnings(
+        self, tables: Container[str], branch: str, *, is_local: bool = True
+    ) -> tuple[ResultWarning, ...]:
         """Return the marks of an answer from some tables. Unless `is_local`, it has not read a doubtful branch."""
         state = self.database.branches.get(branch)
         found = self._differences

@@ -11,7 +11,7 @@ from app_framework.distribution.querying.scatter_gather import requested_version
 from app_framework.distribution.trees.shape_reader import LONG_NODES, TreeReader
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
 from app_framework.olap.execution.tree_nodes import list_node_filters, list_signed, refuse_missing, with_depths
-from app_framework.olap.long_queries import run_aside
+from app_framework.olap.long_queries import run_off_loop
 from app_framework.olap.model.dimension import Condition, Subtrees, levels_of, place_of
 from app_framework.olap.partial.tree_shapes import TreeNode, TreeShape
 
@@ -98,7 +98,7 @@ class TreeCheck:
             pairs = ((a, b, shapes[a].find_difference(a, shapes[b], b)) for a, b in combinations(shapes, 2))
             return next((each for each in pairs if each[2]), None)
 
-        found = await run_aside(find, if_long=sum(len(each.nodes) for each in key) * len(key) > LONG_NODES)
+        found = await run_off_loop(find, if_long=sum(len(each.nodes) for each in key) * len(key) > LONG_NODES)
         if found is not None:
             one, other, difference = found
             detail = f": {difference}" if names_node else ""  # the node may belong to other users

@@ -9,7 +9,7 @@ from app_framework._internal.recent import RecentValues
 from app_framework.database.model.datatype import DataType
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.querying.scatter_gather import all_of, requested_versions
-from app_framework.olap.long_queries import run_aside
+from app_framework.olap.long_queries import run_off_loop
 from app_framework.olap.model.dimension import Subtrees
 from app_framework.olap.partial.query import PartialAnswer, PartialCuboid, PartialQuery
 from app_framework.olap.partial.tree_shapes import UNCHANGED, TreeNode, TreeShape, read_members, request_shape
@@ -68,7 +68,7 @@ class TreeReader:
         if known is not None and UNCHANGED in table.column_names:
             return self._cache.keep(key, (version, known[1]))[1]
         kind = DataType.parse(contribution.outline.hierarchy[tree].levels[0].type)
-        shape = await run_aside(lambda: TreeShape.read(table, kind), if_long=table.num_rows > LONG_NODES)
+        shape = await run_off_loop(lambda: TreeShape.read(table, kind), if_long=table.num_rows > LONG_NODES)
         return self._cache.keep(key, (version, shape))[1]
 
     async def _ask(self, id_: str, cuboid: PartialCuboid) -> PartialAnswer:

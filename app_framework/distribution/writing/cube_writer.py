@@ -40,7 +40,7 @@ from app_framework.errors import UserError, near_matches
 from app_framework.messaging.errors import MessengerError, NoRespondersError, RemoteError
 from app_framework.olap.errors import QueryError
 from app_framework.olap.execution.arrow import write_ipc
-from app_framework.olap.long_queries import run_aside
+from app_framework.olap.long_queries import run_off_loop
 from app_framework.olap.partial.query import PartialAnswer, Table
 from app_framework.olap.partial.tree_shapes import read_members
 
@@ -110,7 +110,7 @@ class CubeWriter:
                 raise search.refuse(number)
             plan.absent.add(search.cube.id)
         if write.format is None and write.branch == MASTER and node is None:
-            await self._keep_marks(write, parts)
+            await self._retain_warnings(write, parts)
         # A caller that leaves must not stop some of the commits.
         results = await asyncio.shield(self._commit(write, plan))
         copies = 1
@@ -125,7 +125,7 @@ class CubeWriter:
         )
         return commit
 
-    async def _keep_marks(self, delete: TableWrite, parts: Sequence[_Part]) -> None:
+    async def _retain_warnings(self, delete: TableWrite, parts: Sequence[_Part]) -> None:
         """Keep the marks for missed inserts if a delete removes rows that could show that a key has moved."""
         view = self.registry.view.newest
         for target in (each.target for each in parts if each.target.role == "facts"):
@@ -256,7 +256,7 @@ class CubeWriter:
             found = (each[1:] for each in best)
             return place_facts(view, application.name, write.branch, found, node, has_key=reply.has_key)
 
-        return rows, reply.movable_key, await run_aside(place, if_long=len(rows) > LONG_ROWS)
+        return rows, reply.movable_key, await run_off_loop(place, if_long=len(rows) > LONG_ROWS)
 
     def _check_reachable(self, target: Target) -> None:
         id_ = str(target.id)

@@ -27,7 +27,7 @@ from app_framework.olap.errors import UNKNOWN_BRANCH, QueryError
 from app_framework.olap.execution.deletion import delete_where
 from app_framework.olap.execution.row_formats import RowFormatError, is_row_format, read_rows
 from app_framework.olap.execution.unpacked_size import UnpackedLimit
-from app_framework.olap.long_queries import LONG_BYTES, run_aside
+from app_framework.olap.long_queries import LONG_BYTES, run_off_loop
 from app_framework.olap.partial.executor import bind
 from app_framework.olap.partial.query import PartialAnswer, PartialCuboid
 
@@ -81,7 +81,7 @@ class TableService:
         timeout_s = min(timeout_s, self.database.limits.commit_timeout_s)
         with ExitStack() as stack:
             is_long = len(write.body) > LONG_BYTES or write.format not in (None, "json", "arrow")
-            change = await run_aside(lambda: stack.enter_context(read_change(self.database, write)), if_long=is_long)
+            change = await run_off_loop(lambda: stack.enter_context(read_change(self.database, write)), if_long=is_long)
             commit = await submit([change], branch=write.branch, timeout_s=timeout_s).wait()
         core_of(self.database).note_cube_write(write.table, write.branch)
         return WriteReply(commit.rows[0], commit.version)

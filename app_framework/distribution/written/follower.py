@@ -18,7 +18,7 @@ from app_framework.distribution.written.payloads import unpack_change
 from app_framework.distribution.written.records import Base, Entry, Head, Position
 from app_framework.distribution.written.row_log import EntryGoneError, RowLog
 from app_framework.errors import ServiceUnavailableError, UserError
-from app_framework.olap.long_queries import LONG_BYTES, run_aside
+from app_framework.olap.long_queries import LONG_BYTES, run_off_loop
 
 if TYPE_CHECKING:
     from app_framework.distribution.written.stored_table import StoredTable
@@ -211,7 +211,7 @@ class LogFollower(TableFeed):
     async def _read_change(self, stored: Entry | Base) -> Change:
         data = await self.log.read_payload(stored)
         by = stored.deletes_by if isinstance(stored, Entry) else None
-        return await run_aside(lambda: unpack_change(self.stored.schema, data, by), if_long=len(data) > LONG_BYTES)
+        return await run_off_loop(lambda: unpack_change(self.stored.schema, data, by), if_long=len(data) > LONG_BYTES)
 
 
 def _check_chain(entries: list[Entry], after: str, head: Head) -> list[Entry]:

@@ -15,7 +15,7 @@ from typing import Any
 from typing_extensions import override
 
 from app_framework._internal.concurrency.background import wait_briefly
-from app_framework._internal.marks import DOCUMENTS
+from app_framework._internal.result_warnings import DOCUMENTS
 from app_framework._internal.text.json_text import parse, write
 from app_framework.database.database import Database, core_of
 from app_framework.database.feeding.misfits import Misfits, drop_unwanted_misfits, round_to_scale

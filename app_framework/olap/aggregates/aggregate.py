@@ -164,7 +164,7 @@ def covers(shape: AggregateShape, need: AggregateRequirement) -> bool:
     return need.levels <= shape.names and all(measure.name in shape.answers for measure in need.measures)
 
 
-KEPT = "kept"
+ALIAS = "kept"
 """The alias of an aggregate in a statement."""
 
 
@@ -198,16 +198,16 @@ class AggregateRows(MergedRows):
     def level(self, level: Level) -> str:
         """Return the SQL of a level's member over a group. An ENUM cannot be compared with texts that it lacks."""
         code = self.code(level)
-        return f"CAST({code} AS VARCHAR)" if code else f"{KEPT}.{quote(level.full_name)}"
+        return f"CAST({code} AS VARCHAR)" if code else f"{ALIAS}.{quote(level.full_name)}"
 
     def code(self, level: Level) -> str:
         """Return the column of a level if it has codes. Corrected groups have none, because texts may be new."""
         has_codes = self.corrected is None and level.full_name in self.aggregate._coded
-        return f"{KEPT}.{quote(level.full_name)}" if has_codes else ""
+        return f"{ALIAS}.{quote(level.full_name)}" if has_codes else ""
 
     def sort_key(self, level: Level, member: str) -> str:
         """Return the column of a level's sort key, which is null where `member` is null."""
-        return f"{KEPT}.{quote(sort_key(level.full_name))}"
+        return f"{ALIAS}.{quote(sort_key(level.full_name))}"
 
     def keeps(self, part: StatePart) -> bool:
         """Return whether the groups have a part that is exact for the requested version."""
@@ -215,12 +215,12 @@ class AggregateRows(MergedRows):
 
     def part(self, part: StatePart, condition: str = "") -> str:
         """Return the SQL of a part, merged over the groups that also pass a condition."""
-        return merged_part(part, self.aggregate.shape, f"{KEPT}.", condition)
+        return merged_part(part, self.aggregate.shape, f"{ALIAS}.", condition)
 
     def of_members(self, measure: AggregateMeasure) -> AggregateMeasure:
         """Return a measure over the members of the level that it aggregates, or over the stored sums of its arrays."""
         if summed := self.aggregate.shape._arrays.get(measure.arguments[0].sql):
-            sql = summed.write_value(KEPT, *(f"{KEPT}.{self.aggregate.column(part)}" for part in summed.parts))
+            sql = summed.write_value(ALIAS, *(f"{ALIAS}.{self.aggregate.column(part)}" for part in summed.parts))
             return replace(measure, arguments=(Argument(sql, summed.array.type),))
         level = member_level(self.aggregate.shape.levels, measure)
         assert level is not None, "an aggregate that covers a query has the parts or the level of each measure"
@@ -231,7 +231,7 @@ class AggregateRows(MergedRows):
         groups = self._groups()
         if self._rule is None:
             return groups
-        return f"(\n  SELECT * FROM {groups} WHERE {self.rule_sql()}\n) AS {KEPT}"
+        return f"(\n  SELECT * FROM {groups} WHERE {self.rule_sql()}\n) AS {ALIAS}"
 
     def rule_sql(self) -> str:
         """Return the SQL that tests whether the user may read a group."""
@@ -239,7 +239,7 @@ class AggregateRows(MergedRows):
 
     def _groups(self) -> str:
         groups = f"(\n  {self.corrected.sql}\n)" if self.corrected else self.aggregate.table
-        return f"{groups} AS {KEPT}"
+        return f"{groups} AS {ALIAS}"
 
     def __str__(self) -> str:
         if self.corrected is None:
@@ -283,15 +283,15 @@ def _keep_narrow(part: StatePart, merged: str) -> str:
 
 def groups_of_groups(shape: AggregateShape, source: str, of: AggregateShape | None = None) -> str:
     """Return the SQL that groups the groups of a covering shape, or of the same shape."""
-    kept = [f"{KEPT}.{quote(level.full_name)}" for level in shape.levels]
+    kept = [f"{ALIAS}.{quote(level.full_name)}" for level in shape.levels]
     parts = [
-        f"{_keep_narrow(part, merged_part(part, of or shape, f'{KEPT}.'))} AS {quote(name)}"
+        f"{_keep_narrow(part, merged_part(part, of or shape, f'{ALIAS}.'))} AS {quote(name)}"
         for part, name in shape.parts.values()
     ]
     keys = [f"{sql} AS {quote(level.full_name)}" for level, sql in zip(shape.levels, kept, strict=True)]
     order = [sort_key(level.full_name) for level in shape.levels if level.order.key]
-    keys += [f"min({KEPT}.{quote(name)}) AS {quote(name)}" for name in order]
-    groups = f"SELECT {', '.join([*keys, *parts])} FROM {source} AS {KEPT} GROUP BY {', '.join(kept)}"
+    keys += [f"min({ALIAS}.{quote(name)}) AS {quote(name)}" for name in order]
+    groups = f"SELECT {', '.join([*keys, *parts])} FROM {source} AS {ALIAS} GROUP BY {', '.join(kept)}"
     levels = list_level_columns(shape)
     stored = (of or shape)._arrays
     entries = {each.name: stored[sql].write_group_entries(levels, source) for sql, each in shape._arrays.items()}

@@ -16,7 +16,7 @@ from app_framework.olap.aggregates.misses import ESTIMATE_COST, Miss, Misses
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
-    from app_framework.olap.aggregates.kept import KeptAggregate
+    from app_framework.olap.aggregates.materialized import MaterializedAggregate
     from app_framework.olap.optimizer.statistics import Run
     from app_framework.olap.planner.plan import QueryPlan
 
@@ -28,7 +28,7 @@ class AheadBuilder:
 
     Args:
         adviser: chooses their levels.
-        list_kept: returns the aggregates of the cube.
+        list_materialized: returns the aggregates of the cube.
         refused: the levels of the aggregates that could not be kept.
         keep: makes and keeps an aggregate for some advice, or adds it to `refused`.
     """
@@ -36,12 +36,12 @@ class AheadBuilder:
     def __init__(
         self,
         adviser: Adviser,
-        list_kept: Callable[[], Sequence[KeptAggregate]],
+        list_materialized: Callable[[], Sequence[MaterializedAggregate]],
         refused: Collection[frozenset[str]],
         keep: Callable[[Cursor, Build, Advice], None],
     ) -> None:
         self._adviser = adviser
-        self._list_kept = list_kept
+        self._list_materialized = list_materialized
         self._refused = refused
         self._keep = keep
         self._misses = Misses(adviser.limits.questions)
@@ -77,7 +77,7 @@ class AheadBuilder:
         Raises:
             EngineError: the build was interrupted. The miss stays.
         """
-        self._misses.discard(self._is_answered)
+        self._misses.discard(self._is_covered)
         if (miss := self._misses.find_next()) is None:
             return
         rows = 0
@@ -91,16 +91,16 @@ class AheadBuilder:
                 stays = True
                 raise
         finally:
-            if not (stays or self._is_answered(miss)):
+            if not (stays or self._is_covered(miss)):
                 self._unfit.keep(miss, rows)
                 self._misses.discard(miss.__eq__)
-            self._misses.discard(self._is_answered)
+            self._misses.discard(self._is_covered)
 
     def _build(self, cursor: Cursor, miss: Miss, rows: int) -> bool:
         """Build an aggregate if one fits. Return whether it was refused, so that a narrower one may follow."""
         adviser = self._adviser
         run = cursor.rows
-        declared = [kept.aggregate for kept in self._list_kept() if not kept.chosen]
+        declared = [kept.aggregate for kept in self._list_materialized() if not kept.chosen]
         if rows * adviser.estimate_width(run) < adviser.limits.rows_min:
             return False
         limit = adviser.find_limit(run, declared)
@@ -113,8 +113,8 @@ class AheadBuilder:
         self._misses.charge(1)
         return shape.names in self._refused
 
-    def _is_answered(self, miss: Miss) -> bool:
+    def _is_covered(self, miss: Miss) -> bool:
         return any(
             miss.levels <= each.shape.names and miss.measures <= each.shape.answers and not miss.avoided & each.tables
-            for each in (kept.aggregate for kept in self._list_kept())
+            for each in (kept.aggregate for kept in self._list_materialized())
         )

@@ -25,7 +25,7 @@ from app_framework.olap.aggregates.aggregate import (
 from app_framework.olap.aggregates.array_sums import ELEMENTS_MAX
 from app_framework.olap.aggregates.correction import write_with_added
 from app_framework.olap.aggregates.joined_changes import JoinedChanges
-from app_framework.olap.aggregates.kept import KeptAggregate, count_changes
+from app_framework.olap.aggregates.materialized import MaterializedAggregate, count_changes
 from app_framework.olap.aggregates.stored_codes import CODED_GROUPS_MIN, store_codes
 from app_framework.olap.aggregates.used_columns import find_used_columns
 from app_framework.olap.errors import TooLargeError
@@ -47,7 +47,7 @@ class Build:
 
     shape: AggregateShape
     rows_max: int  # the largest number of its groups
-    old: KeptAggregate | None = None  # its earlier version
+    old: MaterializedAggregate | None = None  # its earlier version
 
 
 @dataclass(eq=False, repr=False)
@@ -57,11 +57,11 @@ class AggregateMaker:
     model: CubeModel
     database: Database
     optimizer: Optimizer
-    list_kept: Callable[[], Sequence[KeptAggregate]]  # returns the aggregates from which others may be computed
+    list_materialized: Callable[[], Sequence[MaterializedAggregate]]  # returns the possible sources of others
     # the levels for which sums of arrays could not be stored
     without_arrays: set[frozenset[str]] = field(default_factory=set, init=False)
 
-    def make(self, cursor: Cursor, build: Build) -> KeptAggregate:
+    def make(self, cursor: Cursor, build: Build) -> MaterializedAggregate:
         """Make an aggregate. Arrays that it cannot store do not hinder the other measures.
 
         Raises:
@@ -87,7 +87,7 @@ class AggregateMaker:
         measures = self.model.measures.values()
         return [each for each in measures if isinstance(each, AggregateMeasure) and each.name in shape.answers]
 
-    def _make_table(self, cursor: Cursor, build: Build, attempt: Attempt) -> KeptAggregate:
+    def _make_table(self, cursor: Cursor, build: Build, attempt: Attempt) -> MaterializedAggregate:
         shape = build.shape
         tree = self.model.joins
         database = self.database
@@ -99,9 +99,11 @@ class AggregateMaker:
         with database.scratch(cursor) as table:
             if shape._arrays:
                 bare = replace(shape, _arrays={})
-                groups = self._write_from_kept(cursor, bare, table.version, build.old) or groups_of_rows(bare, tree)
+                groups = self._write_from_materialized(cursor, bare, table.version, build.old) or groups_of_rows(
+                    bare, tree
+                )
                 elements = _count_elements(cursor, shape, groups)
-            sql = self._write_from_kept(cursor, shape, table.version, build.old)
+            sql = self._write_from_materialized(cursor, shape, table.version, build.old)
             array_bits = 0
             if sql is None:
                 sql, array_bits = self._write_from_rows(cursor, shape, table.version, attempt)
@@ -115,14 +117,14 @@ class AggregateMaker:
         others = joined.tables - {tree.base.name}
         made = Aggregate(self.model.name, shape, table.name, table.version, rows, others, coded)
         size = rows * shape.group_bytes + elements * VALUE_BYTES
-        return KeptAggregate(made, joined, hold, changes, shape, columns[tree.base.name], size)
+        return MaterializedAggregate(made, joined, hold, changes, shape, columns[tree.base.name], size)
 
-    def _write_from_kept(
-        self, cursor: Cursor, shape: AggregateShape, version: int, old: KeptAggregate | None
+    def _write_from_materialized(
+        self, cursor: Cursor, shape: AggregateShape, version: int, old: MaterializedAggregate | None
     ) -> str | None:
         """Return the SQL of the groups over other aggregates. It never subtracts, so rounding errors do not add up."""
         tree = self.model.joins
-        for kept in self.list_kept():
+        for kept in self.list_materialized():
             other = kept.aggregate
             if (
                 other.shape.names > shape.names

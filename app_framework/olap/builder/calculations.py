@@ -9,7 +9,7 @@ from typing import cast
 from app_framework.database import Database
 from app_framework.database.model.datatype import BIGINT, DOUBLE, DataType
 from app_framework.errors import near_matches
-from app_framework.olap.calendars.levels import is_above, is_date, is_placed, tells_time
+from app_framework.olap.calendars.levels import determines_time, is_above, is_date, is_placed
 from app_framework.olap.model.aggregation import ADDITIVE, Aggregation, Aggregations
 from app_framework.olap.model.calculation import (
     Ancestor,
@@ -206,7 +206,7 @@ class CalculationBuilder:
         above = self._above(level) if window else ()
         dated = level
         path = (*self._coarser(level), level)
-        if window and level.day is not None and not level.timed and is_placed(path) and not tells_time(path):
+        if window and level.day is not None and not level.timed and is_placed(path) and not determines_time(path):
             # the calendar knows when such a period begins
             dated = level.day
             above = path[:-1][:1]
@@ -294,7 +294,7 @@ class CalculationBuilder:
             return self._shift_by_members(definition, of, level, level.full_name, period.months // level.period.months)
         above = self._coarser(level)
         # A period of a calendar with dates, such as a fiscal month, moves with its days.
-        dated = level if level.day is None or tells_time((*above, level)) else level.day
+        dated = level if level.day is None or determines_time((*above, level)) else level.day
         if self._refuses_times(definition, "by", dated, [period], self._above(dated)):
             return None
         return DateShift(of.name, level, period, above, self._ignored(definition)), of.type
@@ -310,7 +310,7 @@ class CalculationBuilder:
             text = f"`by` names {level.name!r} or a level above it in hierarchy {level.dimension}.{level.hierarchy}."
             self._refuse(definition, "by", "INVALID_PARTITION", text)
             return None
-        is_known = level.day is not None or level.role in ("", "listed") or tells_time((*above, level))
+        is_known = level.day is not None or level.role in ("", "listed") or determines_time((*above, level))
         if level.timed or not is_known:
             text = f"to move by members, {level.name!r} needs a calendar of days; add the date as a level."
             if level.timed:

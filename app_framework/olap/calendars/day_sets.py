@@ -13,7 +13,7 @@ from collections.abc import Mapping, Sequence
 
 from app_framework.database.model.quoting import literal, quote
 from app_framework.olap.calendars.checks import write_is_period
-from app_framework.olap.calendars.levels import decides, is_date, tells_time
+from app_framework.olap.calendars.levels import decides, determines_time, is_date
 from app_framework.olap.calendars.placeholders import write_is_ordinary, write_is_placeholder
 from app_framework.olap.calendars.table import COUNTS, DATE, HAS_FACTS, NUMBER, TIME, UNDATED, Calendar
 from app_framework.olap.model.calculation import DateShift, LastMember
@@ -155,7 +155,7 @@ def _list_between(move: DateShift) -> list[Level]:
 
 def _is_daily(move: DateShift) -> bool:
     return is_date(move.level) or (
-        tells_time(move.path) and move.level.part is not None and move.level.part[0] == "day"
+        determines_time(move.path) and move.level.part is not None and move.level.part[0] == "day"
     )
 
 

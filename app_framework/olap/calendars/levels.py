@@ -45,7 +45,7 @@ def is_in_calendar(level: Level, way: Level) -> bool:
         return level.dimension == way.dimension
     if level.date != way.date:
         return is_above(level, way) and bool(level.date)
-    return way.timed or not level.timed or is_date(level) or level._grain.tells_date
+    return way.timed or not level.timed or is_date(level) or level._grain.determines_date
 
 
 def filters_calendar(condition: Condition, way: Level) -> bool:
@@ -88,7 +88,7 @@ def find_named_months(levels: Sequence[Level]) -> Mapping[str, Level]:
     return parts if is_plain and is_path and [*parts] in names else {}
 
 
-def tells_time(path: Sequence[Level]) -> bool:
+def determines_time(path: Sequence[Level]) -> bool:
     """Return whether the time of a member of a path can be computed from the member itself."""
     return path[-1].type.family in TIMES or path[-1] in find_civil_parts(path)[-1:]
 
@@ -110,7 +110,7 @@ def is_placed(path: Sequence[Level]) -> bool:
     """Return whether each member of a path is one period of a calendar. A month is not without its year."""
     top = path[0]
     way = path[-1]
-    if not way.date or tells_time(path) or list_from_day(path):
+    if not way.date or determines_time(path) or list_from_day(path):
         return bool(way.date)
     comes_again = top.part is not None and top.part[0] not in ("year", "isoyear")
     # A level that is alone in its hierarchy, such as the weekday of a calendar table, may come again as well.
@@ -148,7 +148,7 @@ def follows(path: Sequence[Level], level: Level) -> bool:
 
 def divides(level: Level, way: Level) -> bool:
     """Return whether a level of times is finer than another level, in its hierarchy or in another one."""
-    if (level.type.family not in TIMES and not level._grain.tells_date) or level == way:
+    if (level.type.family not in TIMES and not level._grain.determines_date) or level == way:
         return False
     if place_of(level) == place_of(way):
         return level.ordinal > way.ordinal

@@ -52,7 +52,7 @@ class CalendarRoles:
     version: int = field(compare=False)  # the newest version before these rows were read
     doubts: Mapping[Path, str] = field(compare=False)  # the reasons why some tables may have been misjudged
     # Returns the roles for other rows, given the sources of their tables.
-    repeat: Callable[[Run, Mapping[str, str]], CalendarRoles] = field(compare=False)
+    survey_again: Callable[[Run, Mapping[str, str]], CalendarRoles] = field(compare=False)
 
     def assign(self, dimensions: Sequence[Dimension]) -> tuple[Dimension, ...]:
         """Return dimensions whose levels know their calendar."""
@@ -86,9 +86,9 @@ class CalendarFinder:
                 levels[name] = self._compute_from_date(level, columns[name], types[columns[name]])
         for hierarchy in hierarchies:
             levels |= _store_above_date([levels[each.full_name] for each in hierarchy.levels if not each.measured])
-        return self._repeat(levels, self.database.query, {})
+        return self._survey_again(levels, self.database.query, {})
 
-    def _repeat(self, levels: Mapping[str, Level], run: Run, sources: Mapping[str, str]) -> CalendarRoles:
+    def _survey_again(self, levels: Mapping[str, Level], run: Run, sources: Mapping[str, str]) -> CalendarRoles:
         return replace(self, tree=self.tree.at(sources))._survey_tables(levels, run)
 
     def _survey_tables(self, computed: Mapping[str, Level], run: Run) -> CalendarRoles:
@@ -108,7 +108,7 @@ class CalendarFinder:
         behind = (join for path, join in self.tree.joins.items() if any(path[: len(root)] == root for root in roots))
         summary = tuple((each.date, each.role, each.period) for each in levels.values())
         tables = frozenset(join.table.name for join in behind)
-        return CalendarRoles(summary, levels, tables, version, self._doubts, partial(self._repeat, computed))
+        return CalendarRoles(summary, levels, tables, version, self._doubts, partial(self._survey_again, computed))
 
     def _adopt_traits(self, levels: Mapping[str, Level]) -> dict[str, Level]:
         """Return the levels of a query cube with what its data cubes have found in their tables."""

@@ -179,7 +179,7 @@ def _choose_clock(way: Level, levels: set[Level], moves: Sequence[DateShift]) ->
 
 def _choose_time(way: Level, levels: set[Level], moves: Sequence[DateShift]) -> Level | None:
     """Return the clock for levels that tell date and time: the finest of them if possible, else the exact time."""
-    times = [each for each in levels if each.timed and each._grain.tells_date and each.date == way.date]
+    times = [each for each in levels if each.timed and each._grain.determines_date and each.date == way.date]
     for time in sorted(filter(is_truncated, times), key=lambda each: (each != way, each.full_name)):
         is_in_step = not any(move.period.seconds * SECOND_US % time._grain.step_us for move in moves if move.period)
         if is_in_step and all(each == time or decides((time,), each) for each in levels):

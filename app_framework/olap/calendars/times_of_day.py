@@ -46,11 +46,11 @@ def probe_grain(database: Database, level: Level, kind: DataType) -> TimeGrain:
         if error.kind == "interrupted":
             raise
         return TimeGrain()
-    tells_date, changes, is_sorted, step = cast("tuple[bool, list[int] | None, bool, int | None]", found)
+    determines_date, changes, is_sorted, step = cast("tuple[bool, list[int] | None, bool, int | None]", found)
     if level.computed:
-        return TimeGrain(tells_date=tells_date)
+        return TimeGrain(determines_date=determines_date)
     # Buckets of times with a zone begin at midnight in UTC, so a long one may have two dates in the zone of a query.
     is_in_utc = level.type.family == "zoned" and "time_bucket" in level.of_day
     if step and not (_ZONE_STEP_US if is_in_utc else _DAY_US) % step:
-        return TimeGrain(step, tells_date=True, is_sorted=True, is_truncated=True)
-    return TimeGrain(1 if is_in_utc else gcd(_DAY_US, *(changes or ())), tells_date, is_sorted)
+        return TimeGrain(step, determines_date=True, is_sorted=True, is_truncated=True)
+    return TimeGrain(1 if is_in_utc else gcd(_DAY_US, *(changes or ())), determines_date, is_sorted)

@@ -102,7 +102,7 @@ class ModelVersions:
         assert self._roles is not None
         state = self._name_state(branch, view.version)
         if (roles := self._by_state.get(state)) is None:
-            roles = self._roles.repeat(cursor.rows, view.sources)
+            roles = self._roles.survey_again(cursor.rows, view.sources)
             # A read of the newest version may run without a transaction, and then sees the commits that come.
             if view.sources or self._find_last_change() <= view.version:
                 self._by_state.keep(state, roles)

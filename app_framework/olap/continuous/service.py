@@ -47,7 +47,7 @@ from app_framework.olap.continuous.state import (
     step,
 )
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
-from app_framework.olap.long_queries import is_long, run_aside
+from app_framework.olap.long_queries import is_long, run_off_loop
 from app_framework.olap.manager import Manager
 from app_framework.olap.modeler import ModelChange
 from app_framework.olap.query import CubeQuery
@@ -123,7 +123,7 @@ class FollowCounts:
 
     asked: int = 0
     skipped: int = 0
-    told: int = 0
+    notified: int = 0
 
 
 class Follow:
@@ -286,7 +286,7 @@ class ContinuousQueries:
         while True:
             await asyncio.sleep(LOOK_AT_CLOCK_S)
             if day != (day := dates.today(followed.query)):
-                self._repeat(followed)
+                self._rerun(followed)
 
     async def _listen(self, cube: str, listener: CommitListener) -> None:
         while True:
@@ -296,7 +296,7 @@ class ContinuousQueries:
                 if source:
                     for followed in tuple(source.queries.values()):
                         if uses_branch_level(followed.query):
-                            self._repeat(followed)
+                            self._rerun(followed)
                         elif (commits := by_branch.get(followed.query.branch)) is not None:
                             self._happened(followed, Committed(commits))
             source = self._sources.get(cube)
@@ -329,9 +329,9 @@ class ContinuousQueries:
             source = self._sources.get(name)
             if source:
                 for followed in tuple(source.queries.values()):
-                    self._repeat(followed)
+                    self._rerun(followed)
 
-    def _repeat(self, followed: _FollowedQuery) -> None:
+    def _rerun(self, followed: _FollowedQuery) -> None:
         self._happened(followed, Committed(CommitNews(followed.query.branch, followed.watch.version, None)))
 
     def _happened(self, followed: _FollowedQuery, event: Event) -> None:
@@ -372,7 +372,7 @@ class ContinuousQueries:
     async def _run(self, followed: _FollowedQuery, effect: RunQuery) -> None:
         try:
             async with self._slots:
-                event: Event = await self._answer(followed, effect)
+                event: Event = await self._run_query(followed, effect)
         except Exception as error:
             passing = isinstance(error, ServiceUnavailableError) or getattr(error, "code", "") in PASSING
             if not passing and not isinstance(error, UserError):
@@ -380,7 +380,7 @@ class ContinuousQueries:
             event = Failed(error, passing)
         self._happened(followed, event)
 
-    async def _answer(self, followed: _FollowedQuery, effect: RunQuery) -> Answered | Untouched:
+    async def _run_query(self, followed: _FollowedQuery, effect: RunQuery) -> Answered | Untouched:
         cube = followed.manager._route_query(followed.cube, followed.query)
         query = await pin_periods(cube, followed.query)
         if effect.since is not None and effect.tables is not None and query == followed.answered:
@@ -393,10 +393,10 @@ class ContinuousQueries:
         bounded = query if query.limit is not None and query.limit <= most else replace(query, limit=most + 1)
         cells = await cube.query(bounded)
         if query != await pin_periods(cube, followed.query):
-            self._repeat(followed)
+            self._rerun(followed)
         if len(cells) > most:
             raise FollowedTooLargeError(most)
-        tables = await run_aside(lambda: cube.tables(query), if_long=is_long(query))
+        tables = await run_off_loop(lambda: cube.tables(query), if_long=is_long(query))
         version = max(cells.versions.values(), default=0)
         if followed.watch.answer is not None:
             earlier = followed.watch.answer
@@ -425,7 +425,7 @@ class ContinuousQueries:
     def _deliver(self, followed: _FollowedQuery, follower: str, message: AnswerMessage | FailureMessage) -> None:
         inbox = followed.inboxes.get(follower)
         if inbox is not None:
-            self.counts.told += 1
+            self.counts.notified += 1
             inbox(message)
 
     def __repr__(self) -> str:

@@ -15,7 +15,7 @@ from itertools import islice
 from types import TracebackType
 from typing import TYPE_CHECKING, Protocol, TypeVar, runtime_checkable
 
-from app_framework._internal.marks import write_marks
+from app_framework._internal.result_warnings import write_warnings
 from app_framework.database.engine.query_pool import PendingResult
 from app_framework.database.expressions.parser import UnresolvedNameError
 from app_framework.database.model.datatype import BIGINT, VARCHAR, DataType
@@ -173,7 +173,7 @@ class RowColumn:
 
     def output(self, time_zone: str = "") -> str:
         """Return the SQL of the answered value, in a type that JSON, Arrow and Python can write."""
-        return f"{_answered_sql(self.sql, self.type, time_zone)} AS {quote(self.name)}"
+        return f"{_write_result_sql(self.sql, self.type, time_zone)} AS {quote(self.name)}"
 
     def answered(self, time_zone: str = "") -> DataType:
         """Return the type of the answered value."""
@@ -357,7 +357,7 @@ def _steps(text: str) -> tuple[str, ...]:
     return tuple(quoted or plain for quoted, plain in _STEP.findall(text))
 
 
-def _answered_sql(sql: str, kind: DataType, time_zone: str) -> str:
+def _write_result_sql(sql: str, kind: DataType, time_zone: str) -> str:
     if kind.family == "zoned":
         return utc_sql(sql, time_zone)
     if kind.family in ("other", "uuid") or kind.sql.upper().startswith("ENUM"):
@@ -483,7 +483,7 @@ class RowSet:
             "columns": [column.to_dict() for column in self.columns],
             "count": self.count,
             "versions": self.versions,
-            **write_marks(self.missing),
+            **write_warnings(self.missing),
         }
 
     def close(self) -> None:
@@ -497,7 +497,7 @@ class RowSet:
         return self
 
     def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
         self.close()
 

@@ -18,11 +18,11 @@ from app_framework.olap.errors import (
     QueryProblem,
 )
 from app_framework.olap.execution.attempt import Attempt
+from app_framework.olap.execution.calendar_cache import CalendarCache, CalendarReader
 from app_framework.olap.execution.cube_reader import CubeAttributes, CubeReader, PlanCache
 from app_framework.olap.execution.drillthrough import RowPlan, RowSet, open_rows
-from app_framework.olap.execution.kept_calendars import CalendarReader, KeptCalendars
-from app_framework.olap.execution.kept_keys import KeptKeys, KeyReader, has_few_keys, list_key_columns
-from app_framework.olap.execution.kept_trees import KeptTrees, TreeReader
+from app_framework.olap.execution.key_cache import KeyCache, KeyReader, has_few_keys, list_key_columns
+from app_framework.olap.execution.tree_cache import TreeCache, TreeReader
 from app_framework.olap.optimizer.bitmaps import BITMAPS_FROM, DistinctBitmaps
 from app_framework.olap.optimizer.plan_rewriter import PlanRewriter
 from app_framework.olap.planner.statement import Statement, may_be_untouched, write_touched
@@ -54,9 +54,9 @@ class LocalReader(CubeReader):
         super().__init__(cube, models)
         self.optimizer = optimizer
         self._find_aggregates = find_aggregates
-        self.keys = KeptKeys(cube.database)
-        self._trees = KeptTrees(cube.database)
-        self._calendars = KeptCalendars(cube.database)
+        self.keys = KeyCache(cube.database)
+        self._trees = TreeCache(cube.database)
+        self._calendars = CalendarCache(cube.database)
         rows_min = bitmaps_from
         if rows_min is None:  # without bitmaps, the totals of distinct counts cannot be merged from cells
             rows_min = 0 if self.optimizer.rewrites.mode("totals-from-cells") == "always" else BITMAPS_FROM

@@ -37,8 +37,8 @@ REPORTED_MAX = 3
 """The most missing nodes that an error names for one filter."""
 COMPARED_MAX = 20_000
 """The most nodes among which similar names are looked for."""
-LOOKUPS_KEPT = 256
-KEPT_NODES_MAX = 100
+LOOKUPS_CACHED = 256
+CACHED_NODES_MAX = 100
 
 
 def list_node_filters(plan: QueryPlan) -> dict[Subtrees, str]:
@@ -120,7 +120,7 @@ class NodeFinder:
 
     def __init__(self, database: Database) -> None:
         self._database = database
-        self._found = RecentValues[object, Depths](LOOKUPS_KEPT)
+        self._found = RecentValues[object, Depths](LOOKUPS_CACHED)
 
     def resolve(self, plan: QueryPlan, view: DataView, run: Run, aggregate: AggregateRows | None = None) -> QueryPlan:
         """Return a plan with the depths of its nodes in a version, or in the engine that `aggregate` asks.
@@ -144,7 +144,7 @@ class NodeFinder:
         if tree.rule is not None:
             tables |= tree.base_tables | {join.table.name for join in tree.needed(filter_.levels[0].joins)}
         changed = max(self._database.changes(table).last for table in tables)
-        is_kept = changed <= view.version and not view.sources and len(filter_.nodes) <= KEPT_NODES_MAX
+        is_kept = changed <= view.version and not view.sources and len(filter_.nodes) <= CACHED_NODES_MAX
         if is_kept and (known := self._found.get((filter_, changed))) is not None:
             return known
         found = _read_depths(filter_, tree, _write_members(filter_, tree), run)

@@ -89,7 +89,7 @@ class AnswerCache:
         self.evictions = 0
         self.size_bytes = 0
         self.queries = QueryCache()
-        self._kept: OrderedDict[str, EncodedAnswer] = OrderedDict()
+        self._entries: OrderedDict[str, EncodedAnswer] = OrderedDict()
         self._latest: dict[str, str] = {}  # the key of the answer that was added last, by its series
         self._running: dict[str, _Computation] = {}
 
@@ -128,15 +128,15 @@ class AnswerCache:
 
     def peek(self, key: str) -> EncodedAnswer | None:
         """Return the answer for a key, or None if it is not in the cache."""
-        kept = self._kept.get(key)
+        kept = self._entries.get(key)
         if kept is not None:
-            self._kept.move_to_end(key)
+            self._entries.move_to_end(key)
             self.hits += 1
         return kept
 
     def find_latest(self, series: str) -> EncodedAnswer | None:
         """Return the answer that was added last for any version of the data."""
-        return self._kept.get(self._latest.get(series, ""))
+        return self._entries.get(self._latest.get(series, ""))
 
     def replace(self, old: EncodedAnswer, key: str, new: EncodedAnswer) -> None:
         """Replace an answer by the same one for a later version, which counts as a hit."""
@@ -146,7 +146,7 @@ class AnswerCache:
 
     def clear(self) -> None:
         """Remove every answer."""
-        self._kept.clear()
+        self._entries.clear()
         self._latest.clear()
         self.size_bytes = 0
 
@@ -168,20 +168,20 @@ class AnswerCache:
         if answer.series:
             self._remove(self._latest.get(answer.series, ""))
             self._latest[answer.series] = key
-        self._kept[key] = answer
+        self._entries[key] = answer
         self.size_bytes += answer.size_bytes
         while self.size_bytes > self.bytes_max:
-            self._remove(next(iter(self._kept)))
+            self._remove(next(iter(self._entries)))
             self.evictions += 1
 
     def _remove(self, key: str) -> None:
-        if (removed := self._kept.pop(key, None)) is not None:
+        if (removed := self._entries.pop(key, None)) is not None:
             self.size_bytes -= removed.size_bytes
             if self._latest.get(removed.series) == key:
                 del self._latest[removed.series]
 
     def __len__(self) -> int:
-        return len(self._kept)
+        return len(self._entries)
 
     def __repr__(self) -> str:
         return f"<AnswerCache {len(self)} answers, {self.size_bytes:,} of {self.bytes_max:,} bytes>"

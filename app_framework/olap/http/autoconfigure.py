@@ -140,7 +140,7 @@ class OlapHttpAutoConfiguration:
             connections_max=bounds.max_connections,
             queries_max=bounds.max_queries,
             message_bytes_max=bounds.max_message_size,
-            patience_s=bounds.patience.total_seconds(),
+            send_timeout_s=bounds.patience.total_seconds(),
         )
         streams = CubeStreams(lambda: _find_whole(context), settings, lambda: _follow_limits(context.environment))
         if metrics is not None:

@@ -16,21 +16,21 @@ from starlette.requests import Request
 from starlette.responses import Response, StreamingResponse
 from starlette.websockets import WebSocket
 
-from app_framework._internal.marks import write_marks
+from app_framework._internal.result_warnings import write_warnings
 from app_framework.database.versions.branches import MASTER
 from app_framework.errors import ServiceUnavailableError, UserError, near_matches
 from app_framework.olap import CellSet, CellStream, CubeQuery, Manager, QueryError, RowSet
-from app_framework.olap.change_explanation import ChangeQuestion, explain_change
+from app_framework.olap.change_explanation import ChangeQuery, explain_change
 from app_framework.olap.errors import INVALID_REQUEST, QueryProblem, TooManyQuestionsError
 from app_framework.olap.execution import arrow
-from app_framework.olap.freshness import catch_up, has_same_rows, is_repeatable, list_marks, read_state
+from app_framework.olap.freshness import catch_up, has_same_rows, is_cacheable, list_result_warnings, read_state
 from app_framework.olap.http import query_address
 from app_framework.olap.http.answer_cache import AnswerCache, EncodedAnswer, ParsedQuery, QueryCache
 from app_framework.olap.http.branch_routes import add_branches
 from app_framework.olap.http.restamping import restamp_answer
 from app_framework.olap.http.streams import CubeStreams
 from app_framework.olap.http.workbook import XLSX, workbook_of, workbook_of_rows
-from app_framework.olap.long_queries import LONG_BYTES, read_ahead, run_aside
+from app_framework.olap.long_queries import LONG_BYTES, read_ahead, run_off_loop
 from app_framework.olap.relative_dates import pin_periods
 from app_framework.olap.scenarios.level import uses_branch_level
 from app_framework.security import Principal, Role
@@ -169,7 +169,7 @@ async def list_members(
     reading = target.members(level, prefix=prefix, limit=limit, branch=branch, version=version)
     members = await while_connected(request, reading)
     read.note(len(members))
-    marks = write_marks(list_marks(members))
+    marks = write_warnings(list_result_warnings(members))
     headers = tag_headers(tag) if tag and not marks else None
     return _json({"cube": cube, "level": level, "members": members, **marks}, headers)
 
@@ -217,7 +217,7 @@ async def query_cube(
     The answer has its measures by levels, as JSON, Arrow stream, CSV or workbook according to `Accept`. With
     `text/csv; formulas=text`, no text runs as a formula in a spreadsheet.
     """
-    return await _answer_query(cube, request, manager, cache)
+    return await _respond_to_query(cube, request, manager, cache)
 
 
 @router.get("/cubes/{cube}/query", operation_id="queryCubeByAddress")
@@ -233,12 +233,12 @@ async def query_by_address(
     cube: CubeName, request: Request, manager: Autowired[Manager], cache: Autowired[AnswerCache]
 ) -> Response:
     """Query a cube by an address. The answer is that of a POST. Repeat `where.NAME=VALUE` for several members."""
-    return await _answer_query(cube, request, manager, cache)
+    return await _respond_to_query(cube, request, manager, cache)
 
 
 async def query_directly(request: Request, cube: str) -> Response:
     """Answer like `query_cube`, but without FastAPI's routing and dependencies."""
-    return await _answer_query(cube, request, await _MANAGER(request), await _CACHE(request))
+    return await _respond_to_query(cube, request, await _MANAGER(request), await _CACHE(request))
 
 
 _MANAGER = Resolver(Manager)
@@ -304,7 +304,7 @@ async def explain_change_of_measure(
 ) -> Response:
     """Explain why a measure changed between two periods: the members that moved it, by level, largest first."""
     scope = body.model_dump(include={"alternatives", "define", "time_zone", "branch", "version"}, by_alias=True)
-    question = ChangeQuestion(body.measure, body.before, body.after, body.where, body.levels, body.limit, scope)
+    question = ChangeQuery(body.measure, body.before, body.after, body.where, body.levels, body.limit, scope)
     query = manager.read(cube, question.query_of({**body.before, **body.after}))
     read = access_of(request).check_query(cube, query)
     answer = await while_connected(request, explain_change(manager, cube, question))
@@ -338,7 +338,7 @@ async def drill_through(cube: CubeName, request: Request, manager: Autowired[Man
 add_branches(router)
 
 
-async def _answer_query(cube: str, request: Request, manager: Manager, cache: AnswerCache) -> Response:
+async def _respond_to_query(cube: str, request: Request, manager: Manager, cache: AnswerCache) -> Response:
     parsed = await _parse_cached(cube, request, manager, cache.queries)
     target = parsed.cube
     query = parsed.query
@@ -347,7 +347,7 @@ async def _answer_query(cube: str, request: Request, manager: Manager, cache: An
         target = manager._route_query(cube, query)
         parsed = ParsedQuery(target, query, parsed.media_type)
     if query.fresh or (is_comparison and parsed.has_periods):  # each branch finds the days of its periods
-        return await _answer_uncached(parsed, request, read)
+        return await _respond_uncached(parsed, request, read)
     await catch_up(target, query)
     if parsed.has_periods:
         # With their dates in the query, tag and cached answer belong to one day.
@@ -359,7 +359,7 @@ async def _answer_query(cube: str, request: Request, manager: Manager, cache: An
     except ServiceUnavailableError:
         if query.unavailable == "fail":
             raise
-        return await _answer_uncached(parsed, request, read)
+        return await _respond_uncached(parsed, request, read)
     # A query for a removed version is refused, even if its answer is still in the cache.
     answer = cache.peek(tag) if query.version is None or await _is_valid(parsed) else None
     if client_has(request, tag) and (answer is not None or await _is_valid(parsed)):
@@ -367,7 +367,7 @@ async def _answer_query(cube: str, request: Request, manager: Manager, cache: An
         return not_modified(tag)
     answer = answer or await _reuse_answer(parsed, cache)
     if answer is None and parsed.media_type == ARROW:
-        return await _answer_as_arrow(parsed, request, cache, read)
+        return await _respond_with_arrow(parsed, request, cache, read)
     if answer is None:
         compute = partial(_compute, parsed)
         answer = await cache.get(_shared_key(tag, query), compute, partial(while_client_stays, request))
@@ -383,7 +383,7 @@ async def _reuse_answer(parsed: ParsedQuery, cache: AnswerCache) -> EncodedAnswe
     versions = parsed.cube.versions(parsed.query)
     tag = parsed.tag_at(versions)
     compare = partial(has_same_rows, parsed.cube, parsed.query, earlier.versions, versions)
-    if not await run_aside(compare, if_long=parsed.is_long):
+    if not await run_off_loop(compare, if_long=parsed.is_long):
         return None
     answer = restamp_answer(earlier, versions, tag)
     cache.replace(earlier, tag, answer)
@@ -391,16 +391,16 @@ async def _reuse_answer(parsed: ParsedQuery, cache: AnswerCache) -> EncodedAnswe
 
 
 async def _is_valid(parsed: ParsedQuery) -> bool:
-    return not await run_aside(lambda: parsed.cube.check(parsed.query), if_long=parsed.is_long)
+    return not await run_off_loop(lambda: parsed.cube.check(parsed.query), if_long=parsed.is_long)
 
 
 async def read_document(request: Request, read: Callable[[Any], T]) -> T:
     """Return the result of `read` for the JSON body of a request. A long body is read outside the event loop."""
     body = await request.body()
-    return await run_aside(lambda: read(read_json(body)), if_long=len(body) > LONG_BYTES)
+    return await run_off_loop(lambda: read(read_json(body)), if_long=len(body) > LONG_BYTES)
 
 
-async def _answer_uncached(parsed: ParsedQuery, request: Request, read: AuditedRead) -> Response:
+async def _respond_uncached(parsed: ParsedQuery, request: Request, read: AuditedRead) -> Response:
     """Return an answer whose versions are not known before: a fresh one, or that of the available nodes."""
     if parsed.media_type == ARROW:
         stream = await while_connected(request, parsed.cube.query_stream(parsed.query))
@@ -426,7 +426,7 @@ async def _parse_cached(cube: str, request: Request, manager: Manager, cache: Qu
             document = _read_address(cube, request, manager) if is_address else read_json(source)
             return ParsedQuery(target, manager.read(cube, document), media_type)
 
-        parsed = await run_aside(parse, if_long=len(source) > LONG_BYTES)
+        parsed = await run_off_loop(parse, if_long=len(source) > LONG_BYTES)
         cache.keep(source, parsed)
     return parsed
 
@@ -448,12 +448,12 @@ def _read_address(cube: str, request: Request, manager: Manager) -> object:
     return query_address.document_of(request.query_params.multi_items(), type_of)
 
 
-async def _answer_as_arrow(parsed: ParsedQuery, request: Request, cache: AnswerCache, read: AuditedRead) -> Response:
+async def _respond_with_arrow(parsed: ParsedQuery, request: Request, cache: AnswerCache, read: AuditedRead) -> Response:
     model = read_state(parsed.cube)
     stream = await while_connected(request, parsed.cube.query_stream(parsed.query))
     read.note(lambda: stream.rows_read)
     response = await _arrow_response(stream)
-    if not is_repeatable(stream) or read_state(parsed.cube) != model:
+    if not is_cacheable(stream) or read_state(parsed.cube) != model:
         return response
     tag = parsed.tag_at(stream.versions)
     response.headers.update(tag_headers(tag))
@@ -503,10 +503,10 @@ async def rows_response(rows: RowSet, media_type: str, name: str) -> Response:
 
 def _row_headers(rows: RowSet) -> dict[str, str]:
     headers = {"X-Cube": quote(rows.cube), "X-Versions": json.dumps(rows.versions), "X-Count": str(rows.count)}
-    return headers | _mark_headers(rows.missing)
+    return headers | _write_warning_headers(rows.missing)
 
 
-def _mark_headers(missing: Sequence[Mapping[str, object]]) -> dict[str, str]:
+def _write_warning_headers(missing: Sequence[Mapping[str, object]]) -> dict[str, str]:
     """Return the headers of a partial answer. Marks that are too long lose their members, and then the last ones go."""
     if not missing:
         return {}
@@ -531,7 +531,7 @@ async def _compute(parsed: ParsedQuery) -> EncodedAnswer:
     model = read_state(parsed.cube)
     cells = await parsed.cube.query(parsed.query)
     # If the data cubes of a query cube changed during the query, the answer belongs to no known state.
-    tag = None if not is_repeatable(cells) or read_state(parsed.cube) != model else parsed.tag_at(cells.versions)
+    tag = None if not is_cacheable(cells) or read_state(parsed.cube) != model else parsed.tag_at(cells.versions)
     media_type = parsed.media_type
     series = parsed.series()
     headers = {
@@ -543,7 +543,7 @@ async def _compute(parsed: ParsedQuery) -> EncodedAnswer:
         body = await asyncio.to_thread(workbook_of, cells)
         response = Response(body, headers=headers, media_type=XLSX)
         return EncodedAnswer(body, media_type, key=tag, response=response, is_reusable=tag is not None, rows=len(cells))
-    if len(cells) > rows_at_once(len(cells.columns)) or not is_repeatable(cells):
+    if len(cells) > rows_at_once(len(cells.columns)) or not is_cacheable(cells):
         return EncodedAnswer(b"", media_type, headers, tag, cells, rows=len(cells))
     if media_type in (CSV, SPREADSHEET_CSV):
         pieces = cells.csv_pieces(for_spreadsheet=media_type == SPREADSHEET_CSV)
@@ -595,7 +595,7 @@ def _headers(cells: CellSet | CellStream) -> dict[str, str]:
         headers["X-Periods"] = periods
     if cells.left_out:
         headers["X-Left-Out"] = json.dumps(cells.left_out)
-    return headers | _mark_headers(cells.missing)
+    return headers | _write_warning_headers(cells.missing)
 
 
 def _visible(document: dict[str, Any], access: AccessCheck) -> Mapping[str, object]:
@@ -657,7 +657,7 @@ async def _read_batch(
         raise TooManyQuestionsError(manager.batch_max)
     questions = []
     for each in document:
-        questions.append(await run_aside(partial(_read, manager, each, access, route), if_long=is_large))
+        questions.append(await run_off_loop(partial(_read, manager, each, access, route), if_long=is_large))
         await asyncio.sleep(0)  # serve other requests between two queries
     return questions
 

@@ -21,7 +21,7 @@ from app_framework.errors import FrameworkError, UserError, near_matches
 from app_framework.olap import CubeQuery, Manager, QueryError
 from app_framework.olap.continuous.service import AnswerMessage, ContinuousQueries, FailureMessage, Follow
 from app_framework.olap.http.streams import StreamSettings
-from app_framework.olap.long_queries import LONG_BYTES, is_long, run_aside
+from app_framework.olap.long_queries import LONG_BYTES, is_long, run_off_loop
 from app_framework.security.audit import AuditedRead
 from app_framework.web.access import access_of
 from app_framework.web.content.encoding import dump_answer, dumps, loads_exact
@@ -126,19 +126,19 @@ class StreamSocket:
                 return
             text = received.get("text")
             await self._outbox.slots.acquire()
-            reply = await self._answer(text if text is not None else received.get("bytes") or b"")
+            reply = await self._handle_message(text if text is not None else received.get("bytes") or b"")
             if reply is None:
                 self._outbox.slots.release()
             else:
                 self._outbox.queue.put_nowait(_Reply(reply))
 
-    async def _answer(self, data: str | bytes) -> str | None:
+    async def _handle_message(self, data: str | bytes) -> str | None:
         """Execute a message and return the reply, which may be an error."""
         try:
             body = data.encode() if isinstance(data, str) else data
             if len(body) > self.settings.message_bytes_max:
                 raise BodyTooLargeError(self.settings.message_bytes_max, "server.streams.max-message-size")
-            message = await run_aside(lambda: read_message(body.decode()), if_long=len(body) > LONG_BYTES)
+            message = await run_off_loop(lambda: read_message(body.decode()), if_long=len(body) > LONG_BYTES)
         except UnicodeDecodeError:
             return problem(MessageError("a message is JSON, which is UTF-8", "", None), None)
         except UserError as error:
@@ -181,7 +181,7 @@ class StreamSocket:
         query = self.manager.read(self.cube, document)
         access_of(self.websocket).check_branch(query.branch)
         check = partial(self.queries.check, self.cube, query, manager=self.manager)
-        if problems := await run_aside(check, if_long=is_long(query)):
+        if problems := await run_off_loop(check, if_long=is_long(query)):
             raise QueryError.of(problems)
         return query
 
@@ -246,7 +246,7 @@ class StreamSocket:
                 elif self._is_wanted(item):
                     await self._send_update(item.registration, item.registration.unsent.popleft())
         except TimeoutError:
-            reason = f"nothing was read for {self.settings.patience_s:g} s (server.streams.patience)"
+            reason = f"nothing was read for {self.settings.send_timeout_s:g} s (server.streams.patience)"
             _logger.info("closed the connection of a client that follows cube %r: %s", self.cube, reason)
             await self._close(TRY_LATER, reason)
 
@@ -271,7 +271,7 @@ class StreamSocket:
 
     async def _send(self, text: str) -> None:
         if not self._closing:
-            async with asyncio.timeout(self.settings.patience_s):
+            async with asyncio.timeout(self.settings.send_timeout_s):
                 await self.websocket.send_text(text)
 
     async def _close(self, code: int, reason: str) -> None:

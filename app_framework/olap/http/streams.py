@@ -16,8 +16,8 @@ from app_framework.web.access import principal_of
 from app_framework.web.defaults import (
     STREAM_CONNECTIONS_MAX,
     STREAM_MESSAGE_BYTES_MAX,
-    STREAM_PATIENCE_S,
     STREAM_QUERIES_MAX,
+    STREAM_SEND_TIMEOUT_S,
 )
 from app_framework.web.errors import StoppingError, TooManyFollowedError
 from app_framework.web.serving.server import PHASE as SERVER_PHASE
@@ -40,7 +40,7 @@ class StreamSettings:
     connections_max: int = STREAM_CONNECTIONS_MAX  # the most open connections
     queries_max: int = STREAM_QUERIES_MAX  # the most queries of one connection
     message_bytes_max: int = STREAM_MESSAGE_BYTES_MAX  # the largest message from a client
-    patience_s: float = STREAM_PATIENCE_S  # the time that a client has to receive a message
+    send_timeout_s: float = STREAM_SEND_TIMEOUT_S  # the time that a client has to receive a message
 
 
 @dataclass(eq=False, repr=False)
@@ -123,7 +123,7 @@ class CubeStreams(Lifecycle):
             "cube.streams.queries": ("Queries that they follow.", lambda: self.registered),
             "cube.streams.asked": ("How often followed queries were run.", lambda: self._count("asked")),
             "cube.streams.skipped": ("Commits that changed no answer.", lambda: self._count("skipped")),
-            "cube.streams.sent": ("Views, changes and versions that were sent.", lambda: self._count("told")),
+            "cube.streams.sent": ("Views, changes and versions that were sent.", lambda: self._count("notified")),
         }
         for name, (description, value) in meters.items():
             metrics.gauge(name, value, description)

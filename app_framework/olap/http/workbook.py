@@ -15,7 +15,7 @@ from datetime import UTC, date, datetime, time
 from decimal import Decimal
 from typing import TYPE_CHECKING, Any
 
-from app_framework._internal.marks import describe_mark
+from app_framework._internal.result_warnings import describe_warning
 from app_framework._internal.text.format import FormatError, NumberFormat
 from app_framework.olap import CellSet
 from app_framework.olap.cellset import NOT_AVAILABLE, ROLLED_UP, CellColumn, value_text
@@ -70,10 +70,10 @@ def workbook_of(cells: CellSet) -> bytes:
     return book.content
 
 
-def _describe_missing(mark: Mapping[str, object]) -> tuple[str, str]:
-    named = [f"{level} {', '.join(map(value_text, kept))}" for level, kept in _members(mark.get("members")).items()]
-    text = describe_mark(mark, value_text) if "reason" in mark else "; ".join(named)
-    return f"missing: {mark.get('node')}", _fitting(text, "the list of missing members")
+def _describe_missing(warning: Mapping[str, object]) -> tuple[str, str]:
+    named = [f"{level} {', '.join(map(value_text, kept))}" for level, kept in _members(warning.get("members")).items()]
+    text = describe_warning(warning, value_text) if "reason" in warning else "; ".join(named)
+    return f"missing: {warning.get('node')}", _fitting(text, "the list of missing members")
 
 
 def workbook_of_rows(rows: RowSet) -> bytes:

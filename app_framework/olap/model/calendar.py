@@ -123,7 +123,7 @@ class TimeGrain:
     """The way in which a level that is computed from a time divides the day."""
 
     step_us: int = 1  # its member changes only at multiples of this time since midnight
-    tells_date: bool = False  # whether its members never come back, unlike the hours 0 to 23
+    determines_date: bool = False  # whether its members never come back, unlike the hours 0 to 23
     is_sorted: bool = False  # whether the members of a day sort in the order of time
     is_truncated: bool = False  # whether its member is the time, rounded down to the step
 
@@ -224,9 +224,9 @@ class Period:
 class TimeWindow:
     """The times that count for a cell, relative to its own time, such as the seven days up to it.
 
-    >>> TimeWindow.read("P7D").cuboid
+    >>> TimeWindow.read("P7D").frame_sql
     'RANGE BETWEEN (to_days(7) - to_microseconds(1)) PRECEDING AND CURRENT ROW'
-    >>> TimeWindow.read(["-P6D", 0]).cuboid
+    >>> TimeWindow.read(["-P6D", 0]).frame_sql
     'RANGE BETWEEN (to_days(6)) PRECEDING AND CURRENT ROW'
     """
 
@@ -256,7 +256,7 @@ class TimeWindow:
         return tuple(end for end in (self.first, self.last) if end is not None and end != HERE)
 
     @property
-    def cuboid(self) -> str:
+    def frame_sql(self) -> str:
         """The SQL of the window frame, over times in order."""
         return f"RANGE BETWEEN {self._bound(self.first, 'PRECEDING')} AND {self._bound(self.last, 'FOLLOWING')}"
 

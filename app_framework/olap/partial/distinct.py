@@ -384,7 +384,7 @@ NUMBERED_FROM = 20_000
 TEXTS_MAX = 2_000_000
 """The largest number of different texts in a dictionary. Columns with more are sent as texts."""
 
-KEPT_BYTES_MAX = 256 * 1024 * 1024
+CACHED_BYTES_MAX = 256 * 1024 * 1024
 NUMBERINGS_MAX = 16
 UNUSED_S = 24 * 3600.0
 """The time after which an unused dictionary may be dropped. No query takes that long."""
@@ -471,7 +471,7 @@ class KnownDictionaries:
         bytes_max: the memory for the texts. Dictionaries beyond it are sent again with every answer.
     """
 
-    def __init__(self, bytes_max: int = KEPT_BYTES_MAX) -> None:
+    def __init__(self, bytes_max: int = CACHED_BYTES_MAX) -> None:
         self._bytes_max = bytes_max
         self._known: dict[str, _KnownTexts] = {}
         self._numbers: dict[tuple[tuple[str, int], ...], list[Numbers]] = {}
@@ -520,13 +520,13 @@ class KnownDictionaries:
 
     def _has_room(self) -> bool:
         """Return whether another dictionary can be stored. If necessary, drop those that no running query needs."""
-        if self._kept_bytes() < self._bytes_max:
+        if self._cached_bytes() < self._bytes_max:
             return True
         oldest_s = time.monotonic() - UNUSED_S
         self._known = {token: known for token, known in self._known.items() if known.used_s > oldest_s}
-        return self._kept_bytes() < self._bytes_max
+        return self._cached_bytes() < self._bytes_max
 
-    def _kept_bytes(self) -> int:
+    def _cached_bytes(self) -> int:
         return sum(int(known.texts.nbytes) for known in self._known.values())
 
     def _renumbered(self, texts: Mapping[str, pa.Array], plain: Sequence[pa.Array]) -> list[Numbers]:

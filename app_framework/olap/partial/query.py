@@ -23,7 +23,7 @@ from uuid import UUID
 
 import pyarrow as pa
 
-from app_framework._internal.marks import LeftOut
+from app_framework._internal.result_warnings import LeftOut
 from app_framework.database.versions.branches import MASTER
 from app_framework.errors import FrameworkError, UserError
 from app_framework.olap.long_queries import LONG_VALUES, has_long_definitions

@@ -13,6 +13,7 @@ from typing import Literal
 from app_framework.database.model.quoting import quote
 from app_framework.olap.calendars.checks import is_checked
 from app_framework.olap.calendars.levels import (
+    determines_time,
     filters_calendar,
     find_named_months,
     is_above,
@@ -21,7 +22,6 @@ from app_framework.olap.calendars.levels import (
     is_in_calendar,
     is_placed,
     list_from_day,
-    tells_time,
 )
 from app_framework.olap.calendars.placeholders import FIRST_DAY, LAST_DAY
 from app_framework.olap.calendars.table import Calendar
@@ -191,7 +191,9 @@ class TimePlanner:
     def find_fixed_time(self, cuboid: Cuboid, move: DateShift) -> Level | None:
         """Return a level with date and time whose members a shift cannot compute, such as hours as text."""
         calendar = self.find_calendar(cuboid.over(move), move.path).calendar
-        return None if calendar.is_exact else next((each for each in calendar.levels if each._grain.tells_date), None)
+        return (
+            None if calendar.is_exact else next((each for each in calendar.levels if each._grain.determines_date), None)
+        )
 
     def explain_fixed(self, cuboid: Cuboid, move: DateShift) -> str:
         """Return why the days of the cells of a cuboid cannot be moved, "" if they can."""
@@ -246,7 +248,7 @@ def needs_order(cuboid: Cuboid, order: TimeOrder, grouping: int = 0) -> bool:
     times = [level for level in list_from_day(path) if level.timed]
     if times and not order.unit and all(level._grain.is_sorted and level.order == NATURAL for level in times):
         return False
-    return bool(path) and order.level.day is not None and is_placed(path) and not tells_time(path)
+    return bool(path) and order.level.day is not None and is_placed(path) and not determines_time(path)
 
 
 def is_valued_by_day(source: CalendarSource, last: LastMember, base: AggregateMeasure) -> bool:

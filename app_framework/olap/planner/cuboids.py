@@ -326,7 +326,7 @@ class Cuboid:
     def divided_by(self, levels: Sequence[Level]) -> Cuboid:
         """Return the finer cuboid with the members that the rows have of some levels, also if they were moved."""
         displaced = self.list_displaced(levels)
-        keys = tuple(_set_aside(key) if key.level in displaced else key for key in self.keys)
+        keys = tuple(_detach_from_hierarchy(key) if key.level in displaced else key for key in self.keys)
         finer = replace(self, keys=keys, beside_of=None).plus(map(self._mark_kept, levels))
         added = [replace(key, shifts=self.count_shifts(key.level)) for key in finer.keys[len(keys) :]]
         return replace(finer, keys=(*keys, *added)) if added else self
@@ -411,7 +411,7 @@ def is_among(level: Level, names: frozenset[str]) -> bool:
     return level.full_name in names or (bool(read) and all(each.full_name in names for each in read))
 
 
-def _set_aside(key: Key) -> Key:
+def _detach_from_hierarchy(key: Key) -> Key:
     """Return a key with the same members that is outside their hierarchy, so that a second key can have its level."""
     level = key.level
     name = f"#{key.shifts} {key.level.hierarchy}"

@@ -13,6 +13,7 @@ from typing import cast
 from app_framework.database.model.quoting import quote
 from app_framework.olap.calendars.levels import (
     decides,
+    determines_time,
     divides,
     filters_calendar,
     holds_along,
@@ -20,7 +21,6 @@ from app_framework.olap.calendars.levels import (
     is_along,
     is_in_calendar,
     is_placed,
-    tells_time,
 )
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
 from app_framework.olap.model.aggregation import COUNT_DISTINCT, COUNTS, SINGLE_VALUE, SUM
@@ -617,7 +617,7 @@ class CalculationPlan:
         def is_joined(grouping: int) -> bool:
             path = cuboid.path(walk.level, grouping)
             own = {key.level for _, key in cuboid.shown(grouping)}
-            if walk.period is None or not path or not tells_time([key.level for key in path]):
+            if walk.period is None or not path or not determines_time([key.level for key in path]):
                 return False
             is_whole = not any(divides(each, walk.level) for each in finer | own)
             return is_whole and (bool(why) or not (empty or cuboid.window_periods or cuboid.moves_along(walk.level)))
@@ -630,7 +630,7 @@ class CalculationPlan:
             raise QueryError.of([QueryProblem(INVALID_QUERY, "measures", text)])
         # Totals without a value stay empty, because the rows beside them are right.
         has_details = 0 not in moved or (
-            walk.period is not None and tells_time(walk.path) and bool(cuboid.path(walk.level))
+            walk.period is not None and determines_time(walk.path) and bool(cuboid.path(walk.level))
         )
         if not moved or (why and has_details):
             return False

@@ -40,7 +40,7 @@ from app_framework.olap.planner.requirements import asked_groupings
 from app_framework.olap.planner.stages import AggregateRows, RunFunctions, StageWriter, StatementTable, aggregated
 
 ROWS = "#rows"
-KEPT = "#kept"
+PASSING = "#kept"
 """The table of the cells that pass the conditions on measures."""
 PASSES = "#passes"
 
@@ -126,7 +126,7 @@ class _Writer:
             bound = len(self.parameters)
             cells = aggregated(self._cells(), self.parameters, bound, self._aggregate)
             tables = [*map(str, measured), f"cells AS{'' if having else once} (\n{indented(cells)}\n)"]
-            tables += [f"{quote(KEPT)} AS{once} (\n{indented(self._having())}\n)"] if having else []
+            tables += [f"{quote(PASSING)} AS{once} (\n{indented(self._having())}\n)"] if having else []
             return f"WITH {', '.join(tables)}\n{outer()}"
         beside = [lookup.table for lookup in self._plan.calculations.lookups]
         taken = [*(join.table.name for join in self._plan.tree.joins.values()), *beside]
@@ -146,7 +146,7 @@ class _Writer:
             spans=self._plan.spans,
         )
         tables, self._source = stages.write(2 if twice and not self._plan.having else 1)
-        tables += [f"{quote(KEPT)} AS{once} (\n{indented(self._having())}\n)"] if self._plan.having else []
+        tables += [f"{quote(PASSING)} AS{once} (\n{indented(self._having())}\n)"] if self._plan.having else []
         return f"WITH {', '.join(tables)}\n{outer()}"
 
     def _having(self) -> str:
@@ -157,7 +157,7 @@ class _Writer:
         plan = self._plan
         source = self._source
         where = self._where.over(BaseRows(self._plan.tree))
-        self._source = quote(KEPT)
+        self._source = quote(PASSING)
         conditions = [where.write(each.over(self._finite(each.measure))) for each in plan.having]
         passes = " AND ".join(conditions)
         if not self.grouped:

@@ -240,7 +240,7 @@ def _near(
         # An hour is an hour also in the night in which the clocks change, so the local time does not matter.
         time = f"make_timestamp(epoch_us({quote(path[-1].name)}))"
     cells = partition(cuboid, left, f"{time} IS NULL", *more)
-    return f"{cells} ORDER BY {time}", window.cuboid
+    return f"{cells} ORDER BY {time}", window.frame_sql
 
 
 def time_of(path: Sequence[Key], table: str = "") -> str:
@@ -331,12 +331,12 @@ def cell_join(calculation: CellReading, table: str, cuboid: Cuboid, groupings: G
             continue
         if level is not None and key.level.full_name == level.full_name:
             conditions.append(f"{alias}.{quote(key.name)} = {_shifted(calculation, key)}")
-        elif kept := _kept(calculation, cuboid, groupings, i):
+        elif kept := _write_key_value(calculation, cuboid, groupings, i):
             conditions.append(f"{alias}.{quote(key.name)} IS NOT DISTINCT FROM {kept}")
     return left_join(table, alias, conditions)
 
 
-def _kept(calculation: CellReading, cuboid: Cuboid, groupings: Groupings, i: int) -> str:
+def _write_key_value(calculation: CellReading, cuboid: Cuboid, groupings: Groupings, i: int) -> str:
     """Write the value of a key in the cell that is read: the same member, or null if that cell rolls the level up."""
     shown = [grouping for grouping in groupings if not grouping >> i & 1]
     kept = [grouping for grouping in shown if not target(calculation, cuboid, grouping) >> i & 1]

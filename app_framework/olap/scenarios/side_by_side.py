@@ -122,7 +122,7 @@ class SideBySide(FrameworkCube):
         deadline_s = loop_time_s() + query.timeout_s
         ask = partial(self._ask, self.cube.query, query, deadline_s)
         template = await self._prepare(query)
-        answers = await self._answer_together(query, ask, template)
+        answers = await self._run_together(query, ask, template)
         if template is None:
             template = next(iter(answers.values())) if answers else await ask(_probe_master(query))
         if any(cells.columns != template.columns for cells in answers.values()):
@@ -226,7 +226,7 @@ class SideBySide(FrameworkCube):
         with self._locating(query):
             return await self.cube.query(replace(_probe_master(query), fresh=True)) if query.fresh else None
 
-    async def _answer_together(
+    async def _run_together(
         self, query: CubeQuery, ask: Callable[[CubeQuery], Awaitable[CellSet]], fresh: CellSet | None
     ) -> dict[str, CellSet]:
         """Return the answer of each branch at one moment. Start again if a version, branch or replica goes away."""

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import TypeVar
 
-from app_framework._internal.marks import merge_marks
+from app_framework._internal.result_warnings import merge_warnings
 from app_framework.database.versions.branches import MASTER
 from app_framework.olap.cellset import CellColumn, CellSet
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
@@ -111,7 +111,7 @@ def stack_answers(query: CubeQuery, answers: Mapping[str, CellSet], template: Ce
         grouping=grouping,
         versions=join_versions({name: cells.versions for name, cells in answers.items()}),
         partial=any(cells.partial for cells in parts),
-        missing=merge_marks(mark for cells in parts for mark in cells.missing),
+        missing=merge_warnings(mark for cells in parts for mark in cells.missing),
     )
     stacked.periods = _drop_repeats([period for cells in answers.values() for period in cells.periods])
     return stacked

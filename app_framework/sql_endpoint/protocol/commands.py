@@ -11,7 +11,7 @@ from types import MappingProxyType
 
 import pyarrow as pa
 
-from app_framework._internal.marks import describe_marks
+from app_framework._internal.result_warnings import describe_warnings
 from app_framework.security.data_use import DataUse
 from app_framework.sql_endpoint.errors import (
     NO_TRANSACTION,
@@ -88,7 +88,7 @@ async def _query(session: SqlSession, text: SqlText | None, parameters: Sequence
             raise OutdatedStatementError
         rows = await present.run(arguments)
         if present.missing:
-            session.warnings.append(describe_marks(present.missing))
+            session.warnings.append(describe_warnings(present.missing))
         session.warnings.extend(present.notices)
         return CommandResult("SELECT", rows)
 

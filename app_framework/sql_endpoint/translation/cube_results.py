@@ -14,7 +14,7 @@ from typing import TypeVar
 import duckdb
 import pyarrow as pa
 
-from app_framework._internal.marks import Mark, needs_consent
+from app_framework._internal.result_warnings import ResultWarning, needs_consent
 from app_framework.errors import ServiceUnavailableError, UserError
 from app_framework.olap import CubeQuery, Drillthrough, Manager, QueryError
 from app_framework.olap.errors import IncompleteAnswerError
@@ -122,7 +122,7 @@ class CubeResults:
         self._known: list[str] = []
         self.asked: list[ExecutedQuery] = []  # the queries of the last answer
         self._numbers = count(1)
-        self.missing: list[Mark] = []  # its marks
+        self.missing: list[ResultWarning] = []  # its marks
         self.null_measures: set[str] = set()  # the measures that its single rows show as null
         self._allows_partial = settings.get("partial_answers") == "on"
 
@@ -283,7 +283,7 @@ class CubeResults:
             cells = await self._manager.query_arrow(name, query)
         except QueryError as error:
             raise _invalid_value(str(error)) or error from None
-        self._accept_marks(cells.missing)
+        self._accept_warnings(cells.missing)
         table = to_table(cells)
         audited.note(table.num_rows)
         self.asked.append(ExecutedQuery(name, query, model, dict(cells.versions), table.num_rows))
@@ -323,7 +323,7 @@ class CubeResults:
         self.null_measures.update(name for name in read.columns if name not in valued)
         schema = cube.schema
         with rows:
-            self._accept_marks(rows.missing)
+            self._accept_warnings(rows.missing)
             batches = await asyncio.to_thread(lambda: list(rows.record_batches()))
         found = pa.Table.from_batches(batches) if batches else schema.empty_table().select(valued)
         audited.note(found.num_rows)
@@ -334,7 +334,7 @@ class CubeResults:
         table = pa.table(columns)
         return await self.in_thread(lambda: self._passing(table, builder.left)) if builder.left else table
 
-    def _accept_marks(self, missing: Sequence[Mark]) -> None:
+    def _accept_warnings(self, missing: Sequence[ResultWarning]) -> None:
         """Keep the marks of an answer. Tools hide warnings, so serious ones need the client's consent."""
         if not self._allows_partial and any(map(needs_consent, missing)):
             action = 'To read it anyway, run SET partial_answers = on, or send "partial": true to /sql.'

@@ -16,7 +16,7 @@ from app_framework.errors import ServiceUnavailableError, UserError
 from app_framework.olap import CubeQuery
 from app_framework.olap.calendars.placeholders import is_placeholder
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
-from app_framework.olap.freshness import is_repeatable
+from app_framework.olap.freshness import is_cacheable
 from app_framework.olap.query import read_period
 from app_framework.olap.relative_dates import RelativeDates, dates_of
 from app_framework.studio.periods.coverage import DAY, Coverage, DayRange
@@ -169,7 +169,7 @@ class CalendarReader:
             if (known := kept.get(key)) is not None and known.versions == self._cube.versions(query):
                 return known
         cells = await self._cube.query(query)
-        return kept.keep(key, cells) if is_repeatable(cells) else cells
+        return kept.keep(key, cells) if is_cacheable(cells) else cells
 
 
 def refuse(field: str, reason: str) -> QueryError:

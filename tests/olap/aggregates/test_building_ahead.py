@@ -20,7 +20,7 @@ from app_framework.database.database import core_of
 from app_framework.database.engine.duckdb import Cursor
 from app_framework.database.model.changes import Condition
 from app_framework.olap import AggregateLimits, Cube, CubeDefinition, CubeQuery, Rewrites
-from app_framework.olap.aggregates import build_queue, kept
+from app_framework.olap.aggregates import build_queue, materialized
 from app_framework.testing.virtual_time import until
 from tests.olap.aggregates.live_shop import DIMENSIONS, MEASURES, REFERENCES, TABLES as LIVE_TABLES, LiveShop
 from tests.olap.aggregates.sales import SALES, TABLES, sale, scan
@@ -187,7 +187,7 @@ def test_the_aggregate_that_was_unused_for_the_longest_time_makes_place(inline: 
 
 
 def test_all_cubes_of_a_database_share_a_part_of_its_memory(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(kept, "MEMORY_SHARE", 400_000)  # 1,000 bytes, of which each aggregate takes 240
+    monkeypatch.setattr(materialized, "MEMORY_SHARE", 400_000)  # 1,000 bytes, of which each aggregate takes 240
     with open_sales(inline=True, limits=DatabaseLimits(memory_limit=400_000_000)) as database:
         cubes = [Cube.of(define_flags(), database, limits=NARROW) for _ in range(6)]
         for cube in cubes:
@@ -223,7 +223,7 @@ def test_a_busy_node_builds_only_after_enough_queries_have_read_rows(sales: Data
 
 @pytest.mark.slow
 def test_a_node_that_never_stops_committing_builds_in_the_end(sales: Database, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(build_queue, "PATIENCE_S", 0.3)
+    monkeypatch.setattr(build_queue, "IDLE_TIMEOUT_S", 0.3)
     cube = Cube.of(SALES, sales, limits=WIDE)
     with keep_busy(core_of(sales).submit_commit_job):
         ask(cube, "item")

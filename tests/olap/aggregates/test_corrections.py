@@ -21,7 +21,7 @@ from tests.olap.aggregates.sales import scan
 
 @pytest.fixture
 def cube(monkeypatch: pytest.MonkeyPatch) -> Iterator[Cube]:
-    monkeypatch.setattr(store, "REST", 0)
+    monkeypatch.setattr(store, "COOLDOWN", 0)
     with Database.open(tables=TABLES, references=REFERENCES, limits=DatabaseLimits(versions_kept=2)) as database:
         sales = [{"id": i, "item": "a", "shop": 1 + i // 99, "n": 1, "price": i, "w": i + 0.5} for i in range(100)]
         database.commit([Insert("sales", sales), Insert("shops", [{"id": 1, "city": "Oslo"}])])
@@ -192,7 +192,7 @@ def test_columns_that_no_aggregate_uses_rebuild_none(monkeypatch: pytest.MonkeyP
 
 @pytest.mark.parametrize("is_built", [True, False])
 def test_a_declared_aggregate_returns_once_its_bad_row_is_gone(monkeypatch: pytest.MonkeyPatch, is_built: bool) -> None:
-    monkeypatch.setattr(store, "REST", 0)
+    monkeypatch.setattr(store, "COOLDOWN", 0)
     model = {"dimensions": {"Shop": ["shop"]}, "measures": {"codes": {"sum": "cast(item as int)"}}}
     with Database.open(tables=TABLES) as database:
         database.commit([Insert("sales", [{"id": 1, "item": "7"}, {"id": 2, "item": "1" if is_built else "x"}])])

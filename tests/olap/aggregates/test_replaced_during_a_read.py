@@ -9,7 +9,7 @@ import pytest
 from app_framework.database import Database, Insert, Table
 from app_framework.database.versions import snapshot
 from app_framework.olap import Cube, CubeDefinition, CubeQuery
-from app_framework.olap.execution.kept_calendars import CalendarReader
+from app_framework.olap.execution.calendar_cache import CalendarReader
 
 
 def test_an_aggregate_is_updated_between_the_calendar_and_the_cells(monkeypatch: pytest.MonkeyPatch) -> None:

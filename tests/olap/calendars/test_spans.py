@@ -12,8 +12,8 @@ import pytest
 
 from app_framework.database import Insert
 from app_framework.olap import CubeQuery
-from app_framework.olap.execution import kept_calendars
-from app_framework.olap.execution.kept_calendars import CalendarReader
+from app_framework.olap.execution import calendar_cache
+from app_framework.olap.execution.calendar_cache import CalendarReader
 from app_framework.testing import CubeTester
 from tests.examples import examples, sample
 
@@ -138,8 +138,8 @@ def test_a_year_to_date_reads_the_rows_once_by_month() -> None:
 
 
 def test_a_calendar_is_computed_once_for_each_version(monkeypatch: pytest.MonkeyPatch) -> None:
-    written, write = list[object](), kept_calendars.write_calendar
-    monkeypatch.setattr(kept_calendars, "write_calendar", lambda *given: written.append(given) or write(*given))
+    written, write = list[object](), calendar_cache.write_calendar
+    monkeypatch.setattr(calendar_cache, "write_calendar", lambda *given: written.append(given) or write(*given))
     with open_sales("parts") as sales:
         for where in ({}, {"shop": "N"}, {"year": 2024}):
             before = sales.cube.query_sync(CubeQuery(**YEAR_TO_DATE, where=where))

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from app_framework._internal.marks import LeftOut
+from app_framework._internal.result_warnings import LeftOut
 from app_framework.database import Condition, Database, Delete, Insert
 from app_framework.database.database import core_of
 from app_framework.database.feeding.source_status import SourceStatus

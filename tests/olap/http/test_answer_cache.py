@@ -155,7 +155,7 @@ def test_it_keeps_to_its_bound_and_forgets_what_was_asked_longest_ago(
             while sum(s for _, s in used) > 20_000:
                 used.pop(0)
             assert cache.size_bytes == sum(s for _, s in used) <= 20_000
-            assert all((cache._kept.get(str(k)) is not None) == (k in dict(used)) for k in range(10))
+            assert all((cache._entries.get(str(k)) is not None) == (k in dict(used)) for k in range(10))
 
     run_virtually(talk)
 

@@ -255,7 +255,7 @@ def test_a_client_that_reads_nothing_is_closed(node: ApplicationContext) -> None
     """After `server.streams.patience`, with a code that says to come back later; nobody else notices."""
 
     async def ask(context: ApplicationContext) -> list[dict[str, Any]]:
-        streams = CubeStreams(lambda: context[Manager], StreamSettings(patience_s=0.05), FollowLimits)
+        streams = CubeStreams(lambda: context[Manager], StreamSettings(send_timeout_s=0.05), FollowLimits)
         inbox: asyncio.Queue[dict[str, object]] = asyncio.Queue()
         sent: list[dict[str, Any]] = []
 
@@ -293,7 +293,7 @@ def test_what_a_client_does_not_read_does_not_outlive_it(till: ContextRunner) ->
                 for number in range(30):
                     await say(client, "register", str(number), query=QUERY)
             streams = context[CubeStreams]
-            await until(lambda: streams.queries.counts.told)
+            await until(lambda: streams.queries.counts.notified)
             await until(lambda: not streams.connections)
             client.transport.resume_reading()
             with pytest.raises(ConnectionClosed) as cut:
@@ -348,7 +348,7 @@ def test_only_the_newest_view_waits_for_a_client_that_does_not_read(node: Applic
             query = {**QUERY, "limit": number}
             text = json.dumps({"type": "update" if number else "register", "id": "a", "query": query})
             inbox.put_nowait({"type": "websocket.receive", "text": text})
-            await until(lambda number=number: streams.queries.counts.told > number)
+            await until(lambda number=number: streams.queries.counts.notified > number)
         kept = views()
         inbox.put_nowait({"type": "websocket.disconnect"})
         await serving

@@ -19,7 +19,7 @@ from app_framework.client.errors import AnswerWarning
 from app_framework.errors import UserError
 from app_framework.mcp.tools import TOOLS
 from app_framework.olap.execution.arrow import cell_pieces
-from app_framework.olap.freshness import list_marks
+from app_framework.olap.freshness import list_result_warnings
 from app_framework.olap.http import routes
 from tests.olap.matrix.questions import BY_COUNTRY, FIELDS, FILTERS, NOWHERE
 
@@ -224,7 +224,7 @@ async def follow(subject, request):
 
 async def list_by_manager(subject, request):
     members = await subject.manager.members("sales", **request)
-    return Result(None, [[each] for each in members], list_marks(members))
+    return Result(None, [[each] for each in members], list_result_warnings(members))
 
 
 async def list_by_cube(subject, request):

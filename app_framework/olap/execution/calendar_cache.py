@@ -61,7 +61,7 @@ class _KnownMembers:
     days: DayTable
 
 
-class KeptCalendars:
+class CalendarCache:
     """The calendars and spans of one cube that were used last. None in a tuple stands for one that is too large."""
 
     def __init__(self, database: Database) -> None:
@@ -75,7 +75,7 @@ class KeptCalendars:
 class CalendarReader:
     """Finds the calendars of one query in one version."""
 
-    kept: KeptCalendars
+    cache: CalendarCache
     cursor: Cursor
     view: DataView
     branch: str
@@ -87,11 +87,11 @@ class CalendarReader:
     def keep(self) -> None:
         """Keep what was computed. Call this only when it is certain that no commit came between the statements."""
         for key, days in self._days.items():
-            self.kept.days.keep(key, days)
+            self.cache.days.keep(key, days)
         for key, members in self._members.items():
-            self.kept.members.keep(key, members)
+            self.cache.members.keep(key, members)
         for key, spans in self._spans.items():
-            self.kept.spans.keep(key, spans)
+            self.cache.spans.keep(key, spans)
 
     @contextmanager
     def prepare(self, plan: QueryPlan) -> Iterator[QueryPlan]:
@@ -125,7 +125,7 @@ class CalendarReader:
         shown = tuple(dict.fromkeys(steps.shown.values()))
         routes = steps.routes
         key = self._name_days(plan, steps.source, valued), steps.filters, shown, routes
-        if (found := self.kept.spans.get(key)) is None:
+        if (found := self.cache.spans.get(key)) is None:
             days = self._find_days(plan, steps.source, valued)
             placed = {move: self._find_days(plan, source, ()) for move, source in steps.placed.items()}
             spans = None
@@ -190,7 +190,7 @@ class CalendarReader:
             if shared is None or not self._selects_later_days(shared, selected):
                 return shared
         key = self._name_days(plan, source, valued)
-        if (found := self._days.get(key) or self.kept.days.get(key)) is None:
+        if (found := self._days.get(key) or self.cache.days.get(key)) is None:
             found = self._days[key] = (self._read_days(plan, source, valued),)
         return found[0]
 
@@ -199,12 +199,12 @@ class CalendarReader:
     ) -> DayTable | None:
         rows = _plan_groups(plan, Cuboid(()).plus(source.calendar.levels), source.facts.held(plan.conditions), valued)
         reader = MemberReader(self.cursor, rows, self.choose)
-        database = self.kept.database
+        database = self.cache.database
         name = _name_calendar(plan, source, valued)
         members = None
         days = None
         is_newest = self.branch == MASTER and not self.view.sources
-        if (is_newest or self.view._branch) and (known := self.kept.members.get(name)):
+        if (is_newest or self.view._branch) and (known := self.cache.members.get(name)):
             changed = ChangedRows(database, known.hold.version, self.view)
             members = reader.correct(known.members, changed) if changed.is_readable else None
             days = known.days if members == known.members else None

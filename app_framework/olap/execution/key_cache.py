@@ -46,7 +46,7 @@ NATIVE = ("TINYINT", "SMALLINT", "INTEGER", "BIGINT", "DATE", "VARCHAR")
 """The types of keys that are kept as they are. Arrow lacks some of the others, so these are kept as texts."""
 
 
-class KeptTable(ArrowTable, ArrowStream, Protocol):
+class CachedTable(ArrowTable, ArrowStream, Protocol):
     """Rows that statements can read again and again."""
 
     nbytes: int
@@ -56,7 +56,7 @@ class KeptTable(ArrowTable, ArrowStream, Protocol):
 class _Keys:
     """The result of a query for keys in one state of its tables."""
 
-    rows: KeptTable | None  # None if they are too many
+    rows: CachedTable | None  # None if they are too many
     state: Hashable
     tables: frozenset[str]
     branch: str
@@ -67,7 +67,7 @@ class _Keys:
         return _ENTRY_BYTES + (0 if self.rows is None else self.rows.nbytes)
 
 
-class KeptKeys:
+class KeyCache:
     """The keys of one cube that were used last, by time zone and the SQL that reads them, which has a user's rule."""
 
     def __init__(self, database: Database) -> None:
@@ -95,7 +95,7 @@ class KeptKeys:
 class KeyReader:
     """Finds the keys for one request in one version."""
 
-    kept: KeptKeys
+    cache: KeyCache
     cursor: Cursor
     view: DataView
     branch: str
@@ -103,9 +103,9 @@ class KeyReader:
 
     def keep(self) -> None:
         """Keep what was read. Call this only when it is certain that no commit came between the statements."""
-        self.kept.drop_outdated()
+        self.cache.drop_outdated()
         for name, keys in self._found.items():
-            self.kept.keys.keep(name, keys)
+            self.cache.keys.keep(name, keys)
 
     @contextmanager
     def prepare(self, plan: QueryPlan) -> Iterator[QueryPlan]:
@@ -138,7 +138,7 @@ class KeyReader:
             yield plan
 
     def _get(self, name: Hashable, tables: frozenset[str]) -> _Keys | None:
-        keys = self.kept.keys.get(name)
+        keys = self.cache.keys.get(name)
         return keys if keys is not None and keys.state == self._find_state(tables) else None
 
     def _read(self, name: Hashable, tables: frozenset[str], sql: str, columns: Sequence[Column]) -> _Keys:
@@ -147,20 +147,20 @@ class KeyReader:
             f"CAST({quote(each.name)} AS {each.type.sql if each.type.sql in NATIVE else 'VARCHAR'}) AS k{i}"
             for i, each in enumerate(columns)
         ]
-        rows = cast("KeptTable", self.cursor.arrow(f"SELECT {', '.join(stored)} FROM ({sql}) LIMIT {KEYS_MAX + 1}"))
+        rows = cast("CachedTable", self.cursor.arrow(f"SELECT {', '.join(stored)} FROM ({sql}) LIMIT {KEYS_MAX + 1}"))
         fits = rows.num_rows <= KEYS_MAX and rows.nbytes <= BYTES_MAX // 2
         keys = self._found[name] = _Keys(rows if fits else None, state, tables, self.branch, self.view.version)
         return keys
 
     def _find_state(self, tables: frozenset[str]) -> Hashable:
         """Return a value that is the same as long as the rows of some tables are."""
-        changed = self.kept.last_change(tables)
+        changed = self.cache.last_change(tables)
         view = self.view
         is_present = self.branch == MASTER and not view.sources and changed <= view.version
         return changed if is_present else (self.branch, view.version)
 
     @contextmanager
-    def _as_base(self, tree: JoinTree, rows: KeptTable, columns: Sequence[Column]) -> Iterator[JoinTree]:
+    def _as_base(self, tree: JoinTree, rows: CachedTable, columns: Sequence[Column]) -> Iterator[JoinTree]:
         """Yield the tree with keys in the place of its base table."""
         typed = [f"CAST(k{i} AS {each.type.sql}) AS {quote(each.name)}" for i, each in enumerate(columns)]
         with self.cursor.registered("##keys", rows):

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, cast
 
 from app_framework._internal.recent import RecentValues
 from app_framework.database.model.quoting import quote
-from app_framework.olap.execution.kept_keys import NATIVE, KeptTable
+from app_framework.olap.execution.key_cache import NATIVE, CachedTable
 from app_framework.olap.model.dimension import Join
 from app_framework.olap.planner.plan import QueryPlan
 from app_framework.olap.planner.rewrites import AppliedRewrite
@@ -31,7 +31,7 @@ _ENTRY_BYTES = 16 * 1024
 class _Nodes:
     """The flattened rows of a tree."""
 
-    rows: KeptTable | None  # None if they are too many, or have a type that Arrow lacks
+    rows: CachedTable | None  # None if they are too many, or have a type that Arrow lacks
     changed: int  # the last version that changed its table
 
     @property
@@ -39,7 +39,7 @@ class _Nodes:
         return _ENTRY_BYTES + (0 if self.rows is None else self.rows.nbytes)
 
 
-class KeptTrees:
+class TreeCache:
     """The newest trees of one cube, by path and time zone."""
 
     def __init__(self, database: Database) -> None:
@@ -51,7 +51,7 @@ class KeptTrees:
 class TreeReader:
     """Finds the trees for one request in a version of master."""
 
-    kept: KeptTrees
+    cache: TreeCache
     cursor: Cursor
     version: int
     _found: dict[Hashable, _Nodes] = field(default_factory=dict, init=False)
@@ -59,7 +59,7 @@ class TreeReader:
     def keep(self) -> None:
         """Keep what was read. Call this only when it is certain that no commit came between the statements."""
         for name, nodes in self._found.items():
-            self.kept.trees.keep(name, nodes)
+            self.cache.trees.keep(name, nodes)
 
     @contextmanager
     def prepare(self, plan: QueryPlan) -> Iterator[QueryPlan]:
@@ -73,20 +73,20 @@ class TreeReader:
                     plan = replace(plan, tree=tree, rewritten=(*plan.rewritten, applied))
             yield plan
 
-    def _find(self, plan: QueryPlan, join: Join) -> KeptTable | None:
+    def _find(self, plan: QueryPlan, join: Join) -> CachedTable | None:
         table = join.table.name
         name = (join.path, plan.time_zone)
-        changed = self.kept.database.changes(table).last
+        changed = self.cache.database.changes(table).last
         if join.flat is None or table in plan.tree.sources or changed > self.version:
             return None
-        nodes = self.kept.trees.get(name)
+        nodes = self.cache.trees.get(name)
         if nodes is None or nodes.changed != changed:
             nodes = self._found[name] = _Nodes(self._read(table, join.flat.write_rows(quote(table))), changed)
         return nodes.rows
 
-    def _read(self, table: str, flattened: str) -> KeptTable | None:
+    def _read(self, table: str, flattened: str) -> CachedTable | None:
         ((is_small,),) = self.cursor.rows(f"SELECT count(*) <= {NODES_MAX} FROM {quote(table)}")
         if not is_small or any(kind not in NATIVE for _, kind, *_ in self.cursor.rows(f"DESCRIBE FROM {flattened}")):
             return None
-        rows = cast("KeptTable", self.cursor.arrow(f"SELECT * FROM {flattened}"))
+        rows = cast("CachedTable", self.cursor.arrow(f"SELECT * FROM {flattened}"))
         return rows if rows.nbytes <= BYTES_MAX // 2 else None

@@ -9,7 +9,7 @@ from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass
 from typing import Any
 
-Mark = Mapping[str, Any]
+ResultWarning = Mapping[str, Any]
 
 MISPLACED = "misplaced"
 """The node has rows of members that another node owns. With `moving`, the owner has all of them too."""
@@ -40,67 +40,67 @@ class LeftOut:
     conflicts: int  # the number of those that are in conflict. The others do not fit the columns.
 
 
-def mark_tables(
+def list_table_warnings(
     node: str, tables: Container[str], behind: Mapping[str, str], left_out: Iterable[LeftOut]
-) -> tuple[Mark, ...]:
+) -> tuple[ResultWarning, ...]:
     """Return the marks of an answer that has read some tables of a node, given what its tables lack."""
     gaps = [{"reason": BEHIND, "table": table, "since": since} for table, since in behind.items()]
     gaps += [{"reason": LEFT_OUT, **asdict(each)} for each in left_out]
     return tuple({"node": node, "members": {}, **gap} for gap in gaps if gap["table"] in tables)
 
 
-def merge_marks(marks: Iterable[Mark]) -> tuple[Mark, ...]:
+def merge_warnings(warnings: Iterable[ResultWarning]) -> tuple[ResultWarning, ...]:
     """Return marks without repeats. Nodes that follow one source leave out the same rows, so one stands for all."""
-    others: list[Mark] = []
-    largest: dict[tuple[str, str], Mark] = {}
-    for mark in marks:
-        if "count" in mark:
-            key = mark["table"], mark["source"]
-            largest[key] = max(largest.get(key, mark), mark, key=lambda each: each["count"])
-        elif mark not in others:
-            others.append(mark)
+    others: list[ResultWarning] = []
+    largest: dict[tuple[str, str], ResultWarning] = {}
+    for warning in warnings:
+        if "count" in warning:
+            key = warning["table"], warning["source"]
+            largest[key] = max(largest.get(key, warning), warning, key=lambda each: each["count"])
+        elif warning not in others:
+            others.append(warning)
     return (*others, *largest.values())
 
 
-def count_left_out(marks: Iterable[Mark]) -> dict[str, int]:
+def count_left_out(warnings: Iterable[ResultWarning]) -> dict[str, int]:
     """Return the number of documents or entries that are left out, by table."""
     counts: dict[str, int] = {}
-    for mark in marks:
-        if "count" in mark:
-            counts[mark["table"]] = counts.get(mark["table"], 0) + mark["count"]
+    for warning in warnings:
+        if "count" in warning:
+            counts[warning["table"]] = counts.get(warning["table"], 0) + warning["count"]
     return counts
 
 
-def has_faults(marks: Iterable[Mark]) -> bool:
+def has_faults(warnings: Iterable[ResultWarning]) -> bool:
     """Return whether marks say more than that rows are left out.
 
     Those belong to a version of the data, and may stay for months. So they stop neither an answer nor its caching.
     """
-    return any(mark.get("reason") != LEFT_OUT for mark in marks)
+    return any(warning.get("reason") != LEFT_OUT for warning in warnings)
 
 
-def needs_consent(mark: Mark) -> bool:
+def needs_consent(warning: ResultWarning) -> bool:
     """Return whether a mark is too serious for a warning, because any number of rows may be uncounted."""
-    return mark.get("reason") not in (DIFFERS, LEFT_OUT) and not mark.get("moving")
+    return warning.get("reason") not in (DIFFERS, LEFT_OUT) and not warning.get("moving")
 
 
-def describe_marks(marks: Iterable[Mark], show: Callable[[object], str] = str) -> str:
+def describe_warnings(warnings: Iterable[ResultWarning], show: Callable[[object], str] = str) -> str:
     """Return the sentence that says why an answer is partial. `show` writes a member.
 
-    >>> describe_marks([{"node": "b", "members": {}, "reason": "differs", "table": "rates"}])
+    >>> describe_warnings([{"node": "b", "members": {}, "reason": "differs", "table": "rates"}])
     'Partial result: table rates on node b differs from that on other nodes.'
     """
-    return f"Partial result: {'; '.join(describe_mark(mark, show) for mark in marks)}."
+    return f"Partial result: {'; '.join(describe_warning(warning, show) for warning in warnings)}."
 
 
-def describe_mark(mark: Mark, show: Callable[[object], str] = str) -> str:
+def describe_warning(warning: ResultWarning, show: Callable[[object], str] = str) -> str:
     """Return one mark as a clause."""
-    node = f"node {mark['node']}"
-    reason = mark.get("reason")
-    held = [f"{level} {', '.join(map(show, members))}" for level, members in mark.get("members", {}).items()]
+    node = f"node {warning['node']}"
+    reason = warning.get("reason")
+    held = [f"{level} {', '.join(map(show, members))}" for level, members in warning.get("members", {}).items()]
     which = f" for {' and '.join(held)}" if held else ""
-    table = f"table {mark['table']}" if "table" in mark else "the data"
-    if reason == MISPLACED and mark.get("moving"):
+    table = f"table {warning['table']}" if "table" in warning else "the data"
+    if reason == MISPLACED and warning.get("moving"):
         return f"{node} has misplaced rows{which} from an unfinished move, which are counted on their owner"
     if reason == MISPLACED:
         return f"{node} has misplaced rows{which}, which are not counted"
@@ -108,10 +108,13 @@ def describe_mark(mark: Mark, show: Callable[[object], str] = str) -> str:
         return f"{node} is refused, so its rows{which} are not counted"
     if reason == DIFFERS:
         return f"{table} on {node} differs from that on other nodes{which}"
-    if reason == LEFT_OUT and "count" in mark:
-        causes = {"in conflict": mark["conflicts"], "not fitting the columns": mark["count"] - mark["conflicts"]}
+    if reason == LEFT_OUT and "count" in warning:
+        causes = {
+            "in conflict": warning["conflicts"],
+            "not fitting the columns": warning["count"] - warning["conflicts"],
+        }
         why = ", ".join(f"{count:,} {cause}" for cause, count in causes.items() if count)
-        return f"{table} on {node} has left out {mark['count']:,} of {mark['source']} ({why})"
+        return f"{table} on {node} has left out {warning['count']:,} of {warning['source']} ({why})"
     if reason == LEFT_OUT:
         return f"{node} has left out rows that are in conflict or do not fit the columns"
     if reason == LOST:
@@ -119,10 +122,12 @@ def describe_mark(mark: Mark, show: Callable[[object], str] = str) -> str:
     if reason == MISSED:
         return f"{node} has missed writes"
     if reason == BEHIND:
-        return f"{table} on {node} " + (f"has been behind since {mark['since']}" if "since" in mark else "is behind")
+        return f"{table} on {node} " + (
+            f"has been behind since {warning['since']}" if "since" in warning else "is behind"
+        )
     return f"{node} does not answer{which}"
 
 
-def write_marks(missing: Sequence[Mark]) -> dict[str, object]:
+def write_warnings(missing: Sequence[ResultWarning]) -> dict[str, object]:
     """Return the fields that mark a JSON document, none without marks."""
     return {"partial": True, "missing": [*missing]} if missing else {}

@@ -24,7 +24,7 @@ _uses = count()
 
 
 @dataclass(slots=True, eq=False)
-class KeptAggregate:
+class MaterializedAggregate:
     """An aggregate with the number of its readers. After it is retired, its table is dropped when nothing reads it."""
 
     aggregate: Aggregate
@@ -72,12 +72,12 @@ class SharedMemory:
 
     def __init__(self, memory_limit: int) -> None:
         self.size = memory_limit // MEMORY_SHARE
-        self._drops: dict[KeptAggregate, Callable[[KeptAggregate], None]] = {}
+        self._drops: dict[MaterializedAggregate, Callable[[MaterializedAggregate], None]] = {}
 
-    def add(self, kept: KeptAggregate, drop: Callable[[KeptAggregate], None]) -> None:
+    def add(self, materialized: MaterializedAggregate, drop: Callable[[MaterializedAggregate], None]) -> None:
         """Count an aggregate with the function that drops it. Drop the least recently used ones that do not fit."""
         self._drops = {each: known for each, known in self._drops.items() if each.chosen and not each.retired}
-        self._drops[kept] = drop
+        self._drops[materialized] = drop
         surplus = sum(each.size for each in self._drops) - self.size
         for each in sorted(self._drops, key=lambda each: each.last_use):
             if surplus > 0:
