@@ -47,7 +47,7 @@ def test_a_file_stays_without_evidence_for_its_id(tmp_path: Path, evidence: Evid
 
 
 def test_only_the_newest_deletions_are_remembered(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(deletions, "DELETIONS_KEPT", 2)
+    monkeypatch.setattr(deletions, "DELETIONS_RETAINED", 2)
 
     async def main() -> None:
         store = LocalConsensusStore(None)
