@@ -61,24 +61,24 @@ class ChangeQuery:
         return {**given, "measures": [self.measure], "levels": [*self.levels], "where": {**self.where, **period}}
 
 
-async def explain_change(manager: Manager, cube: str, question: ChangeQuery) -> dict[str, Any]:
+async def explain_change(manager: Manager, cube: str, change_query: ChangeQuery) -> dict[str, Any]:
     """Return the values of a measure in two periods, and the members that changed it by level, largest effect first.
 
     Raises:
         QueryError: the question has mistakes, or the measure is not a number.
     """
     described: Mapping[str, Any] = manager.describe(cube)
-    for period in (question.before, question.after):
-        read = manager.read(cube, question.query_of(period))
+    for period in (change_query.before, change_query.after):
+        read = manager.read(cube, change_query.query_of(period))
         if problems := await run_off_loop(partial(manager._route_query(cube, read).check, read), if_long=is_long(read)):
             raise QueryError.of(problems)
-    question = await _pinned(manager, cube, question)
-    measure = await _describe_measure(manager, cube, question, described)
+    change_query = await _pinned(manager, cube, change_query)
+    measure = await _describe_measure(manager, cube, change_query, described)
     if not measure["type"].startswith(NUMERIC) or measure["type"].endswith("[]"):
-        text = f"measure {question.measure!r} is {measure['type']}; only a number has a change to explain."
+        text = f"measure {change_query.measure!r} is {measure['type']}; only a number has a change to explain."
         raise QueryError.of([QueryProblem(INVALID_QUERY, "measure", text)])
-    explainer = _Explainer(manager, cube, question, measure["kind"])
-    asked = [(level, False) for level in question.levels] or _other_levels(described, question)
+    explainer = _Explainer(manager, cube, change_query, measure["kind"])
+    asked = [(level, False) for level in change_query.levels] or _other_levels(described, change_query)
     with localcontext(prec=80):  # decimals have up to 38 digits, and Python would round their differences to 28
         before, after = await explainer.totals()
         change = _difference(before, after)
@@ -87,7 +87,7 @@ async def explain_change(manager: Manager, cube: str, question: ChangeQuery) -> 
     found.sort(key=lambda level: -max((abs(each["effect"]) for each in level["members"]), default=0))
     return {
         "cube": cube,
-        "measure": question.measure,
+        "measure": change_query.measure,
         "before": before,
         "after": after,
         "change": change,
@@ -99,45 +99,45 @@ async def explain_change(manager: Manager, cube: str, question: ChangeQuery) -> 
 
 
 async def _describe_measure(
-    manager: Manager, cube: str, question: ChangeQuery, described: Mapping[str, Any]
+    manager: Manager, cube: str, change_query: ChangeQuery, described: Mapping[str, Any]
 ) -> Mapping[str, Any]:
     """Return the type and the kind of the measure. Only an answer tells the type of one that the question defines."""
-    if known := next((each for each in described["measures"] if each["name"] == question.measure), None):
+    if known := next((each for each in described["measures"] if each["name"] == change_query.measure), None):
         return {"type": known["type"], "kind": known["kind"]}
-    cells = await manager.query(cube, manager.read(cube, {**question.query_of(question.after), "limit": 0}))
-    kind = next((key for key in question.scope["define"][question.measure] if key in ADDITIVE | ESTIMATED), "")
+    cells = await manager.query(cube, manager.read(cube, {**change_query.query_of(change_query.after), "limit": 0}))
+    kind = next((key for key in change_query.scope["define"][change_query.measure] if key in ADDITIVE | ESTIMATED), "")
     return {"type": cells.columns[-1].type, "kind": kind}
 
 
-async def _pinned(manager: Manager, cube: str, question: ChangeQuery) -> ChangeQuery:
+async def _pinned(manager: Manager, cube: str, change_query: ChangeQuery) -> ChangeQuery:
     """Return a question with dates in its relative periods, so that its queries agree also around midnight."""
 
     async def pinned(where: Mapping[str, Any]) -> Any:
         if not any(map(is_period, where.values())):
             return where
-        query = await pin_periods(manager.cube(cube), manager.read(cube, {**question.query_of({}), "where": where}))
+        query = await pin_periods(manager.cube(cube), manager.read(cube, {**change_query.query_of({}), "where": where}))
         return query.to_dict()["where"]
 
-    before = await pinned(question.before)
-    after = await pinned(question.after)
-    return replace(question, before=before, after=after, where=await pinned(question.where))
+    before = await pinned(change_query.before)
+    after = await pinned(change_query.after)
+    return replace(change_query, before=before, after=after, where=await pinned(change_query.where))
 
 
 class _Explainer:
     """Asks the cube for the values behind one explanation, all of the same version of the data."""
 
-    def __init__(self, manager: Manager, cube: str, question: ChangeQuery, kind: str) -> None:
+    def __init__(self, manager: Manager, cube: str, change_query: ChangeQuery, kind: str) -> None:
         self._manager = manager
         self._cube = cube
-        self._change = question
+        self._change_query = change_query
         self._is_additive = kind in ADDITIVE
         self._is_estimated = kind in ESTIMATED
         bounds = MEMBERS_MAX if self._is_additive or self._is_estimated else COMPUTED_MAX
-        self._members_max = bounds[bool(question.levels)]
+        self._members_max = bounds[bool(change_query.levels)]
         # Reading only the rows of the periods is faster, but would change the members of levels from measures.
         dates = dates_of(manager.cube(cube))
         has_cohorts = dates is not None and any(level.measured for level in dates.read_levels().model.levels)
-        self._reads_periods = not has_cohorts and not question.scope.get("any")
+        self._reads_periods = not has_cohorts and not change_query.scope.get("any")
         self._totals: tuple[Any, Any] = (None, None)
         self._explained: list[tuple[str, Counter[str]]] = []
         self.left_out: list[str] = []
@@ -164,7 +164,7 @@ class _Explainer:
             return None
         if may_name_periods and not any(row[3] and row[4] for row in cells.rows):
             return None
-        if not self._change.levels and await self._renames(level, cells):
+        if not self._change_query.levels and await self._renames(level, cells):
             return None
         rows = [row for row in cells.rows if row[1] is not None or row[2] is not None]
         values = {row[0]: row[1:3] for row in rows}
@@ -173,12 +173,12 @@ class _Explainer:
             likely = [*values]
             if self._is_estimated:
                 ranked = sorted(rows, key=self._estimate(rows), reverse=True)
-                likely = [row[0] for row in ranked[: self._change.limit + CANDIDATES]]
+                likely = [row[0] for row in ranked[: self._change_query.limit + CANDIDATES]]
             unchanged = await self._without_change(level, *([member] for member in likely))
             effects = {
                 member: _difference(total, self._totals[1]) for member, total in zip(likely, unchanged, strict=True)
             }
-        largest = sorted(effects, key=lambda member: -abs(effects[member]))[: self._change.limit]
+        largest = sorted(effects, key=lambda member: -abs(effects[member]))[: self._change_query.limit]
         listed = [
             {"member": member, "before": values[member][0], "after": values[member][1], "effect": effects[member]}
             for member in largest
@@ -219,7 +219,7 @@ class _Explainer:
 
     async def _without_change(self, level: str, *groups: Sequence[Any]) -> Sequence[Any]:
         """Return the measure in the second period for each group of members, as if they had their rows of the first."""
-        question = self._change
+        question = self._change_query
         found = list[Any]()
         at_once = max(1, DEFINED_MAX - len(question.scope.get("define", ())))
         for first in range(0, len(groups), at_once):
@@ -235,7 +235,7 @@ class _Explainer:
 
     async def _ask_both(self, levels: Sequence[str]) -> CellSet:
         """Return the measure in both periods, and the numbers of rows."""
-        question = self._change
+        question = self._change_query
         define: dict[str, Any] = {"all rows": {"count": "*"}}
         for name, measure in (("value", question.measure), ("rows", "all rows")):
             for period, where in (("before", question.before), ("after", question.after)):
@@ -249,7 +249,7 @@ class _Explainer:
 
     async def _ask(self, query: Mapping[str, Any]) -> CellSet:
         """Return cells with the filters of the question, of the version that the first answer had."""
-        question = self._change
+        question = self._change_query
         shared = question.query_of({}) | {"levels": []} | ({"version": self.versions} if self.versions else {})
         shared |= {"any": [question.before, question.after]} if self._reads_periods else {}
         document = {**shared, **query, "define": {**shared.get("define", {}), **query["define"]}}
@@ -258,12 +258,12 @@ class _Explainer:
         return cells
 
 
-def _other_levels(described: Mapping[str, Any], question: ChangeQuery) -> Iterator[tuple[str, bool]]:
+def _other_levels(described: Mapping[str, Any], change_query: ChangeQuery) -> Iterator[tuple[str, bool]]:
     """Yield the visible levels of the hierarchies that the periods do not filter, and that can be added up.
 
     Each comes with whether the periods filter its dimension.
     """
-    periods = {*question.before, *question.after}
+    periods = {*change_query.before, *change_query.after}
     names_of_all = Counter(
         level["name"] for each in described["dimensions"] for part in each["hierarchies"] for level in part["levels"]
     )
@@ -273,7 +273,9 @@ def _other_levels(described: Mapping[str, Any], question: ChangeQuery) -> Iterat
         for hierarchy in dimension["hierarchies"]:
             names = {name for level in hierarchy["levels"] for name in _names_of(level["full_name"])}
             if hierarchy["visible"] and not hierarchy["slicing"] and names.isdisjoint(periods):
-                fixed = {name for name, filter_ in question.where.items() if not isinstance(filter_, list | Mapping)}
+                fixed = {
+                    name for name, filter_ in change_query.where.items() if not isinstance(filter_, list | Mapping)
+                }
                 yield from (
                     (level["name"] if names_of_all[level["name"]] == 1 else level["full_name"], is_filtered)
                     for level in hierarchy["levels"]

@@ -76,13 +76,13 @@ class ReadableManager(Manager):
         return await self._whole._exchange(change)
 
     async def _run_batch(
-        self, run: Callable[[Manager, Sequence[CubeRequest]], Awaitable[list[T]]], questions: Sequence[CubeRequest]
+        self, run: Callable[[Manager, Sequence[CubeRequest]], Awaitable[list[T]]], requests: Sequence[CubeRequest]
     ) -> list[T]:
         """Check the branches here, because queries that share their work do not call the methods of their cube."""
         closed = self._closed_branches
         checked = [
             each if isinstance(each, Exception) else find_branch_refusal(closed, each[1].branch) or each
-            for each in questions
+            for each in requests
         ]
         results = await run(self, checked)
         if closed:

@@ -623,15 +623,15 @@ class RequestTransaction:
 
     Args:
         may_write: whether the request is expected to write.
-        is_repeatable: whether it can be repeated if it writes against that expectation, and meets another writer.
+        is_retryable: whether it can be repeated if it writes against that expectation, and meets another writer.
     """
 
     _af_begins_unit = True
 
-    def __init__(self, *, may_write: bool = True, is_repeatable: bool = False) -> None:
+    def __init__(self, *, may_write: bool = True, is_retryable: bool = False) -> None:
         self._transaction = Transaction(is_unit=True)
         self._transaction.may_write = may_write
-        self._is_retryable = is_repeatable
+        self._is_retryable = is_retryable
         self._request = CURRENT_WORK.get()
         while isinstance(work := self._request(), Transaction | LazyWork):  # one of middleware ends by itself
             self._request = work.outer if isinstance(work, LazyWork) else work._outer_work
@@ -644,7 +644,7 @@ class RequestTransaction:
         outside = copy_context()  # in which creating the transaction does not begin another
         outside.run(CURRENT_WORK.set, work.outer if isinstance(work, LazyWork) else work)
         if request.get("method") in ("GET", "HEAD", "OPTIONS", "QUERY") and not is_repeated:
-            created = outside.run(cls, may_write=False, is_repeatable=RepeatRequestError.KEY in request)
+            created = outside.run(cls, may_write=False, is_retryable=RepeatRequestError.KEY in request)
         else:
             may_write = bool(is_repeated) or not getattr(request.get("endpoint"), READS_ONLY, False)
             created = outside.run(cls, may_write=may_write)

@@ -56,7 +56,7 @@ class Difference:
 
 
 def compare(
-    raw: RawRows, question: QueryDocument, answer: CellSet, chance: Random, *, whole: bool, is_hurried: bool = False
+    raw: RawRows, query: QueryDocument, answer: CellSet, chance: Random, *, whole: bool, is_hurried: bool = False
 ) -> Difference | None:
     """Compare the cells of an answer and some of its numbers, or with `whole` all numbers of detail rows.
 
@@ -65,40 +65,40 @@ def compare(
     Raises:
         NotVerifiedError: a measure has no naive statement.
     """
-    levels = [raw.model.level(name) for name in names_in(question, "levels")]
+    levels = [raw.model.level(name) for name in names_in(query, "levels")]
     rows = [tuple(map(without_zone, row)) for row in answer.rows]
     details = [i for i, bits in enumerate(answer.grouping) if bits == 0]
-    if levels and (found := _other_cells(raw, question, [rows[i] for i in details], levels)):
+    if levels and (found := _other_cells(raw, query, [rows[i] for i in details], levels)):
         return found
-    suspects = _suspects(raw, question, rows, details, levels) if whole and levels else []
+    suspects = _suspects(raw, query, rows, details, levels) if whole and levels else []
     totals = [i for i, bits in enumerate(answer.grouping) if bits]
     chosen = suspects or chance.sample(details, min(CELLS, len(details)))
-    if names_in(question, "all-members") and details:  # cells without rows are not among the suspects
+    if names_in(query, "all-members") and details:  # cells without rows are not among the suspects
         chosen = [*chosen, details[-1], *chance.sample(details, min(CELLS, len(details)))]
     chosen = [*chosen, *chance.sample(totals, min(CELLS, len(totals)))]
     checked_rows = (suspects or [chance.choice(chosen)]) if is_hurried and chosen else chosen
     for i in checked_rows:
-        if found := _other_number(raw, question, rows[i], answer.grouping[i], levels):
+        if found := _other_number(raw, query, rows[i], answer.grouping[i], levels):
             return found
     return None
 
 
-def compare_arranged(question: QueryDocument, answer: CellSet, arranged: CellSet) -> Difference | None:
+def compare_arranged(query: QueryDocument, answer: CellSet, arranged: CellSet) -> Difference | None:
     """Compare an answer with conditions on measures, an order and limits with the same rows of the whole answer.
 
     Args:
-        question: the question with them.
+        query: the question with them.
         answer: the answer without them, which is right.
         arranged: the answer with them.
     """
     names = [column.name for column in answer.columns]
-    levels = names_in(question, "levels")
+    levels = names_in(query, "levels")
     rows = [(bits, *row) for row, bits in zip(answer.rows, answer.grouping, strict=True)]
-    having = cast("Mapping[str, object]", question.get("having") or {})
+    having = cast("Mapping[str, object]", query.get("having") or {})
     passing = [row for row in rows if all(_passes(row[1 + names.index(by)], having[by]) for by in having)]
     left = {_members(bits, row, levels) for bits in {*answer.grouping} for row in passing if row[0] == 0}
     rows = [row for row in rows if row[0] == 2 ** len(levels) - 1 or _members(row[0], row, levels) in left]
-    orders = cast("list[dict[str, object]]", question.get("order") or [])
+    orders = cast("list[dict[str, object]]", query.get("order") or [])
     for by in reversed([*orders, *({"by": level, "descending": False} for level in levels)]):
         place = 1 + names.index(str(by["by"]))
         known = [row for row in rows if row[place] is not None]
@@ -106,12 +106,12 @@ def compare_arranged(question: QueryDocument, answer: CellSet, arranged: CellSet
         rows = [*known, *(row for row in rows if row[place] is None)]
     rows.sort(key=lambda row: cast("int", row[0]))
     if levels:
-        details = _best(question, [row for row in rows if row[0] == 0], names)[cast("int", question.get("offset", 0)) :]
-        rows = [*details[: cast("int | None", question.get("limit"))], *(row for row in rows if row[0])]
+        details = _best(query, [row for row in rows if row[0] == 0], names)[cast("int", query.get("offset", 0)) :]
+        rows = [*details[: cast("int | None", query.get("limit"))], *(row for row in rows if row[0])]
     found = [(bits, *row) for row, bits in zip(arranged.rows, arranged.grouping, strict=True)]
     if len(found) == len(rows) and all(all(map(same, *pair)) for pair in zip(found, rows, strict=True)):
         return None
-    return Difference(question, "", {}, f"{found[:ROWS_SHOWN]}", f"{rows[:ROWS_SHOWN]}", "the whole answer, sorted")
+    return Difference(query, "", {}, f"{found[:ROWS_SHOWN]}", f"{rows[:ROWS_SHOWN]}", "the whole answer, sorted")
 
 
 def _members(bits: object, row: Row, levels: Sequence[str]) -> Row:
@@ -127,9 +127,9 @@ def _passes(value: object, wanted: object) -> bool:
     return value != bound if key == "not" else value is not None and COMPARED[key](value, bound)
 
 
-def _best(question: QueryDocument, details: list[Row], names: Sequence[str]) -> list[Row]:
+def _best(query: QueryDocument, details: list[Row], names: Sequence[str]) -> list[Row]:
     """Return the first rows of each group if the question has `top`."""
-    top = cast("Mapping[str, Any] | None", question.get("top"))
+    top = cast("Mapping[str, Any] | None", query.get("top"))
     if top is None:
         return details
     groups: dict[Row, list[Row]] = {}
@@ -140,27 +140,27 @@ def _best(question: QueryDocument, details: list[Row], names: Sequence[str]) -> 
 
 
 def _other_cells(
-    raw: RawRows, question: QueryDocument, rows: Sequence[Row], levels: Sequence[NaiveLevel]
+    raw: RawRows, query: QueryDocument, rows: Sequence[Row], levels: Sequence[NaiveLevel]
 ) -> Difference | None:
     """Return the difference if an answer has other members than the rows."""
-    sql = NaiveStatement(raw, question).members(levels)
+    sql = NaiveStatement(raw, query).members(levels)
     expected = {*raw.run(sql)}
     found = [row[: len(levels)] for row in rows]
-    if question.get("all-members"):
-        return _missing_periods(raw, question, found, levels, expected)
+    if query.get("all-members"):
+        return _missing_periods(raw, query, found, levels, expected)
     if {*found} == expected and len(found) == len(expected):
         return None
     more = {*found} - expected
     less = expected - {*found}
-    return Difference(question, "", {}, _cells(len(found), more), _cells(len(expected), less), sql)
+    return Difference(query, "", {}, _cells(len(found), more), _cells(len(expected), less), sql)
 
 
 def _missing_periods(
-    raw: RawRows, question: QueryDocument, found: Sequence[Row], levels: Sequence[NaiveLevel], with_rows: set[Row]
+    raw: RawRows, query: QueryDocument, found: Sequence[Row], levels: Sequence[NaiveLevel], with_rows: set[Row]
 ) -> Difference | None:
     """Return the difference if an answer with `all-members` lacks a cell with rows, or a period between them."""
-    statement = NaiveStatement(raw, question)
-    completed = [raw.model.level(name) for name in names_in(question, "all-members")]
+    statement = NaiveStatement(raw, query)
+    completed = [raw.model.level(name) for name in names_in(query, "all-members")]
     sql = statement.periods(completed)
     places = [levels.index(level) for level in completed]
     periods = raw.run(sql) if with_rows else []
@@ -171,7 +171,7 @@ def _missing_periods(
             expected.add(tuple(members.get(i, member) for i, member in enumerate(others)))
     if expected <= {*found} and len(found) == len({*found}):
         return None
-    return Difference(question, "", {}, _cells(len(found), set()), _cells(len(expected), expected - {*found}), sql)
+    return Difference(query, "", {}, _cells(len(found), set()), _cells(len(expected), expected - {*found}), sql)
 
 
 def _cells(count: int, only_here: set[Row]) -> str:
@@ -180,16 +180,16 @@ def _cells(count: int, only_here: set[Row]) -> str:
 
 
 def _suspects(
-    raw: RawRows, question: QueryDocument, rows: Sequence[Row], details: Sequence[int], levels: Sequence[NaiveLevel]
+    raw: RawRows, query: QueryDocument, rows: Sequence[Row], details: Sequence[int], levels: Sequence[NaiveLevel]
 ) -> list[int]:
     """Compute all detail rows again, and return the places of some with a difference."""
     if not 0 < len(details) <= WHOLE_MAX:
         return []
     places = {rows[i][: len(levels)]: i for i in details}
     found = []
-    for number, measure in enumerate(names_in(question, "measures"), start=len(levels)):
+    for number, measure in enumerate(names_in(query, "measures"), start=len(levels)):
         try:
-            sql = NaiveStatement(raw, question).column(measure, levels)
+            sql = NaiveStatement(raw, query).column(measure, levels)
             expected = raw.run(sql) if len(sql) <= WHOLE_CHARS_MAX else []
         except NotVerifiedError:
             continue  # the engine does not support every nesting in this form; single cells are left
@@ -199,17 +199,17 @@ def _suspects(
 
 
 def _other_number(
-    raw: RawRows, question: QueryDocument, row: Row, bits: int, levels: Sequence[NaiveLevel]
+    raw: RawRows, query: QueryDocument, row: Row, bits: int, levels: Sequence[NaiveLevel]
 ) -> Difference | None:
     """Return the difference if a row of an answer has another number than the rows."""
     cell = {level: row[i] for i, level in enumerate(levels) if not bits >> i & 1}
-    for number, measure in enumerate(names_in(question, "measures"), start=len(levels)):
-        sql = NaiveStatement(raw, question).number(measure, cell)
+    for number, measure in enumerate(names_in(query, "measures"), start=len(levels)):
+        sql = NaiveStatement(raw, query).number(measure, cell)
         value = next(iter(raw.run(sql)), (None,))[0]
         if not same(row[number], value):
-            NaiveStatement(raw, question).check_decided(measure, row[number], value)
+            NaiveStatement(raw, query).check_decided(measure, row[number], value)
             shown = {level.name: member for level, member in cell.items()}
-            return Difference(question, measure, shown, row[number], value, sql)
+            return Difference(query, measure, shown, row[number], value, sql)
     return None
 
 

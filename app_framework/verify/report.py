@@ -102,25 +102,25 @@ class Report:
         yield from ("", "The statement of the cube:", self.statement, "", "The statement over the rows:", found.sql, "")
 
 
-def _command(cube: str, question: QueryDocument) -> str:
+def _command(cube: str, query: QueryDocument) -> str:
     """Return the command that asks a question; the JSON of the question if no command can."""
     words = ["af", "query", cube]
-    in_json = json.dumps(question, default=str, ensure_ascii=False)
-    if any(part for name, part in question.items() if name not in IN_COMMAND):
+    in_json = json.dumps(query, default=str, ensure_ascii=False)
+    if any(part for name, part in query.items() if name not in IN_COMMAND):
         return f"POST /cubes/{cube}/query {in_json}"
-    if levels := names_in(question, "levels"):
+    if levels := names_in(query, "levels"):
         words += ["--by", ",".join(levels)]
-    words += ["--measure", ",".join(names_in(question, "measures"))]
-    for name, wanted in cast("Mapping[str, object]", question.get("where") or {}).items():
+    words += ["--measure", ",".join(names_in(query, "measures"))]
+    for name, wanted in cast("Mapping[str, object]", query.get("where") or {}).items():
         filters = _filters(name, wanted)
         if filters is None:
             return f"POST /cubes/{cube}/query {in_json}"
         words += [word for each in filters for word in ("--where", each)]
-    for name, body in cast("Mapping[str, object]", question.get("define") or {}).items():
+    for name, body in cast("Mapping[str, object]", query.get("define") or {}).items():
         words += ["--define", f"{name}={json.dumps(body, default=str, ensure_ascii=False)}"]
-    if question.get("totals", "none") != "none":
-        words += ["--totals", str(question["totals"])]
-    if zone := question.get("time-zone"):
+    if query.get("totals", "none") != "none":
+        words += ["--totals", str(query["totals"])]
+    if zone := query.get("time-zone"):
         words += ["--time-zone", str(zone)]
     return join_command(words)
 

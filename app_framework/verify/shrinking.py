@@ -12,45 +12,45 @@ if TYPE_CHECKING:
     from app_framework.verify.raw_rows import RawRows
 
 
-def smaller(raw: RawRows, question: QueryDocument) -> Iterator[QueryDocument]:
+def smaller(raw: RawRows, query: QueryDocument) -> Iterator[QueryDocument]:
     """Yield the questions that lack one part of a question."""
-    yield from _with_simpler_measures(raw, question)
-    listed = cast("list[Mapping[str, object]]", question.get("any") or [])
-    where = cast("Mapping[str, object]", question.get("where") or {})
-    yield from (_but(question, **{part: None}) for part in sorted(ARRANGEMENT & question.keys()))
+    yield from _with_simpler_measures(raw, query)
+    listed = cast("list[Mapping[str, object]]", query.get("any") or [])
+    where = cast("Mapping[str, object]", query.get("where") or {})
+    yield from (_but(query, **{part: None}) for part in sorted(ARRANGEMENT & query.keys()))
     if listed:
-        yield _but(question, any=[])
-        yield from (_but(question, any=[], where={**where, **each}) for each in listed)
-    if question.get("all-members"):
-        yield {name: part for name, part in question.items() if name != "all-members"}
-    totals = question.get("totals", "none")
+        yield _but(query, any=[])
+        yield from (_but(query, any=[], where={**where, **each}) for each in listed)
+    if query.get("all-members"):
+        yield {name: part for name, part in query.items() if name != "all-members"}
+    totals = query.get("totals", "none")
     yield from (
-        _but(question, totals=less) for less in {"none": (), "grand": ("none",)}.get(str(totals), ("none", "grand"))
+        _but(query, totals=less) for less in {"none": (), "grand": ("none",)}.get(str(totals), ("none", "grand"))
     )
-    yield from (_but(question, where={key: where[key] for key in where if key != name}) for name in where)
-    levels = names_in(question, "levels")
-    yield from (_but(question, levels=[level for level in levels if level != left_out]) for left_out in levels)
+    yield from (_but(query, where={key: where[key] for key in where if key != name}) for name in where)
+    levels = names_in(query, "levels")
+    yield from (_but(query, levels=[level for level in levels if level != left_out]) for left_out in levels)
     for name, wanted in where.items():
         is_negated = isinstance(wanted, Mapping) and "not" in wanted
         members = cast("Mapping[str, object]", wanted)["not"] if is_negated else wanted
         if isinstance(members, list) and len(members) > 1:
             for member in members:
-                yield _but(question, where={**where, name: {"not": [member]} if is_negated else [member]})
+                yield _but(query, where={**where, name: {"not": [member]} if is_negated else [member]})
 
 
-def _with_simpler_measures(raw: RawRows, question: QueryDocument) -> Iterator[QueryDocument]:
-    measures = names_in(question, "measures")
+def _with_simpler_measures(raw: RawRows, query: QueryDocument) -> Iterator[QueryDocument]:
+    measures = names_in(query, "measures")
     if len(measures) > 1:
-        yield from (_but(question, measures=[name]) for name in measures)
+        yield from (_but(query, measures=[name]) for name in measures)
         return
-    statement = NaiveStatement(raw, question)
+    statement = NaiveStatement(raw, query)
     below = statement.below(statement.measures[measures[0]])
-    yield from (_but(question, measures=[name]) for name in below)
+    yield from (_but(query, measures=[name]) for name in below)
 
 
-def _but(question: QueryDocument, **changed: object) -> QueryDocument:
+def _but(query: QueryDocument, **changed: object) -> QueryDocument:
     """Return a question with some parts replaced, without parts that are empty or not used."""
-    found = {**question, **changed}
+    found = {**query, **changed}
     define = cast("Mapping[str, object]", found.get("define") or {})
     used = names_in(found, "measures")
     for name in used:  # grows during the loop

@@ -49,7 +49,7 @@ class NaiveStatement:
 
     Args:
         raw: the rows of the cube.
-        question: the query that the number belongs to.
+        query: the query that the number belongs to.
 
     Attributes:
         measures: the measures of the cube and of the question.
@@ -60,18 +60,18 @@ class NaiveStatement:
         read: the conditions of all rows that the steps read.
     """
 
-    def __init__(self, raw: RawRows, question: QueryDocument) -> None:
+    def __init__(self, raw: RawRows, query: QueryDocument) -> None:
         self.model = model = raw.model
         self.calendars = raw.calendars
-        self.measures = {**model.measures, **defined_by(question)}
+        self.measures = {**model.measures, **defined_by(query)}
         self.read: set[str] = set()
-        self.asked = names_in(question, "measures")
-        self.shown = {model.level(name) for name in names_in(question, "levels")}
-        self.filters = self._filters(question)
+        self.asked = names_in(query, "measures")
+        self.shown = {model.level(name) for name in names_in(query, "levels")}
+        self.filters = self._filters(query)
         self.used = self.shown | Cell({}, self.filters).levels
         self.rolled_up: set[NaiveLevel] = set()
         self.tables: dict[str, None] = {}
-        self._completed = [model.level(name) for name in names_in(question, "all-members")]
+        self._completed = [model.level(name) for name in names_in(query, "all-members")]
         self._steps: dict[str, tuple[str, str]] = {}
         self._tables = 0
         self._cells: list[Cell] = []
@@ -118,10 +118,10 @@ class NaiveStatement:
             raise NotVerifiedError("a count of another period without rows can be 0 or null")
 
     def common(
-        self, question: QueryDocument, cell: Mapping[NaiveLevel, object]
+        self, query: QueryDocument, cell: Mapping[NaiveLevel, object]
     ) -> tuple[dict[str, object], dict[str, object]]:
         """Return the filters of the question, and the members of a cell, that all rows pass which the steps read."""
-        where = question.get("where") or {}
+        where = query.get("where") or {}
         assert isinstance(where, Mapping)
         filters = {name: conditions_of(self.model, {name: wanted})[0] for name, wanted in where.items()}
         return (
@@ -363,10 +363,10 @@ class NaiveStatement:
         ]
         return ("WITH\n" + ",\n".join(steps) + "\n" if steps else "") + answer
 
-    def _filters(self, question: QueryDocument) -> tuple[NaiveCondition, ...]:
+    def _filters(self, query: QueryDocument) -> tuple[NaiveCondition, ...]:
         """Return the filters of the question, with the default members of slicing hierarchies that it does not name."""
-        where = question.get("where") or {}
-        listed = question.get("any") or []
+        where = query.get("where") or {}
+        listed = query.get("any") or []
         assert isinstance(where, Mapping)
         assert isinstance(listed, list)
         found = [*conditions_of(self.model, where), *alternatives_of(self.model, listed)]
@@ -382,9 +382,9 @@ class NaiveStatement:
         return {level.hierarchy for level in self.fixed_levels(*measures)} & sliced
 
 
-def defined_by(question: QueryDocument) -> dict[str, MeasureDefinition]:
+def defined_by(query: QueryDocument) -> dict[str, MeasureDefinition]:
     """Return the measures that a question defines."""
-    define = question.get("define") or {}
+    define = query.get("define") or {}
     assert isinstance(define, Mapping)
     measures = {name: body for name, body in define.items() if "expression" not in body}
     if not measures:
@@ -393,9 +393,9 @@ def defined_by(question: QueryDocument) -> dict[str, MeasureDefinition]:
     return {measure.name: measure for measure in read.measures}
 
 
-def names_in(question: QueryDocument, key: str) -> list[str]:
+def names_in(query: QueryDocument, key: str) -> list[str]:
     """Return the names in a list of a question."""
-    found = question.get(key) or []
+    found = query.get(key) or []
     assert isinstance(found, Sequence)
     return [str(name) for name in found]
 

@@ -24,7 +24,7 @@ from app_framework.verify.laws.pairs import PairLaws
 from app_framework.verify.naive_model import TIMES, NaiveLevel
 from app_framework.verify.private_copy import PrivateCopy
 from app_framework.verify.query_cubes import GatheredCube
-from app_framework.verify.questions import QueryGenerator, Topics
+from app_framework.verify.random_queries import QueryGenerator, Topics
 from app_framework.verify.raw_rows import RawRows
 from app_framework.verify.report import Report
 from app_framework.verify.shrinking import smaller
@@ -129,7 +129,7 @@ class Verification:
             if number % ZONE_EVERY == 0 and self._has_zones():
                 self._time_zone = self._chance.choice(TIME_ZONES)
                 self._raw.show(self._time_zone.get("time-zone", ""))
-            question: QueryDocument = again.pop() if again else self._generator.question()
+            question: QueryDocument = again.pop() if again else self._generator.draw_query()
             if number % AGGREGATE_EVERY == 0:
                 self._aggregate(question)
                 kept.append(question)
@@ -246,11 +246,11 @@ class Verification:
             return False
         return True
 
-    def _aggregate(self, question: QueryDocument) -> None:
+    def _aggregate(self, document: QueryDocument) -> None:
         """Build an aggregate from which the question can be answered."""
         sliced = [first.name for first in self._raw.model.slicing]
         read = sorted(
-            {*cast("list[str]", question["levels"]), *cast("dict[str, object]", question.get("where", {})), *sliced}
+            {*cast("list[str]", document["levels"]), *cast("dict[str, object]", document.get("where", {})), *sliced}
         )
         trees = [self._raw.model.hierarchies[name] for name in read if name in self._raw.model.trees]
         read = [name for name in read if name not in self._raw.model.trees]
@@ -259,17 +259,17 @@ class Verification:
         if read and math.prod(sizes) <= AGGREGATE_CELLS_MAX:
             self._subject.prepare(read)
 
-    def _difference(self, question: QueryDocument, *, whole: bool) -> Difference | None:
+    def _difference(self, document: QueryDocument, *, whole: bool) -> Difference | None:
         """Return how the answer to a question differs from the rows; None if it is equal or not compared."""
-        if math.prod(self._sizes[level] for level in cast("list[str]", question["levels"])) > CELLS_MAX:
+        if math.prod(self._sizes[level] for level in cast("list[str]", document["levels"])) > CELLS_MAX:
             return None
         try:
             with _skipping_timeouts():
-                found = self._compared(question, whole=whole)
+                found = self._compared(document, whole=whole)
         except QueryError:  # the language refuses this combination
             return None
         except NotVerifiedError as reason:
-            self._report.not_checked[_described(question)] = str(reason)
+            self._report.not_checked[_described(document)] = str(reason)
             return None
         self._report.answers += found is None
         return found
@@ -285,15 +285,15 @@ class Verification:
             found = less
         return found
 
-    def _still(self, question: QueryDocument) -> Difference | None:
+    def _still(self, document: QueryDocument) -> Difference | None:
         try:
             with _skipping_timeouts():
-                return self._compared(question, whole=True)
+                return self._compared(document, whole=True)
         except (QueryError, NotVerifiedError):
             return None
 
-    def _compared(self, question: QueryDocument, *, whole: bool) -> Difference | None:
-        plain = {key: part for key, part in question.items() if key not in ARRANGEMENT}
+    def _compared(self, document: QueryDocument, *, whole: bool) -> Difference | None:
+        plain = {key: part for key, part in document.items() if key not in ARRANGEMENT}
         try:
             with _skipping_timeouts():
                 answer = self._subject.cube.query_sync(self._query(plain))
@@ -309,10 +309,10 @@ class Verification:
             found = check_laws(self._raw, plain, answer, self._ask, self._chance)
         if found is not None:
             return found
-        levels = names_in(question, "levels")
+        levels = names_in(document, "levels")
         if not whole or any(self._raw.model.level(name).unordered for name in levels):
             return None
-        arranged = question if question.keys() & ARRANGEMENT else {**plain, **self._arrangement(plain, answer)}
+        arranged = document if document.keys() & ARRANGEMENT else {**plain, **self._arrangement(plain, answer)}
         return compare_arranged(arranged, answer, self._subject.cube.query_sync(self._query(arranged)))
 
     def _ask(self, other: Counterpart) -> CellSet | None:
@@ -325,19 +325,19 @@ class Verification:
         except QueryError:
             return None
 
-    def _arrangement(self, question: QueryDocument, answer: CellSet) -> QueryDocument:
+    def _arrangement(self, document: QueryDocument, answer: CellSet) -> QueryDocument:
         """Return conditions on measures, an order and limits for an answer."""
-        levels = names_in(question, "levels")
+        levels = names_in(document, "levels")
         # Doubles of two queries may differ in their last digit, so nothing is sorted or selected by them.
         exact = [(place, column.name) for place, column in enumerate(answer.columns) if column.type != "double"]
         details = [row for row, bits in zip(answer.rows, answer.grouping, strict=True) if not bits]
         values = {name: [row[place] for row in details] for place, name in exact if place >= len(levels)}
-        order = self._generator.arrangement(question, [name for _, name in exact])
+        order = self._generator.arrangement(document, [name for _, name in exact])
         return order | self._generator.selection(levels, values)
 
-    def _query(self, question: QueryDocument) -> CubeQuery:
+    def _query(self, document: QueryDocument) -> CubeQuery:
         """Return a question as a query of the version that the raw rows have."""
-        return CubeQuery.parse({**question, "version": self._subject.versions})
+        return CubeQuery.parse({**document, "version": self._subject.versions})
 
 
 @contextmanager
@@ -351,9 +351,9 @@ def _skipping_timeouts() -> Iterator[None]:
         raise NotVerifiedError("the time ran out") from error
 
 
-def _described(question: QueryDocument) -> str:
+def _described(document: QueryDocument) -> str:
     """Return the calculation of a question, without its names."""
-    define = cast("Mapping[str, Mapping[str, object]]", question.get("define") or {})
+    define = cast("Mapping[str, Mapping[str, object]]", document.get("define") or {})
     return " and ".join(f"`{' '.join(body)}`" for body in define.values()) or "a filter"
 
 

@@ -21,7 +21,7 @@ FrameworkError
 ├── TooManyFollowedError     OVERLOADED: too many connections or continuous queries; names the property
 ├── RequestTimeoutError      TIMEOUT: no answer began in time; names the property
 └── ServiceUnavailableError
-    ├── NoReplicaAnswersError  UNAVAILABLE: no node that has the database answers; has the reason of each
+    ├── NoReplicaRespondsError  UNAVAILABLE: no node that has the database answers; has the reason of each
     ├── StoppingError        SERVICE_UNAVAILABLE: the node stopped before the answer was there
     └── NoClusterError       UNAVAILABLE: the node was started without a cluster
 """
@@ -342,7 +342,7 @@ class WrongNodeError(RequestError):
 
 
 @dataclass(eq=False)
-class NoReplicaAnswersError(ServiceUnavailableError):
+class NoReplicaRespondsError(ServiceUnavailableError):
     """Raised when no node that has a database answers."""
 
     code = "UNAVAILABLE"

@@ -15,7 +15,7 @@ from app_framework.olap.errors import QueryError
 from app_framework.security.autoconfigure import SecurityAutoConfiguration
 from app_framework.testing import ContextRunner
 from app_framework.verify.conditions import in_json
-from app_framework.verify.questions import Topics
+from app_framework.verify.random_queries import Topics
 
 SAMPLE = Path(__file__).parents[2] / "sample_app"
 TABLES = ("flights", "airlines", "airports", "planes", "weather")

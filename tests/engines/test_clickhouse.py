@@ -20,7 +20,7 @@ from app_framework.messaging.autoconfigure import MessagingAutoConfiguration
 from app_framework.olap import CubeQuery, Drillthrough, Manager
 from app_framework.security.cube_rules import ReadablePart
 from app_framework.verify.proof import prove
-from app_framework.verify.questions import QueryGenerator
+from app_framework.verify.random_queries import QueryGenerator
 from tests.engines.sample import TABLES, asked, file, in_engine, on_node, topics
 from tests.examples import sample
 
@@ -67,7 +67,7 @@ def test_generated_questions_have_equal_answers(
 ) -> None:
     generator = QueryGenerator(topics(duckdb), Random(seed))
     for _ in range(QUESTIONS):
-        question = generator.question()
+        question = generator.draw_query()
         assert are_equal(asked(duckdb, question), asked(clickhouse, question)), question
 
 

@@ -15,7 +15,7 @@ from app_framework.engines.engine import CellEngine
 from app_framework.engines.spark import Spark
 from app_framework.engines.translation import EngineQuery
 from app_framework.olap import CubeQuery, Drillthrough, Manager
-from app_framework.verify.questions import CALCULATION, QueryGenerator
+from app_framework.verify.random_queries import CALCULATION, QueryGenerator
 from tests.engines.sample import TABLES, asked, file, in_engine, on_node, runner, topics
 from tests.engines.spark_server import MISSING, SPARK, START_S, TOKEN, find_client, open_session, start_spark
 from tests.engines.twins import ENGINE_ZONE, Twins, start_twins
@@ -87,7 +87,7 @@ def test_generated_questions_have_equal_answers(duckdb: ApplicationContext, spar
     generator = QueryGenerator(topics(duckdb), Random(2))
     kinds: dict[object, dict[str, object]] = {}
     for _ in range(QUESTIONS):
-        question = generator.question()
+        question = generator.draw_query()
         defined = question.get("define", {CALCULATION: {}})
         kinds.setdefault((*defined[CALCULATION],), question)
     for question in kinds.values():

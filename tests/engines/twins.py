@@ -21,7 +21,7 @@ from app_framework.engines.comparison import are_equal
 from app_framework.olap import CubeQuery, Drillthrough, Manager, QueryError
 from app_framework.testing import ContextRunner
 from app_framework.verify.conditions import in_json
-from app_framework.verify.questions import QueryGenerator, Topics
+from app_framework.verify.random_queries import QueryGenerator, Topics
 from tests.olap.books import ACCOUNTS
 from tests.sql_endpoint.differential import servers
 from tests.sql_endpoint.differential.comparison import FAULTS, INVALID, REFUSED, Comparison, Report
@@ -114,7 +114,7 @@ class Twins:
         draw, refused, answered = Random(seed), [], 0
         generator = QueryGenerator(topics, draw)
         for _ in range(count):
-            question = generator.question() | {"time-zone": draw.choice(["UTC", "America/New_York", "Asia/Kolkata"])}
+            question = generator.draw_query() | {"time-zone": draw.choice(["UTC", "America/New_York", "Asia/Kolkata"])}
             expected, found = self.ask(question)
             answered += isinstance(expected, list)
             if isinstance(expected, list) and isinstance(found, str):

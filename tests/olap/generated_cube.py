@@ -11,7 +11,7 @@ from typing import Any, cast
 from hypothesis import strategies as st
 
 from app_framework.olap import CubeDefinition
-from app_framework.verify.questions import QueryGenerator, Topics
+from app_framework.verify.random_queries import QueryGenerator, Topics
 from tests.olap.oracle import (
     OracleCube,
     OracleMeasure,
@@ -194,7 +194,7 @@ class DrawnQuestions(QueryGenerator):
 @st.composite
 def questions(draw: st.DrawFn) -> dict[str, Any]:
     generator = DrawnQuestions(draw)
-    question = generator.question()
+    question = generator.draw_query()
     return {
         **question,
         **generator.arrangement(question, [*LEVELS, *SORTABLE]),

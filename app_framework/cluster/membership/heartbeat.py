@@ -46,7 +46,7 @@ class Heartbeat:
     founder_uid: str  # the uid of that node
     tolerates: int = 0  # the number of voters that may fail, from the leader; 0 from other nodes
     stopping: bool = False  # whether it is about to stop
-    trouble: str = ""  # why it cannot store decisions, with its disk
+    error: str = ""  # why it cannot store decisions, with its disk
     hears: tuple[str, ...] = ()  # the nodes whose heartbeats it receives
 
     def as_bytes(self) -> bytes:
@@ -55,7 +55,7 @@ class Heartbeat:
 
     def headers(self) -> dict[str, str]:
         """Return the headers of the message."""
-        headers = {ERROR_HEADER: json.dumps(self.trouble)} if self.trouble else {}
+        headers = {ERROR_HEADER: json.dumps(self.error)} if self.error else {}
         return headers | {HEARS: json.dumps(self.hears)}
 
     @classmethod
@@ -73,16 +73,16 @@ _CACHE_SIZE = 64
 
 @lru_cache(_CACHE_SIZE)
 def _encode(heartbeat: Heartbeat) -> bytes:
-    sent = {name: getattr(heartbeat, name) for name in _FIELDS if name not in ("trouble", "hears")}
+    sent = {name: getattr(heartbeat, name) for name in _FIELDS if name not in ("error", "hears")}
     return json.dumps(sent, separators=(",", ":")).encode()
 
 
 @lru_cache(_CACHE_SIZE)
-def _decode(data: bytes, trouble: str, hears: str) -> Heartbeat | None:
+def _decode(data: bytes, error: str, hears: str) -> Heartbeat | None:
     try:
         known = {name: value for name, value in json.loads(data).items() if name in _FIELDS}
         heard = tuple(map(str, json.loads(hears)))
-        return Heartbeat(**{**known, "trouble": json.loads(trouble), "hears": heard})
+        return Heartbeat(**{**known, "error": json.loads(error), "hears": heard})
     except (ValueError, TypeError, AttributeError):
         return None
 

@@ -381,7 +381,7 @@ class ClusterSession:
             founder_uid=identity.founder_uid,
             tolerates=self.election.tolerates if self.leads else 0,
             stopping=self._stopping,
-            trouble=self.status.storage_error[:ERROR_CHARS_MAX],
+            error=self.status.storage_error[:ERROR_CHARS_MAX],
             hears=self.heartbeats.heard(),
         )
         headers = heartbeat.headers() | self.releases.headers() | self.heartbeats.clock_headers()
@@ -417,7 +417,7 @@ class ClusterSession:
             self.run(self.older_nodes.refuse(self, heartbeat, version), "refusal")
             return
         is_new = heartbeat.id not in self.heartbeats.last or heartbeat.stopping
-        if member is not None and (trouble := heartbeat.trouble) != self._logged_errors.get(member.id, ""):
+        if member is not None and (trouble := heartbeat.error) != self._logged_errors.get(member.id, ""):
             self._logged_errors[member.id] = trouble
             if trouble.startswith(STOPPED_VOTER):
                 _logger.warning("%s cannot store cluster metadata, because %s", member.id, _with_line_breaks(trouble))

@@ -224,7 +224,7 @@ class ClusterStatus:
             for member in self.registry.members:
                 heartbeat = self._heartbeats.last.get(member.id)
                 is_here = member.id == self._store.me.identity.name
-                if trouble := self.storage_error if is_here else heartbeat.trouble if heartbeat else "":
+                if trouble := self.storage_error if is_here else heartbeat.error if heartbeat else "":
                     found[member.id] = trouble
         return found
 

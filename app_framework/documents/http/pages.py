@@ -50,7 +50,7 @@ from app_framework.documents.tasks.runner import DatabaseTasks
 from app_framework.web.access import AccessCheck, access_of
 from app_framework.web.autowired import Autowired
 from app_framework.web.content.encoding import json_text
-from app_framework.web.errors import NoReplicaAnswersError
+from app_framework.web.errors import NoReplicaRespondsError
 from app_framework.web.pages import json_page, render_page
 from app_framework.web.studio.frame import describe_node
 from app_framework.web.studio.routes import Format
@@ -80,12 +80,12 @@ class StudioRoute(ReplicaRoute):
         async def shown(request: Request) -> Response:
             try:
                 return await respond(request)
-            except (NoReplicaAnswersError, UnknownDatabaseError) as error:
+            except (NoReplicaRespondsError, UnknownDatabaseError) as error:
                 if request.query_params.get("format") == "json" or FORWARDED_BY in request.headers:
                     raise
                 if isinstance(error, UnknownDatabaseError):
                     access_of(request).limit_suggestions(error, "GET", f"/databases/{error.name}")
-                members = error.members if isinstance(error, NoReplicaAnswersError) else {}
+                members = error.members if isinstance(error, NoReplicaRespondsError) else {}
                 page = render_page(
                     TEMPLATES / "unavailable.html",
                     node={"ready": True, "reasons": []},

@@ -25,7 +25,7 @@ from app_framework.documents.errors import LostDatabaseError
 from app_framework.documents.placement.record import DatabaseRecord, DatabaseReplica
 from app_framework.web.api_docs.openapi import answers, header
 from app_framework.web.autowired import Resolver
-from app_framework.web.errors import InvalidBodyError, NoReplicaAnswersError, WrongNodeError
+from app_framework.web.errors import InvalidBodyError, NoReplicaRespondsError, WrongNodeError
 from app_framework.web.scope_keys import REQUEST_CONTEXT
 
 if TYPE_CHECKING:
@@ -116,7 +116,7 @@ async def _forward_request(
 
     Raises:
         WrongNodeError: the request may not be forwarded, or was forwarded already.
-        NoReplicaAnswersError: none of them answers.
+        NoReplicaRespondsError: none of them answers.
     """
     if loss := databases.local.lost.get(record.name):
         raise LostDatabaseError(record.name, loss)
@@ -152,7 +152,7 @@ async def _forward_request(
                     reasons[member.node] = {"url": url, "reason": reason}
                     break
         reasons[member.node] = {"url": url, "reason": reason}
-    raise NoReplicaAnswersError(record.name, reasons)
+    raise NoReplicaRespondsError(record.name, reasons)
 
 
 def _takes_any_copy(request: Request) -> bool:

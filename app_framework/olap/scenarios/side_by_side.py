@@ -21,7 +21,7 @@ from app_framework.database.versions.branches import MASTER
 from app_framework.errors import ServiceUnavailableError, UserError
 from app_framework.olap.access.cube_proxies import find_branch_refusal
 from app_framework.olap.base_cube import BaseCube, FrameworkCube, as_base
-from app_framework.olap.batch import answer_all
+from app_framework.olap.batch import run_queries
 from app_framework.olap.cellset import CellSet
 from app_framework.olap.cube import MEMBERS_MAX, Cube, milliseconds_since
 from app_framework.olap.errors import UNKNOWN_BRANCH, UNKNOWN_VERSION, QueryError, QueryProblem
@@ -235,7 +235,7 @@ class SideBySide(FrameworkCube):
         for attempts_left in reversed(range(ATTEMPTS_MAX)):
             with self._keep_versions():
                 parts = self._pin(query)
-                results = await answer_all([(self.name, each) for each in parts], lambda _, q: ask(q), self.rows_max)
+                results = await run_queries([(self.name, each) for each in parts], lambda _, q: ask(q), self.rows_max)
             failed = next((each for each in results if isinstance(each, Exception)), None)
             if failed is None:
                 return {q.branch: each for q, each in zip(parts, results, strict=True) if isinstance(each, CellSet)}

@@ -42,21 +42,21 @@ class Counterpart:
 
 
 def check_laws(
-    raw: RawRows, question: QueryDocument, answer: CellSet, ask: Callable[[Counterpart], CellSet | None], chance: Random
+    raw: RawRows, query: QueryDocument, answer: CellSet, ask: Callable[[Counterpart], CellSet | None], chance: Random
 ) -> Difference | None:
     """Return the first number of an answer that breaks a law.
 
     Args:
         raw: the rows.
-        question: the question.
+        query: the question.
         answer: its answer.
         ask: answers another question; None if it is refused, or if there is no such variant of the cube.
         chance: chooses levels and cells.
     """
-    levels = names_in(question, "levels")
-    measures = names_in(question, "measures")
+    levels = names_in(query, "levels")
+    measures = names_in(query, "measures")
     details = [row for row, bits in zip(answer.rows, answer.grouping, strict=True) if not bits]
-    for other in _list_counterparts(NaiveStatement(raw, question), {**question, "totals": "none"}, details, chance):
+    for other in _list_counterparts(NaiveStatement(raw, query), {**query, "totals": "none"}, details, chance):
         if (again := ask(other)) is None:
             continue
         names = names_in(other.question, "levels")
@@ -72,12 +72,12 @@ def check_laws(
             numbers = found.get(row[: len(levels)], ["no such cell"] * len(measures))
             for measure, one, two in zip(measures, row[len(levels) :], numbers, strict=True):
                 if row[: len(levels)] not in found or not same(one, two):
-                    return Difference(question, measure, cell, one, two, "", other.law, other.question)
+                    return Difference(query, measure, cell, one, two, "", other.law, other.question)
     return None
 
 
 def _list_counterparts(
-    statement: NaiveStatement, question: QueryDocument, details: Sequence[Row], chance: Random
+    statement: NaiveStatement, query: QueryDocument, details: Sequence[Row], chance: Random
 ) -> Iterator[Counterpart]:
     """Yield a counterpart for each law that applies to a question."""
     model = statement.model
@@ -87,8 +87,8 @@ def _list_counterparts(
     calendars = [each for each in found if each is not None]
     if not calendars:
         return
-    yield Counterpart("Another spelling of the calendar changes no number", question, "respelled")
-    yield Counterpart("Aggregates change no number", question, "without aggregates")
+    yield Counterpart("Another spelling of the calendar changes no number", query, "respelled")
+    yield Counterpart("Aggregates change no number", query, "without aggregates")
 
     # The other laws hold for sets of days. Ranks, shares and ways along members depend on the levels that are shown.
     windows = [Window.read(each.options["window"]) for each in along if "window" in each.options]
@@ -100,22 +100,22 @@ def _list_counterparts(
         or not all(_has_place(statement, calendar) for calendar in calendars)
     ):
         return
-    levels = names_in(question, "levels")
+    levels = names_in(query, "levels")
     if len(levels) > 1:
-        yield Counterpart("The order of the levels changes no number", {**question, "levels": levels[::-1]})
-    if not any(f"'{bound}'" in repr([question, *(each.options for each in measures)]) for bound in BOUNDS):
-        yield Counterpart("The order of the members changes no number", question, "descending")  # a range follows it
-    if question.get("all-members") or not details:
+        yield Counterpart("The order of the levels changes no number", {**query, "levels": levels[::-1]})
+    if not any(f"'{bound}'" in repr([query, *(each.options for each in measures)]) for bound in BOUNDS):
+        yield Counterpart("The order of the members changes no number", query, "descending")  # a range follows it
+    if query.get("all-members") or not details:
         return
     if decided := _find_decided(statement, calendars):
-        more = {**question, "levels": [*levels, chance.choice(decided).name]}
+        more = {**query, "levels": [*levels, chance.choice(decided).name]}
         yield Counterpart("Showing a level that the others decide changes no number", more)
     cell = dict(zip(levels, chance.choice(details), strict=False))
     shifts = [each.options["by"] for each in along if each.kind == "date_shift"]
     if cell and all(_may_select(statement, calendar, cell, shifts) for calendar in calendars):
-        where = {**cast("Mapping[str, object]", question.get("where", {})), **{k: in_json(v) for k, v in cell.items()}}
+        where = {**cast("Mapping[str, object]", query.get("where", {})), **{k: in_json(v) for k, v in cell.items()}}
         law = "A cell has the same number when it is shown and when filters select it"
-        yield Counterpart(law, {**question, "levels": [], "where": where}, selected=cell)
+        yield Counterpart(law, {**query, "levels": [], "where": where}, selected=cell)
 
 
 def _has_place(statement: NaiveStatement, calendar: NaiveCalendar) -> bool:

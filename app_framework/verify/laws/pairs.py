@@ -20,7 +20,7 @@ from app_framework.olap.query import CubeQuery
 from app_framework.olap.restricted_cube import ReadableCube
 from app_framework.security.cube_rules import ReadablePart
 from app_framework.verify.comparison import Difference, same
-from app_framework.verify.questions import CALCULATION, INNER, Topics
+from app_framework.verify.random_queries import CALCULATION, INNER, Topics
 from app_framework.verify.raw_rows import RawRows, list_levels
 from app_framework.verify.statement import NaiveStatement, QueryDocument, names_in
 
@@ -214,21 +214,19 @@ class PairLaws:
         ]
         return self._chance.choice(words)
 
-    def _ask(self, question: QueryDocument, cube: Queryable | None = None) -> Values:
+    def _ask(self, query: QueryDocument, cube: Queryable | None = None) -> Values:
         """Return the values of the only measure of a question, by the members of their cells."""
-        return {tuple(row[:-1]): row[-1] for row in (cube or self._cube).query_sync(self._read(question)).rows}
+        return {tuple(row[:-1]): row[-1] for row in (cube or self._cube).query_sync(self._read(query)).rows}
 
 
 def _compare(
-    law: str, question: QueryDocument, found: Values, other: QueryDocument, expected: Values
+    law: str, query: QueryDocument, found: Values, other: QueryDocument, expected: Values
 ) -> Difference | None:
     """Return the first difference in the cells that two answers have."""
     for cell, value in found.items():
         if cell in expected and not same(value, expected[cell]):
-            members = dict(zip(names_in(question, "levels"), cell, strict=True))
-            return Difference(
-                question, names_in(question, "measures")[0], members, value, expected[cell], "", law, other
-            )
+            members = dict(zip(names_in(query, "levels"), cell, strict=True))
+            return Difference(query, names_in(query, "measures")[0], members, value, expected[cell], "", law, other)
     return None
 
 

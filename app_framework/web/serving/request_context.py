@@ -23,14 +23,14 @@ from app_framework.security.sessions import Sessions
 from app_framework.web.application.ownership import NODE, Destination
 from app_framework.web.autowired import HandlerComponents
 from app_framework.web.logins.guarded_socket import SERVICE_RESTART, GuardedSocket
-from app_framework.web.request_scope.scoped_answer import ScopedAnswer
+from app_framework.web.request_scope.scoped_response import ScopedResponse
 from app_framework.web.request_scope.time_limits import RequestDeadline
 from app_framework.web.serving.guard import SAFE_METHODS
 
 DISCONNECTED = 499
 """The status in log and metrics if the client disconnected before the answer."""
 
-BODY_PAUSE_S = 75.0
+BODY_IDLE_S = 75.0
 """The longest pause within a body that is stored while it arrives, and the least time for the answer after it. A client
 may wait for other replicas for nearly as long."""
 
@@ -141,7 +141,7 @@ class RequestContext:
         self.cors_headers: Sequence[tuple[bytes, bytes]] = ()
         self.create_transaction: Callable[[Scope], UnitTransaction] | None = None
         self.scope: Scope | None = None
-        self.scoped: ScopedAnswer | None = None
+        self.scoped: ScopedResponse | None = None
 
     async def send(self, message: Message) -> None:
         """Send a message. If the request has components of its own, the message may wait until they are closed."""
@@ -196,7 +196,7 @@ class RequestContext:
         if self.scoped is None:
             components = RequestScope(context.store, context.wiring, context.binding_of)
             _give_request(components, scope, self.principal)
-            self.scoped = ScopedAnswer(components, self.deadline)
+            self.scoped = ScopedResponse(components, self.deadline)
         self.scoped.watch(scope)
         return self.scoped.components
 
@@ -216,7 +216,7 @@ class RequestContext:
     def extend(self, seconds: float | None = None) -> None:
         """Give the request more time, by default for more of its body. An answer that has begun has no limit."""
         if not self.status and not self.deadline.has_expired:
-            self.deadline.extend(seconds or BODY_PAUSE_S)
+            self.deadline.extend(seconds or BODY_IDLE_S)
 
     def end(self) -> None:
         """Stop answering, as after a timeout."""

@@ -16,7 +16,7 @@ from app_framework.database import Database
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.olap import CellSet, CubeQuery, Manager
 from app_framework.olap.autoconfigure import OlapAutoConfiguration
-from app_framework.olap.batch import ABREAST, answer_all
+from app_framework.olap.batch import ABREAST, run_queries
 from app_framework.olap.http import routes as cubes
 from app_framework.olap.http.answer_cache import AnswerCache
 from app_framework.testing import Client, ContextRunner
@@ -154,6 +154,6 @@ def test_few_questions_of_a_batch_are_with_the_database_at_a_time() -> None:
         return CellSet("c", [], rows=[()])
 
     most: list[int] = []
-    answers = asyncio.run(answer_all([("c", CubeQuery(measures=["n"]))] * 20, ask, rows_max=100))
+    answers = asyncio.run(run_queries([("c", CubeQuery(measures=["n"]))] * 20, ask, rows_max=100))
     assert (len(answers), max(most)) == (20, ABREAST)
     assert all(isinstance(each, CellSet) and len(each) == 1 for each in answers)

@@ -24,7 +24,7 @@ from app_framework.olap import (
 )
 from app_framework.testing import verify
 from app_framework.testing.strategies import aggregating
-from app_framework.verify.questions import QueryGenerator
+from app_framework.verify.random_queries import QueryGenerator
 from tests.olap.generated_cube import same
 from tests.olap.partial.splitting import split_table
 
@@ -128,7 +128,7 @@ def test_every_aggregation_takes_the_ends_of_narrow_types(
     definition = CubeDefinition.of("c", base="t", dimensions={"Shop": ["shop"]}, measures=measures)
     rows = [{"x": value, "shop": shop} for shop, value in enumerate([*values, None])]
     query = CubeQuery(measures=[*measures])
-    monkeypatch.setattr(QueryGenerator, "question", lambda _: {"measures": [*measures], "levels": []})
+    monkeypatch.setattr(QueryGenerator, "draw_query", lambda _: {"measures": [*measures], "levels": []})
     with split_table(definition, {"x": kind, "shop": "integer"}, rows, range(len(rows))) as split:
         cube = split.whole
         (expected,) = cube.query_sync(query).rows

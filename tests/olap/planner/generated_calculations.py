@@ -96,7 +96,7 @@ EXACT = ["rank_rows", "yesterday", "running", "per_shop", "top_word", "february"
 @st.composite
 def questions(draw: st.DrawFn) -> dict[str, Any]:
     generator = DrawnQuestions(draw, replace(TOPICS, measures=[*NAMES, "rows"]))
-    question = generator.question()
+    question = generator.draw_query()
     arrangement = generator.arrangement(question, [*LEVELS, *EXACT])
     own = [
         name for name in cast("list[str]", question["measures"]) if name not in ("rows", *EXACT) and draw(st.booleans())

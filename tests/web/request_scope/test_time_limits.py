@@ -6,7 +6,7 @@ import pytest
 
 from app_framework.testing.virtual_time import VirtualLoop
 from app_framework.web.request_scope.time_limits import TimeLimits
-from app_framework.web.serving.request_context import BODY_PAUSE_S, RequestContext
+from app_framework.web.serving.request_context import BODY_IDLE_S, RequestContext
 
 
 async def ignore(_: object) -> None: ...
@@ -35,7 +35,7 @@ async def wait_for_end(limits: TimeLimits, after_s: float, action: str) -> float
 
 @pytest.mark.parametrize("timeout_s", [0.02, 30, 300])
 def test_each_request_has_its_own_time(timeout_s: float) -> None:
-    expected = {"": timeout_s, "answer": None, "end": 0, "extend": max(timeout_s, BODY_PAUSE_S)}
+    expected = {"": timeout_s, "answer": None, "end": 0, "extend": max(timeout_s, BODY_IDLE_S)}
     limits = TimeLimits(timeout_s)
 
     async def main() -> list[float | None]:

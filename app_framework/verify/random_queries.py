@@ -52,7 +52,7 @@ class QueryGenerator:
         self._topics = topics
         self._chance = chance
 
-    def question(self) -> dict[str, object]:
+    def draw_query(self) -> dict[str, object]:
         """Return a question as the JSON document of a query."""
         chance = self._chance
         topics = self._topics
@@ -87,19 +87,16 @@ class QueryGenerator:
             self._chance.shuffle(found)
         return found
 
-    def arrangement(self, question: Mapping[str, object], sortable: Collection[str]) -> dict[str, object]:
+    def arrangement(self, query: Mapping[str, object], sortable: Collection[str]) -> dict[str, object]:
         """Return the order and the limits of an answer.
 
         Args:
-            question: the question.
+            query: the question.
             sortable: the names that it may be sorted by, if it has them.
         """
         chance = self._chance
         names = [
-            name
-            for key in ("levels", "measures")
-            for name in cast("list[str]", question.get(key, ()))
-            if name in sortable
+            name for key in ("levels", "measures") for name in cast("list[str]", query.get(key, ())) if name in sortable
         ]
         by = chance.sample(names, min(len(names), chance.randint(0, 2)))
         return {
@@ -189,14 +186,14 @@ class QueryGenerator:
         ]
         return chance.choice(makers)
 
-    def along_time(self, question: Mapping[str, object]) -> dict[str, object]:
+    def along_time(self, query: Mapping[str, object]) -> dict[str, object]:
         """Return a question with a measure along a calendar, which may be inside another measure or around one."""
         chance = self._chance
         topics = self._topics
         level = chance.choice([*topics.dates] * 3 + [*topics.periods])
         name, hierarchy = next((name, levels) for name, levels in topics.hierarchies.items() if level in levels)
-        levels = cast("list[str]", question["levels"])
-        found = dict(question)
+        levels = cast("list[str]", query["levels"])
+        found = dict(query)
         if name in topics.free and chance.random() < 0.6:
             path = topics.free[name][: chance.randint(1, len(topics.free[name]))]
             found["levels"] = levels = [*path, *[each for each in levels if each not in hierarchy][:1]]

@@ -30,7 +30,7 @@ _BODY = "http.response.body"
 _FILE = "http.response.pathsend"
 
 
-class ScopedAnswer:
+class ScopedResponse:
     """Delays an answer until the components of its request are closed.
 
     The answer passes one layer for each router on its way out, and last the request middleware. It waits in the first
