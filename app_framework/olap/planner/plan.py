@@ -7,9 +7,10 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from decimal import Decimal
+from itertools import chain
 from typing import cast
 
 from app_framework.database.expressions.parser import Expression
@@ -190,33 +191,34 @@ class QueryPlan:
 
     def levels_read(self, cuboid: Cuboid) -> frozenset[Level]:
         """Return the levels by which a cuboid is grouped and filtered."""
-        conditions = [*cuboid.held(self.conditions)]
-        if self.calculations is not None and cuboid in self.calculations.cuboids:
-            conditions += [one for context, _ in self.calculations.cuboids[cuboid].aggregates for one in context]
-        return frozenset(
-            [*(key.level for key in cuboid.keys), *(each for one in conditions for each in levels_of(one))]
-        )
+        conditions = [*cuboid.held(self.conditions), *chain.from_iterable(self._list_contexts(cuboid))]
+        return frozenset([*(key.level for key in cuboid.keys), *_list_levels(conditions)])
+
+    def _list_contexts(self, cuboid: Cuboid) -> list[tuple[Condition, ...]]:
+        """Return the conditions under which each measure of a cuboid is aggregated."""
+        if self.calculations is None or cuboid not in self.calculations.cuboids:
+            return []
+        return [context for context, _ in self.calculations.cuboids[cuboid].aggregates]
 
     def requested(self, cuboid: Cuboid) -> Cuboid:
         """Return the cuboid by which rows are grouped before a query computes the members of further levels."""
         read = self.levels_read(cuboid)
-        found = dict.fromkeys(key.level for level, plan in self.measured if level in read for key in plan.keys)
-        computed = sorted((each for each in read if each.computed), key=lambda each: each.full_name)
-        found |= dict.fromkeys(each for level in computed for each in level.of_rows)
-        late = [*cuboid.held(self.late_conditions), *(one for each in self.list_late_contexts(cuboid) for one in each)]
-        found |= dict.fromkeys(level for one in late for level in levels_of(one) if not level.derived)
-        return replace(cuboid, keys=tuple(key for key in cuboid.keys if not key.level.derived)).plus(found)
+        inputs = [key.level for level, plan in self.measured if level in read for key in plan.keys]
+        computed = sorted((level for level in read if level.computed), key=lambda level: level.full_name)
+        inputs += [source for level in computed for source in level.of_rows]
+        late = [*cuboid.held(self.late_conditions), *chain.from_iterable(self.list_late_contexts(cuboid))]
+        inputs += [level for level in _list_levels(late) if not level.derived]
+        plain_keys = tuple(key for key in cuboid.keys if not key.level.derived)
+        return replace(cuboid, keys=plain_keys).plus(dict.fromkeys(inputs))
 
     def list_late_contexts(self, cuboid: Cuboid) -> list[tuple[Condition, ...]]:
         """Return the conditions of those measures of a cuboid that filter a level whose members the query computes."""
-        needs = self.calculations.cuboids.get(cuboid) if self.calculations is not None else None
-        contexts = (context for context, _ in (needs.aggregates if needs else ()))
-        return [each for each in contexts if any(level.derived for one in each for level in levels_of(one))]
+        return [context for context in self._list_contexts(cuboid) if any(map(_is_late, context))]
 
     @property
     def late_conditions(self) -> tuple[Condition, ...]:
         """The conditions on levels whose members a query computes. They can be applied only after that."""
-        return tuple(one for one in self.conditions if any(level.derived for level in levels_of(one)))
+        return tuple(filter(_is_late, self.conditions))
 
     @property
     def has_derived(self) -> bool:
@@ -264,7 +266,7 @@ class QueryPlan:
 
     def only(self, *measures: Measure) -> QueryPlan:
         """Return the plan for the same cells with only these measures, in the order of the levels."""
-        names = {name for m in measures for name in (m.uses if isinstance(m, FormulaMeasure) else (m.name,))}
+        names = {name for measure in measures for name in _list_aggregated(measure)}
         calculations = self.calculations and self.calculations.only(*(measure.name for measure in measures))
         aggregates = tuple(aggregate for aggregate in self.aggregates if aggregate.name in names)
         return replace(self, measures=measures, aggregates=aggregates, calculations=calculations, order=(), having=())
@@ -295,28 +297,38 @@ class QueryPlan:
 
     def lines(self) -> Iterator[tuple[int, str]]:
         """Yield the steps of the plan with their depth, the last step first."""
-        steps = [f"Output {', '.join([*(key.shown for key in self.keys), *(m.name for m in self.measures)])}"]
+        steps = self._describe_output()
+        steps += self._describe_aggregation() if self.calculations is None else self.calculations.lines()
+        if self.spans is not None:
+            steps[-1:] = self.spans.lines()  # instead of the aggregation
+        steps += [f"Filter {shown(condition)}" for condition in self.common_conditions]
+        for level, plan in self.measured:
+            step = f"Join {level.full_name} = {level.expression.text}"
+            if where := " and ".join(map(shown, plan.common_conditions)):
+                step += f" where {where}"
+            steps.append(step)
+        steps += map(str, self.rewritten)
+        yield from enumerate(steps)
+        yield from self._describe_scans(len(steps))
+
+    def _describe_output(self) -> list[str]:
+        """Return the steps that choose and sort the rows of the answer."""
+        columns = [*(key.shown for key in self.keys), *(measure.name for measure in self.measures)]
+        steps = [f"Output {', '.join(columns)}"]
         if self.bounded:
-            kept = ", totals kept" if self.totals != "none" else ""
-            steps.append(f"Limit {'all' if self.limit is None else self.limit} from {self.offset}{kept}")
+            totals = ", totals kept" if self.totals != "none" else ""
+            steps.append(f"Limit {'all' if self.limit is None else self.limit} from {self.offset}{totals}")
         if self.top is not None:
             steps.append(str(self.top))
         if self.keys:
-            by = [f"{order.by} descending" if order.descending else order.by for order in self.order]
-            steps.append(
-                f"Sort {', '.join([*by, *(key.level.order.describe(key.shown) for key in self.keys)])}, null last"
-            )
+            terms = [f"{order.by} descending" if order.descending else order.by for order in self.order]
+            terms += [key.level.order.describe(key.shown) for key in self.keys]
+            steps.append(f"Sort {', '.join(terms)}, null last")
             steps += map(str, self.having)
-        steps += self._computing() if self.calculations is None else list(self.calculations.lines())
-        if self.spans is not None:
-            steps[-1:] = self.spans.lines()
-        steps += [f"Filter {shown(condition)}" for condition in self.common_conditions]
-        for level, plan in self.measured:
-            where = " and ".join(map(shown, plan.common_conditions))
-            steps.append(f"Join {level.full_name} = {level.expression.text}{where and f' where {where}'}")
-        steps += map(str, self.rewritten)
-        yield from enumerate(steps)
-        depth = len(steps)
+        return steps
+
+    def _describe_scans(self, depth: int) -> Iterator[tuple[int, str]]:
+        """Yield the steps that read aggregates and tables, each with its depth."""
         facts = self.facts or {}
         for stored in dict.fromkeys(map(str, facts.values())):
             yield depth, f"Scan {stored}"
@@ -327,7 +339,7 @@ class QueryPlan:
             depth += 1
         yield depth, f"Scan {self.tree.base.name}"
 
-    def _computing(self) -> list[str]:
+    def _describe_aggregation(self) -> list[str]:
         """Return the steps between the rows and the measures, where a measure needs no more than its cell."""
         formulas = [measure for measure in self.computed if isinstance(measure, FormulaMeasure)]
         steps = [f"Compute {', '.join(f'{f.name} = {f.written}' for f in formulas)}"] if formulas else []
@@ -402,52 +414,70 @@ class _Planner:
         self._problems = ProblemList(known)
         zone = query.time_zone or model._time_zone
         self._zone = "" if zone in UTC_NAMES else zone
-        self._names = NameReader(model, self._add, self._zone, query.define)
+        self._names = NameReader(model, self._add_problem, self._zone, query.define)
         self._fields: dict[Condition, str] = {}
 
     def plan(self) -> QueryPlan:
         query = self._query
-        measures = [m for at, name in self._listed("measures", query.measures) if (m := self._measure(at, name))]
-        having = tuple(
-            condition for name, filter_ in query.measure_filters.items() if (condition := self._having(name, filter_))
-        )
-        computed = [*{measure.name: measure for measure in (*measures, *(each.measure for each in having))}.values()]
-        levels = self._listed("levels", query.levels)
-        found = [(at, name, level) for at, name in levels if (level := self._names.level(at, name))]
-        keys = self._keys(found, {measure.name.casefold() for measure in measures})
-        conditions = self._conditions()
-        slices = self._slices([key.level for key in keys], conditions)
+        measures = self._read_measures()
+        having = self._read_having()
+        filtered = [condition.measure for condition in having]
+        computed = [*{measure.name: measure for measure in (*measures, *filtered)}.values()]
+        keys = self._name_keys(self._read_levels(), {measure.name.casefold() for measure in measures})
+        key_levels = [key.level for key in keys]
+        conditions = self._read_conditions()
+        slices = self._choose_slices(key_levels, conditions)
         self._check_order([*(key.shown for key in keys), *(measure.name for measure in measures)])
         self._check_sortable(measures)
         self._check_walks(keys)
-        top = self._top(keys)
-        complete = self._complete(keys)
+        top = self._read_top(keys)
+        complete = self._read_all_members(keys)
         if self._problems:
             raise QueryError.of(self._problems)
-        lifted = self._lifted(slices, computed)
-        held = tuple(Slice(each) if each in lifted else each for each in slices) + tuple(conditions)
-        calculations = self._calculations(keys, computed, tuple(map(Slice, lifted)), tuple(conditions), complete)
-        if calculations is not None:
+        lifted = self._list_lifted(slices, computed)
+        defaults = [Slice(default) if default in lifted else default for default in slices]
+        calculations = self._plan_calculations(keys, computed, tuple(map(Slice, lifted)), tuple(conditions), complete)
+        if calculations is None:
+            aggregates = self._list_aggregates(computed)
+        else:
             self._check_slicing_filters(calculations, lifted)
-        aggregates = self._aggregates(computed) if calculations is None else calculations.aggregates
+            aggregates = calculations.aggregates
         plan = QueryPlan(
-            self._model.name,
-            self._model.joins,
-            self._joins(keys, [*slices, *conditions], aggregates),
-            held,
-            keys,
-            query.totals,
-            aggregates,
-            tuple(measures),
-            query.orders,
-            query.limit,
-            query.offset,
-            calculations,
+            cube=self._model.name,
+            tree=self._model.joins,
+            joins=self._list_joins(keys, [*slices, *conditions], aggregates),
+            conditions=(*defaults, *conditions),
+            keys=keys,
+            totals=query.totals,
+            aggregates=aggregates,
+            measures=tuple(measures),
+            order=query.orders,
+            limit=query.limit,
+            offset=query.offset,
+            calculations=calculations,
             top=top,
             having=having if keys else (),
             time_zone=self._zone,
         )
-        return self._with_measured(plan, conditions, [key.level for key in keys])
+        return self._with_measured(plan, conditions, key_levels)
+
+    def _read_measures(self) -> list[Measure]:
+        measures = (
+            self._find_measure(field, name) for field, name in self._list_names("measures", self._query.measures)
+        )
+        return [measure for measure in measures if measure is not None]
+
+    def _read_having(self) -> tuple[MeasureCondition, ...]:
+        conditions = (self._read_measure_filter(name, filter_) for name, filter_ in self._query.measure_filters.items())
+        return tuple(condition for condition in conditions if condition is not None)
+
+    def _read_levels(self) -> list[tuple[str, str, Level]]:
+        """Return the levels of the query that exist, each after its place in the query and its name there."""
+        levels = []
+        for field, name in self._list_names("levels", self._query.levels):
+            if (level := self._names.level(field, name)) is not None:
+                levels.append((field, name, level))
+        return levels
 
     def _with_measured(
         self, plan: QueryPlan, conditions: Sequence[Condition], shown_levels: Sequence[Level]
@@ -464,55 +494,62 @@ class _Planner:
             text = f"a query filters at most {MEASURED_FILTERS_MAX} levels from measures; each depends on the others."
             raise QueryError.of([QueryProblem(INVALID_QUERY, "where", text)])
         measured: list[tuple[Level, QueryPlan]] = []
-        firsts = [each.levels[0] for each in self._model.hierarchies if each.slicing and each.levels]
         for level in dict.fromkeys(level for cuboid in plan.frames for level in plan.levels_read(cuboid)):
             if level.measured is not None:
-                others = [one for one in conditions if level not in levels_of(one)]
-                apart = [first for first in firsts if first in shown_levels and not filters_of(first, others)]
-                names = dict.fromkeys(each.full_name for each in (*level.measured.per, *apart))
-                query = CubeQuery((level.measured.of,), levels=tuple(names), time_zone=self._query.time_zone)
-                measured.append((level, _Planner(self._model, query, (), others).plan()))
+                others = [condition for condition in conditions if level not in levels_of(condition)]
+                groups = (*level.measured.per, *self._list_open_slicing_levels(shown_levels, others))
+                names = tuple(dict.fromkeys(group.full_name for group in groups))
+                query = CubeQuery((level.measured.of,), levels=names, time_zone=self._query.time_zone)
+                measured.append((level, _Planner(self._model, query, given=others).plan()))
         return replace(plan, measured=tuple(measured)) if measured else plan
 
+    def _list_open_slicing_levels(self, shown_levels: Sequence[Level], conditions: list[Condition]) -> list[Level]:
+        """Return the first levels of slicing hierarchies that cells show, and that no condition filters."""
+        firsts = [
+            hierarchy.levels[0] for hierarchy in self._model.hierarchies if hierarchy.slicing and hierarchy.levels
+        ]
+        return [first for first in firsts if first in shown_levels and not filters_of(first, conditions)]
+
     def cell(self, coordinates: Mapping[str, object]) -> QueryPlan:
-        at = [place for name, member in coordinates.items() if (place := self._coordinate(name, member)) is not None]
-        filters = self._conditions()
-        slices = self._slices([], [*at, *filters])
+        read = (self._read_coordinate(name, member) for name, member in coordinates.items())
+        members = [condition for condition in read if condition is not None]
+        filters = self._read_conditions()
+        slices = self._choose_slices([], [*members, *filters])
         if self._problems:
             raise QueryError.of(self._problems)
-        conditions = (*slices, *at, *filters)
-        joins = self._joins((), list(conditions), ())
+        conditions = (*slices, *members, *filters)
+        joins = self._list_joins((), list(conditions), ())
         plan = QueryPlan(self._model.name, self._model.joins, joins, conditions, (), time_zone=self._zone)
-        return self._with_measured(plan, filters, [level for one in at for level in levels_of(one)])
+        return self._with_measured(plan, filters, _list_levels(members))
 
     def members(self, prefix: str | None) -> QueryPlan:
         level = self._names.level("level", self._query.levels[0])
         conditions: tuple[Condition, ...] = ()
         if level is not None and prefix is not None:
             if level.type.family != "text":
-                self._add(INVALID_QUERY, "prefix", f"level {level.name!r} is {level.type.name}, not text.")
+                self._add_problem(INVALID_QUERY, "prefix", f"level {level.name!r} is {level.type.name}, not text.")
             conditions = (Predicate(level, StartsWith(prefix)),)
         if level is None or self._problems:
             raise QueryError.of(self._problems)
         key = Key(level.name, level)
         if level.measured is not None:  # the rows of other members of slicing hierarchies may have none
-            conditions = (*conditions, *self._slices([], []))
-        joins = self._joins((key,), [*conditions], ())
+            conditions = (*conditions, *self._choose_slices([], []))
+        joins = self._list_joins((key,), [*conditions], ())
         plan = QueryPlan(self._model.name, self._model.joins, joins, conditions, (key,), time_zone=self._zone)
         return self._with_measured(plan, (), ())
 
-    def _listed(self, field: str, names: Sequence[str]) -> list[tuple[str, str]]:
+    def _list_names(self, field: str, names: Sequence[str]) -> list[tuple[str, str]]:
         """Return the names in a list of the query, each with its place. Those with a known problem are left out."""
         refused = {problem.field for problem in self._known}
         return [(at, name) for i, name in enumerate(names) if (at := f"{field}[{i}]") not in refused]
 
-    def _measure(self, field: str, name: str) -> Measure | None:
+    def _find_measure(self, field: str, name: str) -> Measure | None:
         measure = self._model.measures.get(name) if find_owner(name) == name else None
         if measure is None and name not in self._query.define:  # else the mistakes in its definition are reported
-            self._add(UNKNOWN_MEASURE, field, *unknown_measure(self._model, name))
+            self._add_problem(UNKNOWN_MEASURE, field, *unknown_measure(self._model, name))
         return measure
 
-    def _conditions(self) -> list[Condition]:
+    def _read_conditions(self) -> list[Condition]:
         if self._given is not None:
             self._fields = dict.fromkeys(self._given, "where")
             return [*self._given]
@@ -520,82 +557,74 @@ class _Planner:
             field = f"where.{name}"
             if (condition := self._names.condition(field, name, filter_)) is not None:
                 self._fields.setdefault(condition, field)
-        alternatives = [self._alternative(i, filters) for i, filters in enumerate(self._query.alternatives)]
+        alternatives = [self._read_alternative(i, filters) for i, filters in enumerate(self._query.alternatives)]
         if len(alternatives) == 1:
             self._fields |= {condition: "any[0]" for condition in alternatives[0] if condition not in self._fields}
         elif alternatives:
             self._fields.setdefault(AnyOf(tuple(alternatives)), "any")
         return [*self._fields]
 
-    def _alternative(self, position: int, filters: Mapping[str, Filter]) -> tuple[Condition, ...]:
+    def _read_alternative(self, position: int, filters: Mapping[str, Filter]) -> tuple[Condition, ...]:
         found = (self._names.condition(f"any[{position}].{name}", name, body) for name, body in filters.items())
         return tuple(condition for condition in found if condition is not None)
 
-    def _having(self, name: str, filter_: Filter) -> MeasureCondition | None:
+    def _read_measure_filter(self, name: str, filter_: Filter) -> MeasureCondition | None:
         """Return the condition on a measure, with values of its type."""
         field = f"having.{name}"
-        measure = self._measure(field, name)
+        measure = self._find_measure(field, name)
         if measure is None:
             return None
-        refused = ""
+        kind = measure.type
         if isinstance(filter_, AtPath):
-            refused = "`path` filters a hierarchy; a measure has none."
-        elif measure.type.family in ("array", "other"):
-            refused = f"measure {name!r} is {measure.type.name}; filter a measure over it, such as its sum."
-        elif isinstance(filter_, StartsWith) and measure.type.family != "text":
-            refused = f"measure {name!r} is {measure.type.name}, not text."
-        if refused or isinstance(filter_, AtPath):
-            self._add(INVALID_QUERY, field, refused)
-            return None
-        try:
-            return MeasureCondition(measure, _typed(filter_, measure.type, self._zone))
-        except MemberError:
-            self._add(INVALID_QUERY, field, f"measure {name!r} is {measure.type.name}; compare it with such values.")
-            return None
+            problem = "`path` filters a hierarchy; a measure has none."
+        elif kind.family in ("array", "other"):
+            problem = f"measure {name!r} is {kind.name}; filter a measure over it, such as its sum."
+        elif isinstance(filter_, StartsWith) and kind.family != "text":
+            problem = f"measure {name!r} is {kind.name}, not text."
+        else:
+            try:
+                return MeasureCondition(measure, _convert_filter(filter_, kind, self._zone))
+            except MemberError:
+                problem = f"measure {name!r} is {kind.name}; compare it with such values."
+        self._add_problem(INVALID_QUERY, field, problem)
+        return None
 
-    def _named(self) -> list[tuple[str, str]]:
+    def _list_named_measures(self) -> list[tuple[str, str]]:
         """Return the measures that the query names, each with its place in the query."""
         conditions = [(f"having.{name}", name) for name in self._query.having if name not in self._query.measures]
-        return [*self._listed("measures", self._query.measures), *conditions]
+        return [*self._list_names("measures", self._query.measures), *conditions]
 
-    def _coordinate(self, name: str, member: object) -> Condition | None:
+    def _read_coordinate(self, name: str, member: object) -> Condition | None:
         field = f"coordinates.{name}"
         level = self._names.level(field, name)
         return None if level is None else Predicate(level, In((self._names.member(field, member, level),)))
 
-    def _keys(self, found: list[tuple[str, str, Level]], measures: set[str]) -> tuple[Key, ...]:
-        """Give each level its usual name, or the one in the query if two levels have the same usual name.
-
-        The engine ignores case in names of columns. Levels that differ only in case get numbered names among the cells.
-        """
-        names = Counter(level.name for _, _, level in found)
-        seen: dict[str, str] = {}
-        keys: dict[str, Level] = {}
+    def _name_keys(self, found: list[tuple[str, str, Level]], measures: set[str]) -> tuple[Key, ...]:
+        """Give each level its usual name, or the one in the query if two levels have the same usual name."""
+        name_counts = Counter(level.name for _, _, level in found)
+        first_spelling: dict[str, str] = {}  # by the full name of the level
+        levels: dict[str, Level] = {}
         aliases: dict[str, str] = {}
         for field, written, level in found:
-            if level.full_name in seen:
-                text = f"{written!r} and {seen[level.full_name]!r} are the same level."
-                self._add(INVALID_QUERY, field, text)
+            if level.full_name in first_spelling:
+                text = f"{written!r} and {first_spelling[level.full_name]!r} are the same level."
+                self._add_problem(INVALID_QUERY, field, text)
                 continue
-            seen[level.full_name] = written
-            name = level.name if names[level.name] == 1 else written
-            if (alias := self._model._find_alias(level, written)).casefold() not in measures:
+            first_spelling[level.full_name] = written
+            name = level.name if name_counts[level.name] == 1 else written
+            alias = self._model._find_alias(level, written)
+            if alias.casefold() not in measures:
                 aliases[name] = alias
-            if keys.setdefault(name, level) is not level:
+            levels.setdefault(name, level)
+            if levels[name] is not level:
                 text = f"two levels would be called {name!r}; name one of them {level.full_name!r}."
-                self._add(INVALID_QUERY, field, text)
+                self._add_problem(INVALID_QUERY, field, text)
             elif name.casefold() in measures:
                 text = f"{name!r} is a level and a measure of the answer; name the level {level.full_name!r}."
-                self._add(INVALID_QUERY, field, text)
-        twins = Counter(name.casefold() for name in keys)
-        return tuple(
-            Key(name, level, aliases.get(name, ""))
-            if twins[name.casefold()] == 1
-            else Key(f"#level {i} {name}", level, aliases.get(name) or name)
-            for i, (name, level) in enumerate(keys.items())
-        )
+                self._add_problem(INVALID_QUERY, field, text)
+        return _create_keys(levels, aliases)
 
-    def _slices(self, levels: list[Level], conditions: list[Condition]) -> list[Predicate | FirstMember]:
+    def _choose_slices(self, levels: list[Level], conditions: list[Condition]) -> list[Predicate | FirstMember]:
         """Fix slicing hierarchies at their default if the query does not filter them, and refuse to add up members."""
         named = {place_of(level) for level in levels}
         shown = {level.full_name for level in levels}
@@ -605,26 +634,26 @@ class _Planner:
                 continue
             if self._query.totals != "none" and (hierarchy.dimension, hierarchy.name) in named:
                 text = f"hierarchy {hierarchy.full_name} is slicing: its members are never added up."
-                self._add(INVALID_QUERY, "totals", text)
+                self._add_problem(INVALID_QUERY, "totals", text)
             filters = filters_of(hierarchy.levels[0], conditions)
             if hierarchy.levels[0].full_name in shown or leave_one(filters):
                 continue
             if not filters:
                 slices.append(default_of(hierarchy))
             for condition in filters:
-                self._add(INVALID_QUERY, self._fields[condition], why_several(hierarchy))
+                self._add_problem(INVALID_QUERY, self._fields[condition], why_several(hierarchy))
         return slices
 
     def _check_slicing_filters(self, calculations: CalculationPlan, lifted: Sequence[Predicate | FirstMember]) -> None:
         """Refuse measures whose own filters keep several members of a slicing hierarchy."""
         shown = {key.level.full_name for key in calculations.top.cuboid.keys}
-        for field, name in self._named():
+        for field, name in self._list_named_measures():
             cuboids = calculations.only(name).cuboids if lifted else {}
             read = [(*context, *cuboid.holding) for cuboid, needs in cuboids.items() for context, _ in needs.aggregates]
             for level in (slice_.level for slice_ in lifted):
                 if not all(leave_one(filters_of(level, conditions)) for conditions in read):
                     text = f"measure {name!r}: {why_several(self._model.hierarchy_of(level))}"
-                    self._add(INVALID_QUERY, field, text)
+                    self._add_problem(INVALID_QUERY, field, text)
             for hierarchy, conditions in places_read([name], self._model.measures):
                 first = hierarchy.levels[0]
                 if hierarchy.slicing and first.full_name in shown and not filters_of(first, conditions):
@@ -633,23 +662,25 @@ class _Planner:
                         f"{hierarchy.full_name} is slicing: its members are never added up. "
                         f"Name a member of {first.name!r} in `members` too."
                     )
-                    self._add(INVALID_QUERY, field, text)
+                    self._add_problem(INVALID_QUERY, field, text)
         if self._problems:
             raise QueryError.of(self._problems)
 
-    def _top(self, keys: tuple[Key, ...]) -> TopPerGroup | None:
+    def _read_top(self, keys: tuple[Key, ...]) -> TopPerGroup | None:
         """Return the limit per combination of members, and refuse levels that the query does not have."""
         best = self._query.best
         if best is None:
             return None
         chosen: list[Key] = []
-        for at, name in self._listed("top.per", best.per):
+        for at, name in self._list_names("top.per", best.per):
             level = self._names.level(at, name)
-            found = [key for key in keys if level is not None and key.level.full_name == level.full_name]
+            if level is None:
+                continue
+            found = [key for key in keys if key.level.full_name == level.full_name]
             chosen += [key for key in found if key not in chosen]
-            if level is not None and not found:
+            if not found:
                 text = f"level {name!r} is not among the `levels` of the query."
-                self._add(INVALID_QUERY, at, text, near_matches(name, [key.shown for key in keys]))
+                self._add_problem(INVALID_QUERY, at, text, near_matches(name, [key.shown for key in keys]))
         return TopPerGroup(best.count, tuple(chosen))
 
     def _check_order(self, columns: list[str]) -> None:
@@ -658,7 +689,7 @@ class _Planner:
         for position, order in enumerate(self._query.orders):
             if order.by not in names:
                 text = f"the answer has no column {order.by!r}."
-                self._add(INVALID_QUERY, f"order[{position}].by", text, near_matches(order.by, names))
+                self._add_problem(INVALID_QUERY, f"order[{position}].by", text, near_matches(order.by, names))
 
     def _check_sortable(self, measures: list[Measure]) -> None:
         """Refuse to sort by arrays."""
@@ -666,7 +697,7 @@ class _Planner:
         for position, order in enumerate(self._query.orders):
             if order.by in arrays:
                 text = f"measure {order.by!r} is an array; sort by a measure over it, such as its sum."
-                self._add(INVALID_QUERY, f"order[{position}].by", text)
+                self._add_problem(INVALID_QUERY, f"order[{position}].by", text)
 
     def _possible_columns(self) -> Iterator[str]:
         """Yield the columns that names with mistakes may stand for. If a list could not be read, yield every name."""
@@ -684,29 +715,33 @@ class _Planner:
         """
         levels = tuple(key.level for key in keys)
         known = self._model.measures
-        for field, name in self._named():
-            if name in known:
-                for first in combined_slices(name, known, levels):
-                    text = (
-                        f"measure {name!r} would combine members of level {first.name!r}, and hierarchy "
-                        f"{self._model.hierarchy_of(first).full_name} is slicing: its members are never added up. "
-                        f"Leave {first.name!r} out of `levels`."
-                    )
-                    self._add(INVALID_QUERY, field, text)
-            missing = missing_levels(name, known, levels) if name in known else ()
-            if missing:
+        for field, name in self._list_named_measures():
+            if name not in known:
+                continue
+            for first in combined_slices(name, known, levels):
+                text = (
+                    f"measure {name!r} would combine members of level {first.name!r}, and hierarchy "
+                    f"{self._model.hierarchy_of(first).full_name} is slicing: its members are never added up. "
+                    f"Leave {first.name!r} out of `levels`."
+                )
+                self._add_problem(INVALID_QUERY, field, text)
+            if missing := missing_levels(name, known, levels):
                 names = ", ".join(level.full_name for level in missing)
                 text = f"measure {name!r} needs levels that the query leaves out: name {names} in `levels`."
-                self._add(INVALID_QUERY, field, text, tuple(level.name for level in missing))
-            if name in known and (why := why_out_of_order(name, known, levels)):
-                self._add(INVALID_QUERY, field, f"measure {name!r} moves along levels that are not in order: {why}")
+                self._add_problem(INVALID_QUERY, field, text, tuple(level.name for level in missing))
+            if why := why_out_of_order(name, known, levels):
+                self._add_problem(
+                    INVALID_QUERY, field, f"measure {name!r} moves along levels that are not in order: {why}"
+                )
 
-    def _lifted(self, slices: list[Predicate | FirstMember], measures: list[Measure]) -> list[Predicate | FirstMember]:
+    def _list_lifted(
+        self, slices: list[Predicate | FirstMember], measures: list[Measure]
+    ) -> list[Predicate | FirstMember]:
         """Return the default members of slicing hierarchies that apply to some measures only."""
         chosen = lifted_hierarchies([measure.name for measure in measures], self._model.measures) if slices else set()
         return [slice_ for slice_ in slices if place_of(slice_.level) in chosen]
 
-    def _calculations(
+    def _plan_calculations(
         self,
         keys: tuple[Key, ...],
         measures: list[Measure],
@@ -722,23 +757,23 @@ class _Planner:
             known, keys, groupings, [measure.name for measure in measures], slices, filters, complete
         )
 
-    def _complete(self, keys: tuple[Key, ...]) -> tuple[Level, ...]:
+    def _read_all_members(self, keys: tuple[Key, ...]) -> tuple[Level, ...]:
         """Return the levels of which all members are shown. They must be among those of the query, with all below."""
         found: list[Level] = []
         shown = {key.level.full_name: key.shown for key in keys}
-        for at, name in self._listed("all-members", self._query.all_members):
+        for at, name in self._list_names("all-members", self._query.all_members):
             level = self._names.level(at, name)
             if level is None:
                 continue
             if level.measured is not None:
                 text = f"level {name!r} comes from measure {level.measured.of!r}, which has no value without rows."
-                self._add(INVALID_QUERY, at, text)
+                self._add_problem(INVALID_QUERY, at, text)
             if level.computed is not None:
                 text = f"level {name!r} is defined by the query; only levels of the cube have members without rows."
-                self._add(INVALID_QUERY, at, text)
+                self._add_problem(INVALID_QUERY, at, text)
             if level.full_name not in shown:
                 text = f"level {name!r} is not among the `levels` of the query."
-                self._add(INVALID_QUERY, at, text, near_matches(name, [*shown.values()]))
+                self._add_problem(INVALID_QUERY, at, text, near_matches(name, [*shown.values()]))
             found.append(level)
         for level in found:
             finer = [
@@ -750,19 +785,19 @@ class _Planner:
             ]
             if finer:
                 text = f"a member of {level.name!r} without rows has no {finer[0]!r}; name {finer[0]!r} here too."
-                self._add(INVALID_QUERY, "all-members", text, (finer[0],))
+                self._add_problem(INVALID_QUERY, "all-members", text, (finer[0],))
         return tuple(found)
 
-    def _aggregates(self, measures: list[Measure]) -> tuple[AggregateMeasure, ...]:
+    def _list_aggregates(self, measures: list[Measure]) -> tuple[AggregateMeasure, ...]:
         wanted: dict[str, AggregateMeasure] = {}
         for measure in measures:
-            for name in measure.uses if isinstance(measure, FormulaMeasure) else (measure.name,):
+            for name in _list_aggregated(measure):
                 aggregate = self._model.measures[name]
                 assert isinstance(aggregate, AggregateMeasure)
                 wanted[name] = aggregate
         return tuple(wanted.values())
 
-    def _joins(
+    def _list_joins(
         self, keys: tuple[Key, ...], conditions: list[Condition], aggregates: tuple[AggregateMeasure, ...]
     ) -> tuple[Join, ...]:
         paths = {path for key in keys for path in key.level.joins | key.level.order.joins}
@@ -770,11 +805,40 @@ class _Planner:
         paths |= {path for condition in conditions for level in levels_of(condition) for path in level.joins}
         return self._model.joins.needed(paths)
 
-    def _add(self, code: str, field: str, detail: str, near: tuple[str, ...] = ()) -> None:
+    def _add_problem(self, code: str, field: str, detail: str, near: tuple[str, ...] = ()) -> None:
         self._problems.append(QueryProblem(code, field, detail, near))
 
 
-def _typed(filter_: In | NotIn | Between | StartsWith, kind: DataType, zone: str) -> In | NotIn | Between | StartsWith:
+def _create_keys(levels: Mapping[str, Level], aliases: Mapping[str, str]) -> tuple[Key, ...]:
+    """Return a key for each named level. The engine ignores case, so names that differ only in case get a number."""
+    name_counts = Counter(name.casefold() for name in levels)
+    keys = []
+    for position, (name, level) in enumerate(levels.items()):
+        alias = aliases.get(name, "")
+        if name_counts[name.casefold()] == 1:
+            keys.append(Key(name, level, alias))
+        else:
+            keys.append(Key(f"#level {position} {name}", level, alias or name))
+    return tuple(keys)
+
+
+def _list_levels(conditions: Iterable[Condition]) -> list[Level]:
+    return [level for condition in conditions for level in levels_of(condition)]
+
+
+def _is_late(condition: Condition) -> bool:
+    """Return whether a condition reads a level whose members the query computes."""
+    return any(level.derived for level in levels_of(condition))
+
+
+def _list_aggregated(measure: Measure) -> Sequence[str]:
+    """Return the names of the aggregates of a formula, or the name of any other measure."""
+    return measure.uses if isinstance(measure, FormulaMeasure) else (measure.name,)
+
+
+def _convert_filter(
+    filter_: In | NotIn | Between | StartsWith, kind: DataType, zone: str
+) -> In | NotIn | Between | StartsWith:
     """Return a filter with values of a type.
 
     Raises:
@@ -783,25 +847,23 @@ def _typed(filter_: In | NotIn | Between | StartsWith, kind: DataType, zone: str
     if isinstance(filter_, StartsWith):
         return filter_
     if isinstance(filter_, Between):
-        low = filter_.low
-        high = filter_.high
         if kind.family == "integer":
             # Between whole numbers, more than 1.5 means 2 or more, and less than 1.5 means 1 or less.
-            low = _whole(low, up=not filter_.above)
-            above = filter_.above
-            return Between(_value(low, kind), _value(_whole(high, up=filter_.below), kind), above, filter_.below)
-        return replace(filter_, low=_value(low, kind, zone), high=_value(high, kind, zone))
+            low = _round_to_integer(filter_.low, up=not filter_.above)
+            high = _round_to_integer(filter_.high, up=filter_.below)
+            return replace(filter_, low=_parse_value(low, kind), high=_parse_value(high, kind))
+        return replace(filter_, low=_parse_value(filter_.low, kind, zone), high=_parse_value(filter_.high, kind, zone))
     members = filter_.members
     if kind.family == "integer":
-        members = tuple(member for member in members if _whole(member, up=True) == member)
-    return type(filter_)(tuple(_value(member, kind, zone) for member in members))
+        members = tuple(member for member in members if _round_to_integer(member, up=True) == member)
+    return type(filter_)(tuple(_parse_value(member, kind, zone) for member in members))
 
 
-def _value(value: object, kind: DataType, zone: str = "") -> object:
+def _parse_value(value: object, kind: DataType, zone: str = "") -> object:
     return None if value is None else parse_member(in_time_zone(value, kind, zone), kind)
 
 
-def _whole(value: object, *, up: bool) -> object:
+def _round_to_integer(value: object, *, up: bool) -> object:
     """Return the next whole number, if the value is a number."""
     if not isinstance(value, float | Decimal) or not math.isfinite(value) or value == int(value):
         return value

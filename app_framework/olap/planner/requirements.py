@@ -169,17 +169,19 @@ class CalculationPlan:
 
     def only(self, *names: str) -> CalculationPlan:
         """Return the plan for the same cells with other measures."""
-        return self._of(self._known, names, self.top.context)
+        return self._replan(self._known, names, self.top.context)
 
     def measuring(self, others: Mapping[str, Measure], names: Iterable[str]) -> CalculationPlan:
         """Return the plan with measures replaced by `others` of the same names."""
-        return self._of({**self._known, **others}, names, self.top.context)
+        return self._replan({**self._known, **others}, names, self.top.context)
 
     def within(self, slices: tuple[Condition, ...], names: Iterable[str]) -> CalculationPlan:
         """Return the plan with other defaults of the slicing hierarchies."""
-        return self._of(self._known, names, slices)
+        return self._replan(self._known, names, slices)
 
-    def _of(self, known: Mapping[str, Measure], names: Iterable[str], slices: tuple[Condition, ...]) -> CalculationPlan:
+    def _replan(
+        self, known: Mapping[str, Measure], names: Iterable[str], slices: tuple[Condition, ...]
+    ) -> CalculationPlan:
         keys = self.top.cuboid.keys
         filters = self.filters
         return CalculationPlan(known, keys, self.asked, names, slices, filters, self._complete)
@@ -190,50 +192,49 @@ class CalculationPlan:
             return ()
         if cuboid.window_periods:  # it gets them as cells without rows
             return ()
-        found: dict[tuple[str, str], Cuboid] = {}
+        by_hierarchy: dict[tuple[str, str], Cuboid] = {}
         for level in self._complete:
-            place = place_of(level)
-            keys = tuple(key for key in self.top.cuboid.keys if place_of(key.level) == place)
-            others = (one for one in self.filters if any(place_of(each) != place for each in read_by(one)))
-            without = tuple(dict.fromkeys((*cuboid.without, *others)))
-            found[place] = Cuboid(keys, without=without, members=True, holding=cuboid.holding)
-        return tuple(found.values())
+            hierarchy = place_of(level)
+            keys = tuple(key for key in self.top.cuboid.keys if place_of(key.level) == hierarchy)
+            other_filters = [filter_ for filter_ in self.filters if {*map(place_of, read_by(filter_))} - {hierarchy}]
+            without = tuple(dict.fromkeys((*cuboid.without, *other_filters)))
+            by_hierarchy[hierarchy] = Cuboid(keys, without=without, members=True, holding=cuboid.holding)
+        return tuple(by_hierarchy.values())
 
     @property
     def aggregates(self) -> tuple[AggregateMeasure, ...]:
         """The aggregated measures, each once even if it is aggregated under several conditions."""
-        found = {name: a for needs in self.cuboids.values() for (_, name), a in needs.aggregates.items()}
-        return tuple(found.values())
+        by_name = {name: measure for needs in self.cuboids.values() for (_, name), measure in needs.aggregates.items()}
+        return tuple(by_name.values())
 
     def lines(self) -> Iterator[str]:
         """Yield the steps of the plan, the last step first."""
-        for view, measures in self.views.items():
-            over = f" where {' and '.join(map(shown, view.context))}" if view.context else ""
-            within = "" if view.cuboid.keys == self.top.cuboid.keys else f" by {_names(view.cuboid.keys)}"
-            within += " without filters" if view.cuboid.without else ""
-            for name, measure in reversed(measures.items()):
-                text = measure.written if isinstance(measure, FormulaMeasure) else f"{measure.kind}({measure.text})"
-                yield f"Compute {name} = {text}{within}{over}"
+        for view in self.views:
+            yield from self._describe_view(view)
         for levels in dict.fromkeys(source.calendar.levels for source in self.calendars):
             yield f"Calendar of {', '.join(level.full_name for level in levels)}"
         for cuboid, needs in self.cuboids.items():
-            numbers = [
-                f"{name} = {a.kind}({a.text})" + (f" where {' and '.join(map(shown, context))}" if context else "")
-                for (context, name), a in needs.aggregates.items()
-            ]
-            by = f" by {_names(cuboid.keys)}" if cuboid.keys else ""
-            totals = f", {len(needs.groupings)} groupings" if len(needs.groupings) > 1 else ""
-            rows = " of all rows" if cuboid.everything else " with members that no row has" if cuboid.members else ""
-            rows += "".join(f" without the filter {shown(one)}" for one in cuboid.without)
-            rows += "".join(f" where {shown(one)}" for one in cuboid.holding)
-            yield f"Aggregate {', '.join(numbers) or 'nothing'}{by}{totals}{rows}"
+            yield _describe_cuboid(cuboid, needs)
+
+    def _describe_view(self, view: CuboidView) -> Iterator[str]:
+        """Yield the steps that compute the measures of a view, the last step first."""
+        scope = ""
+        if view.cuboid.keys != self.top.cuboid.keys:
+            scope += f" by {_names(view.cuboid.keys)}"
+        if view.cuboid.without:
+            scope += " without filters"
+        scope += _describe_context(view.context)
+        for name, measure in reversed(self.views[view].items()):
+            text = measure.written if isinstance(measure, FormulaMeasure) else f"{measure.kind}({measure.text})"
+            yield f"Compute {name} = {text}{scope}"
 
     def groupings_of(self, cuboid: Cuboid, context: tuple[Condition, ...], name: str) -> frozenset[int]:
         """Return the groupings of a cuboid at which one of its aggregates is needed."""
-        views = {view: found for (view, each), found in self._required.items() if each == name}
-        return frozenset(
-            one for view, found in views.items() if (view.cuboid, view.context) == (cuboid, context) for one in found
-        )
+        groupings: set[int] = set()
+        for (view, required_name), required in self._required.items():
+            if required_name == name and view.cuboid == cuboid and view.context == context:
+                groupings |= required
+        return frozenset(groupings)
 
     def measure(self, name: str) -> Measure:
         """Return a measure of the cube, or one that the plan has derived from it."""
@@ -261,16 +262,18 @@ class CalculationPlan:
     @property
     def lookups(self) -> frozenset[Lookup]:
         """The lookups, which read tables beside the cells."""
-        return frozenset(calculation for calculation in self._calculated() if isinstance(calculation, Lookup))
+        return frozenset(
+            calculation for calculation in self._list_all_calculations() if isinstance(calculation, Lookup)
+        )
 
     @property
     def has_functions(self) -> bool:
         """Return whether Python functions compute some of the measures."""
-        return any(isinstance(calculation, FunctionCall) for calculation in self._calculated())
+        return any(isinstance(calculation, FunctionCall) for calculation in self._list_all_calculations())
 
-    def _calculated(self) -> Iterator[AnyCalculation]:
+    def _list_all_calculations(self) -> Iterator[AnyCalculation]:
         for measures in self.views.values():
-            yield from (m.calculation for m in measures.values() if isinstance(m, CalculatedMeasure))
+            yield from _list_calculations(measures.values())
 
     @property
     def contexts(self) -> list[tuple[Condition, ...]]:
@@ -279,36 +282,44 @@ class CalculationPlan:
         return [(), *(context for context in found if context)]
 
     def _need(self, view: CuboidView, groupings: Iterable[int]) -> CuboidNeeds:
-        cuboids = self.windows if view.cuboid.windows else self.cuboids
-        if view.cuboid not in cuboids:
-            for members in self.completing(view.cuboid):
+        """Record that the cells of a view are needed at some groupings, with the cells that they are made from."""
+        cuboid = view.cuboid
+        cuboids = self.windows if cuboid.windows else self.cuboids
+        if cuboid not in cuboids:
+            for members in self.completing(cuboid):
                 self.cuboids.setdefault(members, CuboidNeeds())
                 if (gaps := self.time.find_gaps(members)) is not None:
                     self._need_calendar(gaps)
-        needs = cuboids.setdefault(view.cuboid, CuboidNeeds())
+        needs = cuboids.setdefault(cuboid, CuboidNeeds())
         groupings = set(groupings)
         needs.groupings.update(groupings)
-        if view.cuboid.windows:
+        if cuboid.windows:
             self._need(*self._rows_of(view, groupings))
-        if view.cuboid.beside_of is not None:
-            self._need(CuboidView(view.cuboid.beside_of), groupings)
-        if view.cuboid.reached is not None and view.cuboid.has_vanished:
-            if isinstance(view.cuboid.reached[1], Rivals):
-                self._need(CuboidView(view.cuboid.reached[0]), groupings)
-            if (periods := self.time.find_window(view.cuboid)) is not None:
-                self._need_calendar(periods)
-            moved, known = self.vanished(view.cuboid)
-            for each in moved:
-                self._need(CuboidView(each), groupings)
-            if known is not None:
-                self._need(CuboidView(known), {view.cuboid.projected(one, known) for one in groupings})
-                if (times := self.times_of_per(view.cuboid, known)) is not None:
-                    self._need(CuboidView(times), {view.cuboid.projected(one, times) for one in groupings})
+        if cuboid.beside_of is not None:
+            self._need(CuboidView(cuboid.beside_of), groupings)
+        self._need_vanished(cuboid, groupings)
         self.views.setdefault(view, {})
         if len(self.views) > VIEWS_MAX:
             text = f"these measures filter rows in more than {VIEWS_MAX} different ways; request fewer in one query."
-            raise QueryError.of([QueryProblem(INVALID_QUERY, "measures", text)])
+            raise _refuse_measures(text)
         return needs
+
+    def _need_vanished(self, cuboid: Cuboid, groupings: set[int]) -> None:
+        """Record the cells with the members that a cuboid must have although it has no rows of theirs, if any."""
+        if cuboid.reached is None or not cuboid.has_vanished:
+            return
+        outer, calculation = cuboid.reached
+        if isinstance(calculation, Rivals):
+            self._need(CuboidView(outer), groupings)
+        if (periods := self.time.find_window(cuboid)) is not None:
+            self._need_calendar(periods)
+        moved, members = self.vanished(cuboid)
+        for earlier in moved:
+            self._need(CuboidView(earlier), groupings)
+        if members is not None:
+            self._need(CuboidView(members), {cuboid.projected(grouping, members) for grouping in groupings})
+            if (times := self.times_of_per(cuboid, members)) is not None:
+                self._need(CuboidView(times), {cuboid.projected(grouping, times) for grouping in groupings})
 
     def _need_calendar(self, source: CalendarSource) -> None:
         self.calendars.setdefault(source, {})
@@ -328,26 +339,58 @@ class CalculationPlan:
             needs.aggregates[view.context, name] = measure
             needs.answered.add((view.context, name))
             needs.any_value.discard((view.context, name))
-            self._merge(view, name, measure, new)
+            self._need_merged(view, name, measure, new)
             return
         assert isinstance(measure, FormulaMeasure | CalculatedMeasure)
         if isinstance(measure, CalculatedMeasure) and isinstance(measure.calculation, Signed):
             conditions = (*view.cuboid.held(self.filters), *view.context)
             measure = write_signed(measure, measure.calculation, view.cuboid, required, conditions)
             self.views[view].pop(name, None)
-        if isinstance(measure, CalculatedMeasure) and (kept := self._find_kept(view.cuboid, measure)) is not None:
-            self._require(view.of(kept), name, new)
-            self.views[view].setdefault(name, replace(measure, calculation=kept))
+        if isinstance(measure, CalculatedMeasure):
+            self._require_calculated(view, name, measure, new)
+        else:
+            self._require_formula(view, name, measure, new)
+
+    def _require_formula(self, view: CuboidView, name: str, formula: FormulaMeasure, groupings: set[int]) -> None:
+        for used in formula.uses:
+            self._require(view, used, groupings)
+        self.views[view].setdefault(name, formula)
+
+    def _require_calculated(self, view: CuboidView, name: str, measure: CalculatedMeasure, groupings: set[int]) -> None:
+        """Require a calculated measure in the first way that applies to it. The order of these ways matters."""
+        if (kept := self._find_kept(view.cuboid, measure)) is not None:
+            self._require_in_other_view(view, name, measure, kept, groupings)
             return
-        if isinstance(measure, CalculatedMeasure) and isinstance(measure.calculation, Shift):
-            measure = self._of_finest(view, measure, measure.calculation)
-        if isinstance(measure, CalculatedMeasure) and isinstance(measure.calculation, Closing):
-            measure = self._of_each(measure, measure.calculation)
-        if isinstance(measure, CalculatedMeasure) and (alone := self._alone(view, measure)) is not None:
-            self._require(view.of(alone), name, new)
-            self.views[view].setdefault(name, replace(measure, calculation=alone))
+        if isinstance(measure.calculation, Shift):
+            shifted = self._shift_along_finest(view, measure, measure.calculation)
+            if isinstance(shifted, FormulaMeasure):
+                self._require_formula(view, name, shifted, groupings)
+                return
+            measure = shifted
+        if isinstance(measure.calculation, Closing):
+            measure = self._close_per_member(measure, measure.calculation)
+        if (alone := self._isolate(view, measure)) is not None:
+            self._require_in_other_view(view, name, measure, alone, groupings)
             return
-        if isinstance(measure, CalculatedMeasure) and (
+        if self._require_special_case(view, name, measure):
+            return
+        measure = self._fit_to_cells(view.cuboid, measure)
+        if (unfiltered := self._find_unfiltered(view.cuboid, measure)) is not None:
+            self._require_unfiltered(view, name, measure, unfiltered, groupings)
+            return
+        self._require_inputs(view, measure, groupings)
+        self.views[view].setdefault(name, measure)
+
+    def _require_in_other_view(
+        self, view: CuboidView, name: str, measure: CalculatedMeasure, reading: Unfiltered, groupings: set[int]
+    ) -> None:
+        """Require a measure in the view to which `reading` leads, and let this view take its values from there."""
+        self._require(view.of(reading), name, groupings)
+        self.views[view].setdefault(name, replace(measure, calculation=reading))
+
+    def _require_special_case(self, view: CuboidView, name: str, measure: CalculatedMeasure) -> bool:
+        """Require a measure that needs other periods or members than its cells have. Return False for all others."""
+        return (
             self._require_own_total(view, name, measure)
             or self._require_ends(view, name, measure)
             or self._require_read_period(view, name, measure)
@@ -356,37 +399,47 @@ class CalculationPlan:
             or self._require_read_members(view, name, measure)
             or self._require_rivals(view, name, measure)
             or self._require_periods(view, name, measure)
-        ):
-            return
-        if isinstance(measure, CalculatedMeasure) and isinstance(measure.calculation, Cumulative):
-            measure = replace(measure, calculation=self._over_cells_with_rows(view.cuboid, measure.calculation))
-        if isinstance(measure, CalculatedMeasure) and isinstance(measure.calculation, OTHER_CELLS):
-            measure = replace(measure, calculation=self._over_own_cells(view.cuboid, measure.calculation))
-        if isinstance(measure, CalculatedMeasure) and isinstance(measure.calculation, Per | ExtremeMember):
-            measure = replace(measure, calculation=self._add_reach(view.cuboid, measure.calculation))
-        if isinstance(measure, CalculatedMeasure) and isinstance(measure.calculation, Ancestor):
-            without = self._without(view.cuboid, measure.calculation.ignored)
-            measure = replace(measure, calculation=replace(measure.calculation, without=without))
-        if isinstance(measure, CalculatedMeasure) and (walk := self._unfiltered(view.cuboid, measure)) is not None:
-            whole = {one for one in new if is_unfiltered(walk, view.cuboid, one)}
-            self._require(view.of(walk), name, whole)
-            if whole != new:
-                self._require_of(view, cast("Calculation", measure.calculation), new - whole)
-                self.views[view].setdefault(walk.of, replace(measure, name=walk.of))
-            self.views[view].setdefault(name, replace(measure, calculation=walk))
-            return
-        if isinstance(measure, FormulaMeasure) or isinstance(measure.calculation, FunctionCall):
+        )
+
+    def _fit_to_cells(self, cuboid: Cuboid, measure: CalculatedMeasure) -> CalculatedMeasure:
+        """Return a measure whose calculation knows which of the cells around it count."""
+        calculation = measure.calculation
+        if isinstance(calculation, Cumulative):
+            calculation = self._over_cells_with_rows(cuboid, calculation)
+        if isinstance(calculation, OTHER_CELLS):
+            calculation = self._over_own_cells(cuboid, calculation)
+        if isinstance(calculation, Per | ExtremeMember):
+            calculation = self._add_reach(cuboid, calculation)
+        if isinstance(calculation, Ancestor):
+            calculation = replace(calculation, without=self._list_ignored_filters(cuboid, calculation.ignored))
+        return measure if calculation is measure.calculation else replace(measure, calculation=calculation)
+
+    def _require_unfiltered(
+        self, view: CuboidView, name: str, measure: CalculatedMeasure, unfiltered: Unfiltered, groupings: set[int]
+    ) -> None:
+        """Require a measure without the filters that it ignores, and with them at the groupings where they apply."""
+        ignoring = {grouping for grouping in groupings if is_unfiltered(unfiltered, view.cuboid, grouping)}
+        self._require(view.of(unfiltered), name, ignoring)
+        if filtered := groupings - ignoring:
+            self._require_of(view, cast("Calculation", measure.calculation), filtered)
+            self.views[view].setdefault(unfiltered.of, replace(measure, name=unfiltered.of))
+        self.views[view].setdefault(name, replace(measure, calculation=unfiltered))
+
+    def _require_inputs(self, view: CuboidView, measure: CalculatedMeasure, groupings: set[int]) -> None:
+        """Require the measures and the calendar that a calculation reads."""
+        calculation = measure.calculation
+        if isinstance(calculation, FunctionCall):
             for used in measure.uses:
-                self._require(view, used, new)
-        elif not isinstance(measure.calculation, Lookup | Signed):
-            self._require_of(view, measure.calculation, new)
-        if isinstance(measure, CalculatedMeasure) and isinstance(measure.calculation, Shift | Cumulative | DateShift):
-            self._require_order(view.cuboid, measure.calculation)
-        self.views[view].setdefault(name, measure)
+                self._require(view, used, groupings)
+        elif not isinstance(calculation, Lookup | Signed):
+            self._require_of(view, calculation, groupings)
+        if isinstance(calculation, Shift | Cumulative | DateShift):
+            self._require_order(view.cuboid, calculation)
 
     def _list_read(self, cuboid: Cuboid) -> list[Level]:
         """Return the levels that the cells of a cuboid show or filter."""
-        return [*(key.level for key in cuboid.keys), *(e for one in cuboid.held(self.filters) for e in read_by(one))]
+        filtered = [level for filter_ in cuboid.held(self.filters) for level in read_by(filter_)]
+        return [*(key.level for key in cuboid.keys), *filtered]
 
     def _find_kept(self, cuboid: Cuboid, measure: CalculatedMeasure) -> Unfiltered | None:
         """Return how a measure is read in cells whose levels of `keep` are outside the calendar, None if they are."""
@@ -399,11 +452,13 @@ class CalculationPlan:
         """Return a calculation over finer cells that also has the members with rows at other times."""
         reach = find_reach(finer.of, self._known, with_totals=isinstance(finer, ExtremeMember))
         # A customer has one member of a level such as her rank, and no value at the others.
-        own = [e for e in finer.levels if e.measured and {*e.measured.per} <= {key.level for key in cuboid.keys}]
-        reach = tuple(way for way in reach if way not in own)
+        key_levels = {key.level for key in cuboid.keys}
+        determined = [level for level in finer.levels if level.measured and {*level.measured.per} <= key_levels]
+        reach = tuple(way for way in reach if way not in determined)
         if isinstance(finer, Per) or not reach:
             return replace(finer, reach=reach)
-        self._derive(present := mask_absent(finer.of, self._known))
+        present = mask_absent(finer.of, self._known)
+        self._derive(present)
         return replace(finer, of=present.name, reach=reach)
 
     def _require_rivals(self, view: CuboidView, name: str, measure: CalculatedMeasure) -> bool:
@@ -414,11 +469,14 @@ class CalculationPlan:
             return False
         reach = find_reach(step.of, self._known, with_totals=True)
         levels = tuple(key.level for key in cuboid.keys if is_compared(step, key.level))
-        is_cut = any(is_along(level, way) for way in list_ways(reach) for level in self._list_read(cuboid))
-        if not reach or not levels or not (is_cut or cuboid.windows) or (isinstance(step, Siblings) and step.window):
+        if not reach or not levels or (isinstance(step, Siblings) and step.window):
+            return False
+        reads_time = any(is_along(level, way) for way in list_ways(reach) for level in self._list_read(cuboid))
+        if not reads_time and not cuboid.windows:
             return False
         among = Unfiltered(f"#filtered {name}", f"#among {name}", None, (), rivals=Rivals(levels, reach))
-        self._derive(present := mask_absent(step.of, self._known))
+        present = mask_absent(step.of, self._known)
+        self._derive(present)
         self._derive(replace(measure, name=among.walk, calculation=replace(step, of=present.name)))
         self._final |= {present.name, among.walk}
         self._require(view.of(among), among.walk, self._required[view, name])
@@ -434,18 +492,21 @@ class CalculationPlan:
         cuboid = view.cuboid
         if not isinstance(walk, Cumulative) or walk.merged or walk.with_empty or not walk.level.date:
             return False
-        if self._unfiltered(cuboid, measure) is not None:
+        if self._find_unfiltered(cuboid, measure) is not None:
             return False
         path = tuple(key.level for key in cuboid.path(walk.level))
         of, reach = self._find_windowed(cuboid, walk, path)
         base = self.measure(walk.of)
         is_plain = isinstance(base, AggregateMeasure) and (base.kind not in COUNTS or walk.aggregation.name == SUM.name)
-        own = self._own(cuboid, name)
-        if not reach and (is_plain or not (self.completing(cuboid) or (own and cuboid.has_empty))):
-            return False
-        read = f"#among {name}" if reach else name
+        own = self._find_own_applications(cuboid, name)
         if reach:
+            read = f"#among {name}"
             self._derive(replace(measure, name=read, calculation=replace(walk, of=of, with_empty=True)))
+        else:
+            has_added_cells = self.completing(cuboid) or (own and cuboid.has_empty)
+            if is_plain or not has_added_cells:
+                return False
+            read = name
         periods = Rivals(path, reach, in_window=True)
         among = Unfiltered(f"#filtered {name}", read, None, (), applications=own, rivals=periods)
         self._require(view.of(among), read, self._required[view, name])
@@ -481,39 +542,48 @@ class CalculationPlan:
         each other.
         """
         cuboid = view.cuboid
-        found = dict[tuple[Level, ...], list[int]]()
         if not cuboid.windows or name in self._final:
             return False
-        filters = tuple(one for one in cuboid.held(self.filters) if any(map(cuboid.count_shifts, read_by(one))))
-        if self._require_all_days(view, name, measure, filters):
+        held = cuboid.held(self.filters)
+        moved_filters = tuple(filter_ for filter_ in held if any(map(cuboid.count_shifts, read_by(filter_))))
+        if self._require_all_days(view, name, measure, moved_filters):
             return True
+        groupings_by_path = self._group_by_compared_path(view, name, measure, moved_filters)
+        if not groupings_by_path:
+            return False
+        moved = f"#moved {name}"
+        self._derive(replace(measure, name=moved))
+        self._final.add(moved)
+        self._require(view, moved, self._required[view, name])
+        uses = [moved]
+        cases = []
+        for path, groupings in groupings_by_path.items():
+            at_period = replace(measure, name=f"#at {' '.join(level.full_name for level in path)} {name}")
+            self._derive(at_period)
+            end = AtEnd(f"#each {at_period.name}", name, LastMember(path, name, whole=True), moved_filters)
+            self._need_calendar(self.time.find_calendar(cuboid, path))
+            self._require(view.of(end), name, {*groupings})
+            self.views[view][at_period.name] = replace(at_period, calculation=end)
+            uses.append(at_period.name)
+            cases.append(
+                f"WHEN {_is_grouping(groupings)} AND {name_found(at_period.name)} THEN {quote(at_period.name)}"
+            )
+        self.views[view][name] = _as_formula(measure, f"CASE {' '.join(cases)} ELSE {quote(moved)} END", uses)
+        return True
+
+    def _group_by_compared_path(
+        self, view: CuboidView, name: str, measure: CalculatedMeasure, filters: Sequence[Condition]
+    ) -> dict[tuple[Level, ...], list[int]]:
+        """Return the groupings at which a measure compares periods in moved cells, by the levels of these periods."""
         # The cells of a second shift may read no single period, so the first one has to find it.
         parts = self.list_parts(name) if isinstance(measure.calculation, DateShift) else [measure]
-        steps = [part.calculation for part in parts if isinstance(part, CalculatedMeasure)]
+        steps = [*_list_calculations(parts)]
+        by_path: dict[tuple[Level, ...], list[int]] = {}
         for grouping in sorted(self._required[view, name]):
-            if path := max((_find_compared_path(step, cuboid, grouping, filters) for step in steps), key=len):
-                found.setdefault(path, []).append(grouping)
-        if not found:
-            return False
-        names = [f"#moved {name}"]
-        cases = []
-        self._derive(replace(measure, name=names[0]))
-        self._final.add(names[0])
-        self._require(view, names[0], self._required[view, name])
-        for path, at in found.items():
-            names.append(f"#at {' '.join(level.full_name for level in path)} {name}")
-            self._derive(read := replace(measure, name=names[-1]))
-            last = LastMember(path, name, whole=True)
-            end = AtEnd(f"#each {read.name}", name, last, filters)
-            self._need_calendar(self.time.find_calendar(cuboid, path))
-            self._require(view.of(end), name, {*at})
-            self.views[view][read.name] = replace(read, calculation=end)
-            is_found = name_found(read.name)
-            cases.append(
-                f"WHEN {quote(GROUPING)} IN ({', '.join(map(str, at))}) AND {is_found} THEN {quote(read.name)}"
-            )
-        self.views[view][name] = _as_formula(measure, f"CASE {' '.join(cases)} ELSE {quote(names[0])} END", names)
-        return True
+            paths = [_find_compared_path(step, view.cuboid, grouping, filters) for step in steps]
+            if longest := max(paths, key=len):
+                by_path.setdefault(longest, []).append(grouping)
+        return by_path
 
     def _require_all_days(
         self, view: CuboidView, name: str, measure: CalculatedMeasure, filters: Sequence[Condition]
@@ -521,11 +591,14 @@ class CalculationPlan:
         """Require the total of all days for moved periods, which does not move. Return False for other measures."""
         total = measure.calculation
         cuboid = view.cuboid
-        if not isinstance(total, Ancestor) or total.parent or {*filters} - {*self._without(cuboid, total.ignored)}:
+        if not isinstance(total, Ancestor) or total.parent:
+            return False
+        if not {*filters} <= {*self._list_ignored_filters(cuboid, total.ignored)}:
             return False
         times = [key for key in cuboid.keys if cuboid.count_shifts(key.level)]
+        period_bits = cuboid.bits(key.level for key in times if not key.shifts)
         required = self._required[view, name]
-        periods = {one for one in required if ~one & cuboid.bits(key.level for key in times if not key.shifts)}
+        periods = {grouping for grouping in required if ~grouping & period_bits}  # they show a period
         if not periods or not all(is_compared(total, key.stands_for or key.level) for key in times):
             return False
         whole = f"#all days {times[0].level.date} {name}"
@@ -534,21 +607,29 @@ class CalculationPlan:
         self._derive(replace(measure, name=whole, calculation=replace(total, unmoved=way)))
         self._derive(replace(measure, name=moved))
         self._final |= {whole, moved}
-        parts = {each: at for each, at in ((whole, periods), (moved, required - periods)) if at}
-        for each, at in parts.items():
-            self._require(view, each, at)
+        parts = self._require_parts(view, {whole: periods, moved: required - periods})
         self.views[view][name] = _choose_by_grouping(measure, parts)
         return True
 
+    def _require_parts(self, view: CuboidView, parts: Mapping[str, set[int]]) -> dict[str, set[int]]:
+        """Require each of some measures at its own groupings, and return those that have any."""
+        needed = {name: groupings for name, groupings in parts.items() if groupings}
+        for name, groupings in needed.items():
+            self._require(view, name, groupings)
+        return needed
+
     def _require_order(self, cuboid: Cuboid, walk: Shift | Cumulative | DateShift) -> None:
         """Require the calendar for a way along the cells themselves, if it has their order or must check levels."""
-        is_unordered = isinstance(walk, Cumulative) and needs_order(cuboid, TimeOrder.of(walk))
-        if is_unordered or (cuboid.path(walk.level) and self.time.list_doubtful(cuboid, walk.level)):
-            order = TimeOrder.of(walk) if is_unordered and isinstance(walk, Cumulative) else TimeOrder(walk.level)
-            self.ordered.setdefault(cuboid, {})[order] = None
-            self._need_calendar(self.time.find_order(cuboid, order))
+        if isinstance(walk, Cumulative) and needs_order(cuboid, TimeOrder.of(walk)):
+            order = TimeOrder.of(walk)
+        elif cuboid.path(walk.level) and self.time.list_doubtful(cuboid, walk.level):
+            order = TimeOrder(walk.level)
+        else:
+            return
+        self.ordered.setdefault(cuboid, {})[order] = None
+        self._need_calendar(self.time.find_order(cuboid, order))
 
-    def _merge(self, view: CuboidView, name: str, measure: AggregateMeasure, groupings: set[int]) -> None:
+    def _need_merged(self, view: CuboidView, name: str, measure: AggregateMeasure, groupings: set[int]) -> None:
         """Record that the cells of a cuboid are merged from those of other rows, if they are."""
         if not view.cuboid.windows:
             return
@@ -560,7 +641,7 @@ class CalculationPlan:
             needs.merged.add((view.context, name))
         if measure.by_element or (isinstance(window, Cumulative) and window.counts_members):
             needs.answered.add((view.context, name))
-        self._merge(rows, name, measure, groupings)
+        self._need_merged(rows, name, measure, groupings)
 
     def _rows_of(self, view: CuboidView, groupings: set[int]) -> tuple[CuboidView, set[int]]:
         """Return the view from which that of a window or of an earlier period is merged, and its groupings."""
@@ -588,15 +669,13 @@ class CalculationPlan:
         if needs.aggregates or needs.groupings != {0} or not cuboid.keys or cuboid.applications:
             return None
         cuboid = replace(cuboid, reached=None)
-        for each in self.windows:
-            if isinstance(each.windows[-1], DateShift) and replace(each, windows=(), beside_of=None) == cuboid:
-                source, rows = self.time.find_moved(each)
-                if (
-                    rows != cuboid
-                    and not rows.windows
-                    and all(level.role != "stored" for level in source.calendar.levels)
-                ):
-                    return each if source.calendar.is_exact else None
+        for moved in self.windows:
+            if not isinstance(moved.windows[-1], DateShift) or replace(moved, windows=(), beside_of=None) != cuboid:
+                continue
+            source, rows = self.time.find_moved(moved)
+            has_stored_level = any(level.role == "stored" for level in source.calendar.levels)
+            if rows != cuboid and not rows.windows and not has_stored_level:
+                return moved if source.calendar.is_exact else None
         return None
 
     def _require_earlier(self, view: CuboidView, name: str, measure: CalculatedMeasure) -> bool:
@@ -607,43 +686,47 @@ class CalculationPlan:
             return False
         if any(is_along(level, walk.level) for one in view.chosen for level in read_by(one)):
             return False  # `at` reads only the rows of its member, and none of them comes from another period
-        left = self._without(cuboid, walk.ignored)
-        empty = needs_no_rows(walk.of, self._known, walk.level)
-        why = self._why_apart(walk.of) or self.time.explain_fixed(
-            replace(cuboid, without=(*cuboid.without, *left)), walk
-        )
-        finer = {level for one in cuboid.held(self.filters) for level in read_by(one)}
-
-        def is_joined(grouping: int) -> bool:
-            path = cuboid.path(walk.level, grouping)
-            own = {key.level for _, key in cuboid.shown(grouping)}
-            if walk.period is None or not path or not determines_time([key.level for key in path]):
-                return False
-            is_whole = not any(divides(each, walk.level) for each in finer | own)
-            return is_whole and (bool(why) or not (empty or cuboid.window_periods or cuboid.moves_along(walk.level)))
-
+        ignored = self._list_ignored_filters(cuboid, walk.ignored)
+        has_value_without_rows = needs_no_rows(walk.of, self._known, walk.level)
+        unfiltered = replace(cuboid, without=(*cuboid.without, *ignored))
+        obstacle = self._explain_unmergeable(walk.of) or self.time.explain_fixed(unfiltered, walk)  # to moving the days
+        prefers_moving = has_value_without_rows or cuboid.window_periods or cuboid.moves_along(walk.level)
         required = self._required[view, name]
-        shown = set(filter(is_joined, required))
-        moved = required - shown
-        if why and 0 in moved and self.time.find_fixed_time(cuboid, walk):
-            text = f"{measure.kind}({measure.text}) cannot be computed: {why}."
-            raise QueryError.of([QueryProblem(INVALID_QUERY, "measures", text)])
-        # Totals without a value stay empty, because the rows beside them are right.
-        has_details = 0 not in moved or (
-            walk.period is not None and determines_time(walk.path) and bool(cuboid.path(walk.level))
-        )
-        if not moved or (why and has_details):
+        joined: set[int] = set()  # the groupings whose cells read one other cell
+        if obstacle or not prefers_moving:
+            joined = {grouping for grouping in required if self._shows_whole_periods(cuboid, walk, grouping)}
+        moved = required - joined
+        if not moved:
             return False
-        if why:
-            text = f"{measure.kind}({measure.text}) has no value in cells without level {walk.level.name!r}: {why}."
-            raise QueryError.of([QueryProblem(INVALID_QUERY, "measures", text)])
-        earlier = Earlier(f"#each {name}", self._over_own_cells(cuboid, walk).of, walk, left, empty)
-        if shown:
+        if obstacle:
+            if 0 in moved:  # totals without a value stay empty, because the rows beside them are right
+                self._check_unmovable_details(cuboid, measure, walk, obstacle)
+            return False
+        read = self._over_own_cells(cuboid, walk).of
+        earlier = Earlier(f"#each {name}", read, walk, ignored, has_value_without_rows)
+        if joined:
             self._derive(replace(measure, name=earlier.of))
-            self._require(view, earlier.of, shown)
+            self._require(view, earlier.of, joined)
         self._require(view.of(earlier), earlier.read, moved)
         self.views[view][name] = replace(measure, calculation=earlier)
         return True
+
+    def _shows_whole_periods(self, cuboid: Cuboid, walk: DateShift, grouping: int) -> bool:
+        """Return whether each cell of a grouping is one period, which no other level or filter divides."""
+        path = cuboid.path(walk.level, grouping)
+        if walk.period is None or not path or not determines_time([key.level for key in path]):
+            return False
+        filtered = {level for filter_ in cuboid.held(self.filters) for level in read_by(filter_)}
+        grouped = {key.level for _, key in cuboid.shown(grouping)}
+        return not any(divides(level, walk.level) for level in filtered | grouped)
+
+    def _check_unmovable_details(self, cuboid: Cuboid, measure: Measure, walk: DateShift, obstacle: str) -> None:
+        """Refuse a shift whose days cannot be moved, unless the detail rows can read other cells instead."""
+        subject = f"{measure.kind}({measure.text})"
+        if self.time.find_fixed_time(cuboid, walk):
+            raise _refuse_measures(f"{subject} cannot be computed: {obstacle}.")
+        if walk.period is None or not determines_time(walk.path) or not cuboid.path(walk.level):
+            raise _refuse_measures(f"{subject} has no value in cells without level {walk.level.name!r}: {obstacle}.")
 
     def _looks_along(self, name: str) -> bool:
         """Return whether a measure, or one in its formula, reads other days, so that it needs no rows in a cell."""
@@ -652,17 +735,18 @@ class CalculationPlan:
             return isinstance(measure.calculation, Cumulative | Closing | DateShift)
         return any(map(self._looks_along, uses_of(measure)))
 
-    def _why_apart(self, name: str) -> str:
+    def _explain_unmergeable(self, name: str) -> str:
         """Return why a measure cannot be computed from the cells of several dates, "" if it can."""
-        parts = (part for part in built_on([name], self._known) if isinstance(part, AggregateMeasure))
-        apart = (part for part in parts if part.state is None or (part.by_element and part.kind != "sum"))
-        return next((f"{part.kind}({part.text}) cannot be merged over several dates" for part in apart), "")
+        for part in self.list_parts(name):
+            if isinstance(part, AggregateMeasure) and (part.state is None or (part.by_element and part.kind != "sum")):
+                return f"{part.kind}({part.text}) cannot be merged over several dates"
+        return ""
 
     def _derive(self, measure: Measure) -> None:
         """Add a measure that only this plan has."""
         self._known = {**self._known, measure.name: measure}
 
-    def _alone(self, view: CuboidView, measure: CalculatedMeasure) -> Unfiltered | None:
+    def _isolate(self, view: CuboidView, measure: CalculatedMeasure) -> Unfiltered | None:
         """Return how a measure is read without the cells that exist only for other measures of the query.
 
         It matters if a measure reads other cells. Defaults of slicing hierarchies that it does not choose itself apply
@@ -671,14 +755,13 @@ class CalculationPlan:
         if not isinstance(measure.calculation, OTHER_CELLS):
             return None
         chosen = lifted_hierarchies(measure.uses, self._known)
-        holding = tuple(one for one in view.context if isinstance(one, Slice) and place_of(one.level) not in chosen)
-        counts = isinstance(measure.calculation, Cumulative) and measure.calculation.counts_members
-        own = self._own(view.cuboid, measure.name) if counts else frozenset[str]()
-        return (
-            Unfiltered(f"#filtered {measure.name}", measure.name, None, (), holding=holding, applications=own)
-            if holding or own
-            else None
-        )
+        slices = (condition for condition in view.context if isinstance(condition, Slice))
+        holding = tuple(slice_ for slice_ in slices if place_of(slice_.level) not in chosen)
+        counts_members = isinstance(measure.calculation, Cumulative) and measure.calculation.counts_members
+        own = self._find_own_applications(view.cuboid, measure.name) if counts_members else frozenset[str]()
+        if not holding and not own:
+            return None
+        return Unfiltered(f"#filtered {measure.name}", measure.name, None, (), holding=holding, applications=own)
 
     def _over_own_cells(self, cuboid: Cuboid, calculation: OneMeasure) -> OneMeasure:
         """Return a calculation that reads its measure only in cells of the applications on which that is built.
@@ -686,7 +769,7 @@ class CalculationPlan:
         In cells of other applications, most aggregates are null and leave no trace. A count is 0 there, and a formula
         may have any value.
         """
-        own = self._own(cuboid, calculation.of)
+        own = self._find_own_applications(cuboid, calculation.of)
         of = self.valued(calculation.of)
         if own and isinstance(calculation, Per | ExtremeMember):
             return replace(calculation, applications=own)
@@ -700,7 +783,7 @@ class CalculationPlan:
 
     def _over_cells_with_rows(self, cuboid: Cuboid, walk: Cumulative) -> Cumulative:
         """Return a window whose measure, such as a rank, is not compared with the empty cells at which it is read."""
-        steps = (each.calculation for each in built_on([walk.of], self._known) if isinstance(each, CalculatedMeasure))
+        steps = _list_calculations(self.list_parts(walk.of))
         has_added = (cuboid.has_ends or cuboid.window_periods) and not (walk.with_empty or cuboid.windows)
         if not has_added or not any(isinstance(step, Rank | Siblings | Shift) for step in steps):
             return walk
@@ -710,12 +793,12 @@ class CalculationPlan:
         self._derive(CalculatedMeasure(name, of.kind, of.text, of.type, of.partial, calculation=alone))
         return replace(walk, of=name)
 
-    def _own(self, cuboid: Cuboid, name: str) -> frozenset[str]:
+    def _find_own_applications(self, cuboid: Cuboid, name: str) -> frozenset[str]:
         """Return the applications on which a measure is built, none if a cuboid has only their cells."""
         own = applications_of(name, self._known) if cuboid.applications else frozenset[str]()
         return frozenset() if own == cuboid.applications else own
 
-    def _unfiltered(self, cuboid: Cuboid, measure: CalculatedMeasure) -> Unfiltered | None:
+    def _find_unfiltered(self, cuboid: Cuboid, measure: CalculatedMeasure) -> Unfiltered | None:
         """Return a calculation over other cells without the filters that it ignores, None if there are none.
 
         A calculation that moves along a level ignores the filters on its path.
@@ -723,20 +806,22 @@ class CalculationPlan:
         walk = measure.calculation
         name = f"#filtered {measure.name}"
         if isinstance(walk, Rank):
-            without = self._without(cuboid, walk.ignored)
+            without = self._list_ignored_filters(cuboid, walk.ignored)
             return Unfiltered(name, measure.name, walk.hierarchy, without) if without else None
         if not isinstance(walk, Shift | Cumulative | DateShift) or not (path := cuboid.path(walk.level)):
             return None
-        without, instead = self._beyond(cuboid, walk, path)
+        without, instead = self._find_left_filters(cuboid, walk, path)
         return Unfiltered(name, measure.name, walk.level, without, instead) if without or instead else None
 
-    def _beyond(
+    def _find_left_filters(
         self, cuboid: Cuboid, walk: Walk, path: Iterable[Key], moves: Sequence[DateShift] = ()
     ) -> tuple[tuple[Condition, ...], tuple[tuple[Condition, Condition], ...]]:
         """Return the filters that do not hold where a measure looks back, and those of which only a part does."""
         is_moved = bool(cuboid.moves_along(walk.level))
         left = left_behind(cuboid.held(self.filters), walk, (key.level for key in path), moves, is_moved=is_moved)
-        return tuple(one for one, end in left.items() if not end), tuple((one, end) for one, end in left.items() if end)
+        dropped = tuple(filter_ for filter_, remainder in left.items() if not remainder)
+        reduced = tuple((filter_, remainder) for filter_, remainder in left.items() if remainder)
+        return dropped, reduced
 
     def _require_own_total(self, view: CuboidView, name: str, measure: CalculatedMeasure) -> bool:
         """Require the grand total of a window without the days of other applications. Return False if it has none.
@@ -749,7 +834,7 @@ class CalculationPlan:
         total = (1 << len(cuboid.keys)) - 1
         if not isinstance(walk, Cumulative) or name in self._beside_total or total not in required:
             return False
-        own = self._own(cuboid, name)
+        own = self._find_own_applications(cuboid, name)
         if not own or not any(filters_calendar(one, walk.level) for one in cuboid.held(self.filters)):
             return False
         alone = f"#own total {name}"
@@ -757,9 +842,7 @@ class CalculationPlan:
         self._derive(replace(measure, name=cells))
         self._derive(replace(measure, name=alone, calculation=Unfiltered(cells, cells, None, (), applications=own)))
         self._beside_total.add(cells)
-        parts = {each: at for each, at in ((alone, {total}), (cells, required - {total})) if at}
-        for each, at in parts.items():
-            self._require(view, each, at)
+        parts = self._require_parts(view, {alone: {total}, cells: required - {total}})
         self.views[view].pop(name, None)
         self.views[view][name] = _choose_by_grouping(measure, parts)
         return True
@@ -772,44 +855,50 @@ class CalculationPlan:
             return False
         required = self._required[view, name]
         moves = cuboid.moves_along(walk.level)
-        carried = isinstance(walk, Closing)
-        merged = isinstance(walk, Closing) and walk.merged
+        is_balance = isinstance(walk, Closing)
         lacks_partition = walk.level.type.family in TIMES and cuboid.plus(walk.coarser) != cuboid
-        shown = {one for one in required if not (carried or moves or lacks_partition) and cuboid.path(walk.level, one)}
-        if shown == required and not carried:
+        at_last_member: set[int] = set()  # the groupings whose cells are their own last member
+        if not (is_balance or moves or lacks_partition):
+            at_last_member = {grouping for grouping in required if cuboid.path(walk.level, grouping)}
+        if at_last_member == required and not is_balance:
             return False
-        last = LastMember((*self._list_coarser(walk), walk.level), walk.of, empty=True)
-        if isinstance(walk, Closing):
-            parts = (each for each in built_on([walk.of], self._known) if isinstance(each, CalculatedMeasure))
-            alone = all(isinstance(each.calculation, Filtered | Signed) for each in parts)
-            empty = self._looks_along(walk.of)
-            last = replace(last, carried=True, before=walk.before, alone=alone, own=walk.own, empty=empty)
-        else:
-            base, reach = self._find_windowed(cuboid, walk, last.path)
-            last = replace(last, base=base, reach=reach)
-            if not isinstance(self.measure(base), AggregateMeasure):  # it may have a value in cells of others
-                last = replace(last, applications=self._own(cuboid, name), own_days=walk.merged)
-        last = self._last(view, last)
-        end = AtEnd(f"#each {name}", self._over_own_cells(cuboid, walk).of if carried else name, last)
-        if carried or moves:  # otherwise the measure leaves them behind itself
-            without, instead = self._beyond(cuboid, walk, cuboid.plus(last.path).path(walk.level), moves)
+        last = self._fit_last_member(view, self._define_last_member(cuboid, name, walk))
+        read = self._over_own_cells(cuboid, walk).of if is_balance else name
+        end = AtEnd(f"#each {name}", read, last)
+        if is_balance or moves:  # otherwise the measure leaves them behind itself
+            without, instead = self._find_left_filters(cuboid, walk, cuboid.plus(last.path).path(walk.level), moves)
             end = replace(end, without=without, instead=instead)
-        if merged:
+        if isinstance(walk, Closing) and walk.merged:
             self._require_last(replace(cuboid, ends=None, reached=None).plus(last.own), last)
             latest = Earlier("", end.read, replace(end, of="", read=""))
             self._require(view.of(latest), latest.read, required)
             self.views[view][name] = replace(measure, calculation=latest)
-            return True
-        self._require_at(view, name, measure, end, shown)
+        else:
+            self._require_at(view, name, measure, end, at_last_member)
         return True
+
+    def _define_last_member(self, cuboid: Cuboid, name: str, walk: Cumulative | Closing) -> LastMember:
+        """Return the last member at which a running measure is read, as far as the measure itself decides it."""
+        last = LastMember((*self._list_coarser(walk), walk.level), walk.of, empty=True)
+        if isinstance(walk, Closing):
+            steps = _list_calculations(self.list_parts(walk.of))
+            alone = all(isinstance(step, Filtered | Signed) for step in steps)
+            empty = self._looks_along(walk.of)
+            return replace(last, carried=True, before=walk.before, alone=alone, own=walk.own, empty=empty)
+        base, reach = self._find_windowed(cuboid, walk, last.path)
+        last = replace(last, base=base, reach=reach)
+        if isinstance(self.measure(base), AggregateMeasure):
+            return last
+        # Any other measure may have a value in the cells of other applications.
+        return replace(last, applications=self._find_own_applications(cuboid, name), own_days=walk.merged)
 
     def _list_coarser(self, walk: Cumulative | Closing) -> list[Level]:
         """Return the levels above the last member. A year to date inside the measure needs its year also in totals."""
-        found = {*walk.coarser}
-        for each in built_on([walk.of], self._known):
-            if isinstance(each, CalculatedMeasure) and isinstance(each.calculation, Cumulative):
-                found |= {level for level in each.calculation.coarser if is_above(level, walk.level)}
-        return sorted(found, key=lambda level: level.ordinal)
+        levels = {*walk.coarser}
+        for step in _list_calculations(self.list_parts(walk.of)):
+            if isinstance(step, Cumulative):
+                levels |= {level for level in step.coarser if is_above(level, walk.level)}
+        return sorted(levels, key=lambda level: level.ordinal)
 
     def _require_latest(self, view: CuboidView, name: str, measure: CalculatedMeasure) -> bool:
         """Require a lookup of the latest row where cells do not show the date. Return False if all cells show it.
@@ -825,21 +914,23 @@ class CalculationPlan:
         if shown == required or level.type.family not in TIMES:
             return False
         self._derive(ROWS)
-        last = self._last(view, LastMember((level,), ROWS.name, empty=True))
+        last = self._fit_last_member(view, LastMember((level,), ROWS.name, empty=True))
         self._require_at(view, name, measure, AtEnd(f"#each {name}", name, last), shown)
         return True
 
-    def _last(self, view: CuboidView, last: LastMember) -> LastMember:
+    def _fit_last_member(self, view: CuboidView, last: LastMember) -> LastMember:
         """Return a last member with what else decides which one it is in a view."""
-        context = tuple(one for one in view.context if holds_along(one, last.level))
+        context = tuple(condition for condition in view.context if holds_along(condition, last.level))
         chosen = lifted_hierarchies([last.base], self._known)
-        slicing = [level for key in view.cuboid.keys if (level := key.level).slicing and place_of(level) not in chosen]
+        key_levels = [key.level for key in view.cuboid.keys]
+        slicing = [level for level in key_levels if level.slicing and place_of(level) not in chosen]
         own = (*last.own, *(level for level in slicing if not is_in_calendar(level, last.level)))
         if last.carried:  # the balance of weekends is that of the last weekend
-            own += tuple(key.level for key in view.cuboid.keys if key.level.is_kept)
-            context += tuple(one for one in view.cuboid.held(self.filters) if all(e.is_kept for e in read_by(one)))
+            own += tuple(level for level in key_levels if level.is_kept)
+            held = view.cuboid.held(self.filters)
+            context += tuple(filter_ for filter_ in held if all(level.is_kept for level in read_by(filter_)))
         calendar = self.time.find_calendar(view.cuboid, last.path).calendar
-        levels = (*calendar.levels, *(key.level for key in view.cuboid.keys))
+        levels = (*calendar.levels, *key_levels)
         decided = frozenset(level for level in levels if decides(last.path, level))
         return replace(last, context=context, own=tuple(dict.fromkeys(own)), decided=decided)
 
@@ -866,7 +957,7 @@ class CalculationPlan:
         self._require(view.of(end), end.read, {target(end, view.cuboid, one) for one in groupings})
         self.views[view][name] = replace(measure, calculation=end)
 
-    def _of_finest(
+    def _shift_along_finest(
         self, view: CuboidView, measure: CalculatedMeasure, shift: Shift
     ) -> CalculatedMeasure | FormulaMeasure:
         """Return a shift along the finest level of a hierarchy that each cell shows."""
@@ -882,7 +973,7 @@ class CalculationPlan:
         self.views[view].pop(measure.name, None)
         return _choose_by_grouping(measure, {names[level]: at for level, at in found.items()})
 
-    def _of_each(self, measure: CalculatedMeasure, closing: Closing) -> CalculatedMeasure:
+    def _close_per_member(self, measure: CalculatedMeasure, closing: Closing) -> CalculatedMeasure:
         """Return a closing balance, as a sum over members if each of them has its own last day."""
         if not closing.per:
             return measure
@@ -942,7 +1033,7 @@ class CalculationPlan:
         ]
         return [each for each in names if each in self.views[view]]
 
-    def _without(self, cuboid: Cuboid, ignored: frozenset[str]) -> tuple[Condition, ...]:
+    def _list_ignored_filters(self, cuboid: Cuboid, ignored: frozenset[str]) -> tuple[Condition, ...]:
         """Return the filters of the query that are only on ignored levels."""
         if not ignored:
             return ()
@@ -976,16 +1067,33 @@ def _find_compared_path(
     """
     keys = [key for _, key in cuboid.shown(grouping) if cuboid.count_shifts(key.level) and not key.shifts]
     path = tuple(sorted((key.level for key in keys), key=lambda level: level.ordinal))
-    places = {*map(place_of, path)}
+    hierarchies = {*map(place_of, path)}
     divided = {place_of(key.level) for key in cuboid.keys if key.shifts}
-    if len(places) != 1 or places & divided or not is_compared(step, path[-1]):
+    if len(hierarchies) != 1 or hierarchies & divided or not is_compared(step, path[-1]):
         return ()
-    has_all = (isinstance(step, Ancestor) and not step.parent) or (isinstance(step, Rank) and step.hierarchy is None)
     if isinstance(step, Ancestor) and step.parent and not target(step, cuboid, grouping) & cuboid.bits(path):
         return ()
-    free = () if has_all else path if isinstance(step, Shift) else path[:-1]
-    is_period = is_placed(path) or not path[0].ordinal
-    return path if is_period and all(level in free for one in filters for level in read_by(one)) else ()
+    if not is_placed(path) and path[0].ordinal:  # such as a month without its year, which is not one period
+        return ()
+    filterable = _list_filterable(step, path)
+    return path if all(level in filterable for filter_ in filters for level in read_by(filter_)) else ()
+
+
+def _list_filterable(step: AnyCalculation, path: tuple[Level, ...]) -> tuple[Level, ...]:
+    """Return the levels of a path whose filters do not choose among the periods that a calculation compares."""
+    is_grand_total = isinstance(step, Ancestor) and not step.parent
+    is_overall_rank = isinstance(step, Rank) and step.hierarchy is None
+    if is_grand_total or is_overall_rank:
+        return ()
+    return path if isinstance(step, Shift) else path[:-1]
+
+
+def _list_calculations(measures: Iterable[Measure]) -> Iterator[AnyCalculation]:
+    return (measure.calculation for measure in measures if isinstance(measure, CalculatedMeasure))
+
+
+def _refuse_measures(detail: str) -> QueryError:
+    return QueryError.of([QueryProblem(INVALID_QUERY, "measures", detail)])
 
 
 def _reads_elsewhere(walk: Walk) -> bool:
@@ -1000,11 +1108,13 @@ def _as_formula(measure: Measure, sql: str, uses: Iterable[str]) -> FormulaMeasu
 
 def _choose_by_grouping(measure: Measure, parts: Mapping[str, Iterable[int]]) -> FormulaMeasure:
     """Return a measure as the choice among others, given the groupings at which each of them is read."""
-    cases = [
-        f"WHEN {quote(GROUPING)} IN ({', '.join(map(str, sorted(at)))}) THEN {quote(name)}"
-        for name, at in parts.items()
-    ]
+    cases = [f"WHEN {_is_grouping(groupings)} THEN {quote(name)}" for name, groupings in parts.items()]
     return _as_formula(measure, f"CASE {' '.join(cases)} END", parts)
+
+
+def _is_grouping(groupings: Iterable[int]) -> str:
+    """Return the SQL that tests whether a cell has one of some groupings."""
+    return f"{quote(GROUPING)} IN ({', '.join(map(str, sorted(groupings)))})"
 
 
 def asked_groupings(keys: int, totals: str) -> frozenset[int]:
@@ -1013,6 +1123,29 @@ def asked_groupings(keys: int, totals: str) -> frozenset[int]:
     if totals == "all":
         return frozenset(every >> length << length for length in range(keys + 1))
     return frozenset({0, every} if totals == "grand" else {0})
+
+
+def _describe_cuboid(cuboid: Cuboid, needs: CuboidNeeds) -> str:
+    """Return the step that aggregates the rows of a cuboid."""
+    aggregates = [
+        f"{name} = {measure.kind}({measure.text}){_describe_context(context)}"
+        for (context, name), measure in needs.aggregates.items()
+    ]
+    step = f"Aggregate {', '.join(aggregates) or 'nothing'}"
+    if cuboid.keys:
+        step += f" by {_names(cuboid.keys)}"
+    if len(needs.groupings) > 1:
+        step += f", {len(needs.groupings)} groupings"
+    if cuboid.everything:
+        step += " of all rows"
+    elif cuboid.members:
+        step += " with members that no row has"
+    step += "".join(f" without the filter {shown(filter_)}" for filter_ in cuboid.without)
+    return step + "".join(f" where {shown(condition)}" for condition in cuboid.holding)
+
+
+def _describe_context(context: Sequence[Condition]) -> str:
+    return f" where {' and '.join(map(shown, context))}" if context else ""
 
 
 def _names(keys: Iterable[Key]) -> str:

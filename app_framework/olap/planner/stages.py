@@ -9,7 +9,7 @@ members, where null equals null. Measures that read the same cell share it.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from types import MappingProxyType
@@ -219,81 +219,96 @@ class StageWriter:
         self._time = TimeStageWriter(
             plan,
             where,
-            lambda name, sql: self._share(self._table(name, sql)),
+            lambda name, sql: self._share(self._add_table(name, sql)),
             lambda cuboid: self._share(self._with_arrays(cuboid)),
-            lambda view: self._read(self._end(view)),
+            lambda view: self._read(self._write_view(view)),
             calendars or {},
         )
         self._states: dict[tuple[Cuboid, str], PartialState] = {}
 
     def write(self, readers: int) -> tuple[list[str], str]:
         """Return the tables, and the name of the table with the answer, which is read `readers` times."""
-        name = self._end(self._plan.top)
+        name = self._write_view(self._plan.top)
         asked = self._plan.asked
         known = self._groupings(self._plan.top)
         if set(known) != asked:
             kept = f"SELECT * FROM {self._read(name)} WHERE {quote(GROUPING)} IN ({_numbers(asked)})"
-            name = self._table("answer", kept)
+            name = self._add_table("answer", kept)
         if self._spans is not None and self._spans.plan.has_rivals:
-            name = self._table("answer", f"SELECT * FROM {self._read(name)} WHERE NOT {quote(EMPTY)}")
+            name = self._add_table("answer", f"SELECT * FROM {self._read(name)} WHERE NOT {quote(EMPTY)}")
         self._tables[name].readers = readers
         return [str(table) for table in self._tables.values()], name
 
-    def _end(self, view: CuboidView) -> str:
+    def _write_view(self, view: CuboidView) -> str:
         """Write the tables of a view, unless they exist, and return the one with all its measures."""
         if view not in self._ends:
-            self._ends[view] = self._last_of(view)
+            self._ends[view] = self._write_steps(view)
         return self._ends[view]
 
-    def _last_of(self, view: CuboidView) -> str:
-        name = self._start(view)
+    def _write_steps(self, view: CuboidView) -> str:
+        """Write the chain of tables that adds the measures of a view to its cells, and return the last one."""
+        table = self._write_first_table(view)
         missing = dict(self._plan.views[view])
         while missing:
-            ready = {n: m for n, m in missing.items() if not self._is_blocked(view, m, missing)}
-            alone = {n: sql for n, m in ready.items() if (sql := self._direct_sql(view, m)) is not None}
-            calculated = {n: m for n, m in ready.items() if n not in alone and isinstance(m, CalculatedMeasure)}
-            joined = {n: m for n, m in calculated.items() if not isinstance(m.calculation, FunctionCall)}
-            done = [*(alone or joined or calculated)]
-            if alone:
-                columns = [f"{sql} AS {quote(n)}" for n, sql in alone.items()]
-                name = self._table("step", f"SELECT{listed(['*', *columns])}\nFROM {self._read(name)}")
-            elif joined:
-                name = self._joined(view, [*joined.values()], name)
-            else:
-                name = self._applied(view, [*calculated.values()], name)
-            missing = {n: m for n, m in missing.items() if n not in done}
-        return name
+            ready = {name: measure for name, measure in missing.items() if not self._is_blocked(view, measure, missing)}
+            table, added = self._write_step(view, ready, table)
+            for name in added:
+                del missing[name]
+        return table
+
+    def _write_step(
+        self, view: CuboidView, ready: Mapping[str, FormulaMeasure | CalculatedMeasure], table: str
+    ) -> tuple[str, Collection[str]]:
+        """Write the table that adds some measures to another one, and return it with the names of these measures.
+
+        Those that read only that table come first, then those that join others, and last those of Python functions.
+        """
+        direct: dict[str, str] = {}
+        joined: dict[str, CalculatedMeasure] = {}
+        called: dict[str, CalculatedMeasure] = {}
+        for name, measure in ready.items():
+            if (sql := self._direct_sql(view, measure)) is not None:
+                direct[name] = sql
+            elif isinstance(measure, CalculatedMeasure) and isinstance(measure.calculation, FunctionCall):
+                called[name] = measure
+            elif isinstance(measure, CalculatedMeasure):
+                joined[name] = measure
+        if direct:
+            columns = [f"{sql} AS {quote(name)}" for name, sql in direct.items()]
+            return self._add_table("step", f"SELECT{listed(['*', *columns])}\nFROM {self._read(table)}"), direct
+        if joined:
+            return self._write_joins(view, [*joined.values()], table), joined
+        return self._apply_functions(view, [*called.values()], table), called
 
     def _is_blocked(
         self, view: CuboidView, measure: FormulaMeasure | CalculatedMeasure, missing: Iterable[str]
     ) -> bool:
         """Return whether a measure uses another measure of its view that has not been computed yet."""
         calculation = measure.calculation if isinstance(measure, CalculatedMeasure) else None
-        own = calculation is None or isinstance(
-            calculation, Lookup | FunctionCall | Unfiltered | Ancestor | AtEnd | Earlier
-        )
-        inner = view if own or not isinstance(calculation, Calculation) else view.of(calculation)
-        return inner == view and any(name in missing for name in measure.uses)
+        reads_own_cell = isinstance(calculation, Lookup | FunctionCall | Unfiltered | Ancestor | AtEnd | Earlier)
+        if isinstance(calculation, Calculation) and not reads_own_cell and view.of(calculation) != view:
+            return False
+        return any(name in missing for name in measure.uses)
 
-    def _start(self, view: CuboidView) -> str:
+    def _write_first_table(self, view: CuboidView) -> str:
         """Return the table with the aggregates of a view under the names of their measures."""
         cells = self._with_arrays(view.cuboid)
         if not view.context:
             return cells
         columns = [quote(key.name) for key in view.cuboid.keys] + [quote(GROUPING)]
-        columns += [quote(EMPTY)] if view.cuboid.has_empty else []
+        if view.cuboid.has_empty:
+            columns.append(quote(EMPTY))
         if not view.cuboid.is_at_ends:
             columns += [quote(sort_key(key.name)) for key in view.cuboid.keys if key.level.order.key]
         columns += [order.column for order in self._plan.ordered.get(view.cuboid, ())]
         # Filtered measures of this view read columns of other contexts, which keep their names among the cells.
-        read = dict.fromkeys(self._filtered(view, measure) for measure in self._plan.views[view].values())
+        read = dict.fromkeys(self._find_filtered_column(view, measure) for measure in self._plan.views[view].values())
         columns += [quote(column) for column in read if column]
-        columns += [
-            f"{quote(self._column(context, name))} AS {quote(name)}"
-            for context, name in self._plan.needs(view.cuboid).aggregates
-            if context == view.context and (context, name) in self._plan.needs(view.cuboid).answered
-        ]
-        return self._table("filtered", f"SELECT{listed(columns)}\nFROM {self._read(cells)}")
+        needs = self._plan.needs(view.cuboid)
+        for context, name in needs.aggregates:
+            if context == view.context and (context, name) in needs.answered:
+                columns.append(f"{quote(self._name_column(context, name))} AS {quote(name)}")
+        return self._add_table("filtered", f"SELECT{listed(columns)}\nFROM {self._read(cells)}")
 
     def _with_arrays(self, cuboid: Cuboid) -> str:
         """Write the cells of a cuboid, including the tables that aggregate arrays."""
@@ -308,11 +323,11 @@ class StageWriter:
         tables = {}
         for (context, name), measure in arrays.items():
             # The aggregation "as it is" writes the array of a single row, and a filter turns it into null.
-            value = self._aggregate(replace(measure, aggregation=AS_IT_IS), context, facts)
+            value = self._write_aggregate(replace(measure, aggregation=AS_IT_IS), context, facts)
             sql = element_cells(cuboid, keys, sorted(needs.groupings), measure, value, self._source(cuboid), facts)
             needed = f"c.{quote(GROUPING)} IN ({_numbers(self._plan.groupings_of(cuboid, context, name)) or 'NULL'})"
-            tables[self._column(context, name)] = measure, self._read(self._table("elements", sql)), needed
-        self._cells_of[cuboid] = self._table("cells", join_arrays(cuboid, self._read(cells), tables))
+            tables[self._name_column(context, name)] = measure, self._read(self._add_table("elements", sql)), needed
+        self._cells_of[cuboid] = self._add_table("cells", join_arrays(cuboid, self._read(cells), tables))
         return self._cells_of[cuboid]
 
     def _cells(self, cuboid: Cuboid) -> str:
@@ -320,10 +335,10 @@ class StageWriter:
         if cuboid in self._cells_of:
             return self._cells_of[cuboid]
         if self._spans is not None:
-            self._cells_of[cuboid] = self._table("cells", self._spans.write(self._facts(cuboid), self._where))
+            self._cells_of[cuboid] = self._add_table("cells", self._spans.write(self._facts(cuboid), self._where))
             return self._cells_of[cuboid]
         if cuboid.windows:
-            self._cells_of[cuboid] = self._table("merged", self._merged(cuboid))
+            self._cells_of[cuboid] = self._add_table("merged", self._merge_cells(cuboid))
             return self._with_others(cuboid)
         self._cells_of[cuboid] = self._with_rows(cuboid)
         return self._with_others(cuboid)
@@ -331,7 +346,7 @@ class StageWriter:
     def _with_rows(self, cuboid: Cuboid) -> str:
         """Write only the cells of a cuboid that have rows, unless they exist."""
         if cuboid not in self._with_rows_of:
-            self._with_rows_of[cuboid] = self._table("cells", self._list_cells(cuboid) or self._group_rows(cuboid))
+            self._with_rows_of[cuboid] = self._add_table("cells", self._list_cells(cuboid) or self._group_rows(cuboid))
         return self._with_rows_of[cuboid]
 
     def _list_cells(self, cuboid: Cuboid) -> str:
@@ -348,7 +363,7 @@ class StageWriter:
     def _group_rows(self, cuboid: Cuboid) -> str:
         needs = self._plan.cuboids[cuboid]
         facts = self._facts(cuboid)
-        ends = self._only_ends(cuboid, facts)
+        ends = self._filter_last_days(cuboid, facts)
         bound = len(self._where.parameters)
         keys = write_group_keys(cuboid.keys, facts)
         sets = sorted(needs.groupings)
@@ -356,11 +371,11 @@ class StageWriter:
         rolled_up = not details and not facts.grouping
         columns = write_key_columns(cuboid.keys, keys, facts, grouped=rolled_up)
         columns += [
-            f"{self._aggregate(measure, context, facts)} AS {quote(self._column(context, name))}"
-            for (context, name), measure in self._counted_fast(needs, facts).items()
+            f"{self._write_aggregate(measure, context, facts)} AS {quote(self._name_column(context, name))}"
+            for (context, name), measure in self._simplify_counts(needs, facts).items()
             if (context, name) in needs.answered
         ]
-        columns += self._parts(cuboid, needs, facts)
+        columns += self._write_state_columns(cuboid, needs, facts)
         # Without aggregates, there is still one row without keys. ClickHouse would leave out such a grand total, too.
         if not needs.aggregates and (not cuboid.keys or (rolled_up and self._aggregated is not None)):
             columns.append(f"count(*) AS {quote('#rows')}")
@@ -380,11 +395,11 @@ class StageWriter:
             cells = with_rowless_members(cells, cuboid.keys, self._tree, held, self._where, zero, alone=alone)
         cells = aggregated(cells, self._where.parameters, bound, self._aggregated)
         if self._run_functions is not None and self._merges_bitmaps:
-            cells = f"SELECT * FROM {self._run_functions.cells(*self._so_far(cells))}"
+            cells = f"SELECT * FROM {self._run_functions.cells(*self._make_statement(cells))}"
             del self._where.parameters[bound:]
         return cells
 
-    def _counted_fast(
+    def _simplify_counts(
         self, needs: CuboidNeeds, facts: RowSource
     ) -> Mapping[tuple[tuple[Condition, ...], str], AggregateMeasure]:
         """Return the aggregates, with a plain count instead of a distinct one where any count but 0 is as good."""
@@ -395,19 +410,19 @@ class StageWriter:
         """Write the cells of a cuboid together with those that have no rows, if it shows any."""
         rows_have_them = cuboid.windows and not isinstance(cuboid.windows[-1], DateShift)
         if cuboid.ends is not None and cuboid.has_ends and not rows_have_them:
-            self._cells_of[cuboid] = self._table("with_ends", self._with_ends(cuboid, *cuboid.ends))
+            self._cells_of[cuboid] = self._add_table("with_ends", self._with_ends(cuboid, *cuboid.ends))
         if cuboid.beside_of is not None and not rows_have_them:
             self._add_cells(cuboid, cuboid.beside_of)
         if completing := self._plan.completing(cuboid):
             members = [self._time.write_gaps(each, self._read(self._cells(each))) for each in completing]
-            self._cells_of[cuboid] = self._completed(cuboid, self._cells_of[cuboid], completing, members)
+            self._cells_of[cuboid] = self._add_rowless_members(cuboid, self._cells_of[cuboid], completing, members)
         if cuboid.reached is not None and cuboid.has_vanished and cuboid.window_periods:
             self._add_periods(cuboid, cuboid.reached[0])
         elif cuboid.reached is not None and cuboid.has_vanished:
-            self._cells_of[cuboid] = self._table("with_vanished", self._with_vanished(cuboid, *cuboid.reached))
+            self._cells_of[cuboid] = self._add_table("with_vanished", self._with_vanished(cuboid, *cuboid.reached))
         for order in self._plan.ordered.get(cuboid, ()):
             cells = self._time.write_order(cuboid, order, self._read(self._cells_of[cuboid]))
-            self._cells_of[cuboid] = self._table("ordered", cells)
+            self._cells_of[cuboid] = self._add_table("ordered", cells)
         return self._cells_of[cuboid]
 
     def _add_cells(self, cuboid: Cuboid, other: Cuboid) -> None:
@@ -416,7 +431,7 @@ class StageWriter:
         shown = self._share(self._with_arrays(other))
         asked = f"(SELECT * FROM {shown} WHERE {quote(GROUPING)} IN ({_numbers(self._plan.needs(cuboid).groupings)}))"
         others = with_moved(cuboid, own, asked, self._list_counts(cuboid))
-        self._cells_of[cuboid] = self._table("with_shown", f"SELECT * FROM {own}\nUNION ALL BY NAME\n({others})")
+        self._cells_of[cuboid] = self._add_table("with_shown", f"SELECT * FROM {own}\nUNION ALL BY NAME\n({others})")
 
     def _add_periods(self, cuboid: Cuboid, shown: Cuboid) -> None:
         """Add the cells without rows at which a window is read, and those in which its measure may have a value."""
@@ -425,68 +440,73 @@ class StageWriter:
         if (source := self._plan.time.find_window(cuboid)) is not None:
             own = self._share(self._cells_of[cuboid])
             others = self._time.write_empty_periods(cuboid, source, own, self._list_counts(cuboid))
-            self._cells_of[cuboid] = self._table("with_periods", f"SELECT * FROM {own}\nUNION ALL BY NAME\n({others})")
+            self._cells_of[cuboid] = self._add_table(
+                "with_periods", f"SELECT * FROM {own}\nUNION ALL BY NAME\n({others})"
+            )
 
     def _list_counts(self, cuboid: Cuboid) -> list[str]:
         """Return the columns of the counts of a cuboid, which are 0 in cells without rows."""
         needs = self._plan.needs(cuboid)
         counts = (key for key, measure in needs.aggregates.items() if measure.kind in COUNTS)
-        return [self._column(*key) for key in counts if key in needs.answered]
+        return [self._name_column(*key) for key in counts if key in needs.answered]
 
-    def _parts(self, cuboid: Cuboid, needs: CuboidNeeds, facts: RowSource) -> list[str]:
+    def _write_state_columns(self, cuboid: Cuboid, needs: CuboidNeeds, facts: RowSource) -> list[str]:
         """Write the partial states that windows merge, as columns of the cells."""
         columns = []
         for (context, name), measure in needs.aggregates.items():
             if (context, name) not in needs.merged:
                 continue
-            column = self._column(context, name)
+            column = self._name_column(context, name)
             found = facts.parts_within(measure, context)
             if found is None:
-                before = len(self._where.parameters)
-                where = self._where.over(facts)
-                condition = " AND ".join(where.write(condition) for condition in context)
-                bound = self._where.parameters[before:]
-                found = facts.parts(measure, condition)
-                times = sum(sql.count(condition) for sql in found[1]) if condition else 0
-                self._where.parameters[before:] = bound * times
-            self._states[cuboid, column], parts = found
+                condition, values = self._write_context(context, facts)
+                state, parts = facts.parts(measure, condition)
+                if condition:
+                    self._where.parameters.extend(values * sum(sql.count(condition) for sql in parts))
+            else:
+                state, parts = found
+            self._states[cuboid, column] = state
             columns += [f"{sql} AS {quote(_part(i, column))}" for i, sql in enumerate(parts)]
         return columns
 
-    def _merged(self, cuboid: Cuboid) -> str:
+    def _merge_cells(self, cuboid: Cuboid) -> str:
         """Write the cells of a cuboid that have the rows of a window or of an earlier period."""
         rows = self._plan.rows_of(cuboid)
         needs = self._plan.needs(cuboid)
         window = cuboid.windows[-1]
         cells = self._with_arrays(rows)
-        groupings = sorted(needs.groupings)
         if isinstance(window, DateShift):
-            columns = self._merged_columns(cuboid, rows, needs, lambda part, read: part.merged(read))
+            columns = self._merged_columns(cuboid, rows, needs, lambda part, part_columns: part.merged(part_columns))
             return self._time.write_moved(cuboid, self._share(cells), columns)
         if isinstance(window, AtEnd):
             coarse = replace(cuboid, windows=cuboid.windows[:-1], ends=None, reached=None).plus(window.last.own)
-            columns = self._merged_columns(cuboid, rows, needs, lambda part, read: part.merged(read))
-            pairs = [(one, one & ~coarse.bits(window.last.accounts)) for one in groupings]
-            ends = self._last_members(coarse, window.last, {to for _, to in pairs})
+            columns = self._merged_columns(cuboid, rows, needs, lambda part, part_columns: part.merged(part_columns))
+            account_bits = coarse.bits(window.last.accounts)
+            pairs = [(grouping, grouping & ~account_bits) for grouping in sorted(needs.groupings)]
+            ends = self._last_members(coarse, window.last, {by_account for _, by_account in pairs})
             return write_cells_at_ends(cuboid, window.last, rows, pairs, columns, (self._share(cells), ends))
-        there = ""
+        return self._merge_window(cuboid, rows, window)
+
+    def _merge_window(self, cuboid: Cuboid, rows: Cuboid, window: Cumulative) -> str:
+        """Write the cells of a cuboid that each merge the cells of `rows` in a window around them."""
+        needs = self._plan.needs(cuboid)
+        groupings = sorted(needs.groupings)
+        is_member = ""  # the condition under which the window counts a cell
         if window.counts_members:
-            found = [replace(measure, name=self._column(*key)) for key, measure in needs.aggregates.items()]
-            there = f"({' OR '.join(map(has_value, found))})"
+            measures = [replace(measure, name=self._name_column(*key)) for key, measure in needs.aggregates.items()]
+            is_member = f"({' OR '.join(map(has_value, measures))})"
+
+        def merge(part: StatePart, part_columns: Mapping[str, str]) -> str:
+            return merged_over(part, part_columns, window, cuboid, groupings, is_member)
+
         columns = [column for key in cuboid.keys for column in columns_of(key)]
-        columns += [quote(EMPTY)] if cuboid.has_empty else []
-        source, counted = self._counted(rows, needs, lambda: places(window, cuboid, groupings, there))
-        columns += self._merged_columns(
-            cuboid,
-            rows,
-            needs,
-            lambda part, read: merged_over(part, read, window, cuboid, groupings, there),
-            counted,
-            there,
-        )
+        if cuboid.has_empty:
+            columns.append(quote(EMPTY))
+        source, counts = self._count_distinct(rows, needs, partial(places, window, cuboid, groupings, is_member))
+        columns += self._merged_columns(cuboid, rows, needs, merge, counts, is_member)
         return f"SELECT{listed([*columns, quote(GROUPING)])}\nFROM {source}"
 
-    def _counted(
+    def _count_distinct(
         self, rows: Cuboid, needs: CuboidNeeds, write_places: Callable[[], tuple[str, str, str]]
     ) -> tuple[str, Mapping[str, str]]:
         """Count the distinct values in windows whose cells have all of them, unless the merged values are needed.
@@ -495,38 +515,37 @@ class StageWriter:
             The source of the cells, and the counts as SQL by the column of their measure.
         """
         cells = self._read(self._cells(rows))
-        alone = (self._column(*key) for key in needs.aggregates.keys() - needs.merged)
         functions = self._run_functions
-        answers = (COUNTED_VALUES, COUNTED_BITS if self._run_functions else "")
-        names = sorted(name for name in alone if self._states[rows, name].answer in answers)
+        unmerged = [self._name_column(*key) for key in needs.aggregates.keys() - needs.merged]
+        in_lists = {name for name in unmerged if self._states[rows, name].answer == COUNTED_VALUES}
+        in_bitmaps = {name for name in unmerged if self._states[rows, name].answer == COUNTED_BITS}
+        names = sorted(in_lists if functions is None else in_lists | in_bitmaps)  # only Python counts bitmaps
         if not names:
             return cells, {}
         own, first, last = write_places()
         values = {name: quote(_part(0, name)) for name in names}
         placing = with_places(cells, own, values.values())
-        if functions is not None and any(self._states[rows, name].answer == COUNTED_BITS for name in names):
+        if functions is not None and in_bitmaps:
             # Several statements read the places, and each would number the cells in another order.
-            placing = f"SELECT * FROM {functions.cells(*self._so_far(placing))}"
-        placed = self._read(self._table("placed", placing))
-        around = self._table("around", places_around(self._read(placed), first, last))
-        same = [
-            f"c.{name} IS NOT DISTINCT FROM p.{name}"
-            for name in map(quote, [GROUPING, *(key.name for key in rows.keys)])
-        ]
-        source = f"{self._read(cells)} AS c JOIN {self._read(placed)} AS p ON {' AND '.join(same)}"
-        reach = ""
-        counts = {}
+            placing = f"SELECT * FROM {functions.cells(*self._make_statement(placing))}"
+        placed = self._read(self._add_table("placed", placing))
+        around = self._add_table("around", places_around(self._read(placed), first, last))
+        cell_columns = [quote(GROUPING), *(quote(key.name) for key in rows.keys)]
+        is_same_cell = " AND ".join(f"c.{column} IS NOT DISTINCT FROM p.{column}" for column in cell_columns)
+        source = f"{self._read(cells)} AS c JOIN {self._read(placed)} AS p ON {is_same_cell}"
+        reach = ""  # the table is written when the first list needs it
+        count_tables = {}
         for name in names:
-            if functions is not None and self._states[rows, name].answer == COUNTED_BITS:
+            if functions is not None and name in in_bitmaps:
                 windows = bitmaps_around(source, self._read(around), values[name])
-                counted = f"SELECT * FROM {functions.union_sizes(*self._so_far(windows))}"
+                sql = f"SELECT * FROM {functions.union_sizes(*self._make_statement(windows))}"
             else:
-                reach = reach or self._table("reach", reached(self._read(around)))
-                counted = counted_values(source, self._read(reach), values[name])
-            counts[name] = self._read(self._table("counted", counted))
-        self._tables[around].readers += 2
-        joined = "\n".join([placed, *(total_join(placed, counted) for counted in counts.values())])
-        return joined, {name: total_of(counted) for name, counted in counts.items()}
+                reach = reach or self._add_table("reach", reached(self._read(around)))
+                sql = counted_values(source, self._read(reach), values[name])
+            count_tables[name] = self._read(self._add_table("counted", sql))
+        self._share(around)
+        joined = "\n".join([placed, *(total_join(placed, table) for table in count_tables.values())])
+        return joined, {name: total_of(table) for name, table in count_tables.items()}
 
     def _merged_columns(
         self,
@@ -543,7 +562,7 @@ class StageWriter:
         """
         columns = []
         for key, measure in needs.aggregates.items():
-            name = self._column(*key)
+            name = self._name_column(*key)
             if measure.by_element:
                 columns.append(f"{element_wise('list_sum', quote(name), measure.type)} AS {quote(name)}")
                 continue
@@ -561,7 +580,7 @@ class StageWriter:
         """Write the last member of a level within each time that coarse cells show, unless it exists."""
         return self._time.write_last_members(coarse, last, groupings or self._plan.needs(coarse).groupings)
 
-    def _only_ends(self, cuboid: Cuboid, facts: RowSource) -> str:
+    def _filter_last_days(self, cuboid: Cuboid, facts: RowSource) -> str:
         """Write the condition that leaves out rows of which no cell has the last day, if a cuboid needs no others."""
         if self._aggregated is not None:  # rows elsewhere cannot be compared with a table of this statement
             return ""
@@ -573,36 +592,52 @@ class StageWriter:
     def _with_vanished(self, cuboid: Cuboid, coarse: Cuboid, per: Per | ExtremeMember | Rivals) -> str:
         """Write the cells of a cuboid with those of members of which a measure reads only rows of other times."""
         own = self._cells_of[cuboid]
-        needs = self._plan.needs(cuboid)
         counts = self._list_counts(cuboid)
         moved, members = self._plan.vanished(cuboid)
-        parts = [with_moved(cuboid, self._read(own), self._read(self._cells(each)), counts) for each in moved]
-        if members is not None and isinstance(per, Rivals):
-            parts.append(self._write_rivals(cuboid, coarse, members))
-        elif members is not None and not isinstance(per, Rivals):
-            groupings = sorted(self._plan.needs(coarse).groupings)
-            pairs = [(one, target(per, coarse, one)) for one in groupings]
-            known = [(one, to, cuboid.projected(to, members)) for one, to in pairs if to in needs.groupings]
-            if (times := self._plan.times_of_per(cuboid, members)) is not None:
-                coarse = times
-                known = [(cuboid.projected(to, times), to, one) for _, to, one in known]
-            tables = own, self._cells(coarse), self._cells(members)
-            for name in tables:
-                self._tables[name].readers += max(1, len(known))
-            parts.append(with_all(coarse, cuboid, members, known, tables, counts))
+        parts = [with_moved(cuboid, self._read(own), self._read(self._cells(earlier)), counts) for earlier in moved]
+        if members is not None:
+            if isinstance(per, Rivals):
+                parts.append(self._write_rivals(cuboid, coarse, members))
+            else:
+                parts.append(self._write_absent_members(cuboid, own, coarse, per, members))
         others = "\nUNION BY NAME\n".join(parts)
         return f"SELECT * FROM {self._read(own)}\nUNION ALL BY NAME\n({others})"
+
+    def _write_absent_members(
+        self, cuboid: Cuboid, own: str, coarse: Cuboid, per: Per | ExtremeMember, members: Cuboid
+    ) -> str:
+        """Write the cells of all members within each coarse cell that the table `own` of a finer cuboid lacks."""
+        times = self._plan.times_of_per(cuboid, members)
+        groupings = []  # of the outer cells, of the finer ones, and of the members
+        for outer in sorted(self._plan.needs(coarse).groupings):
+            finer = target(per, coarse, outer)
+            if finer in self._plan.needs(cuboid).groupings:
+                of_outer = outer if times is None else cuboid.projected(finer, times)
+                groupings.append((of_outer, finer, cuboid.projected(finer, members)))
+        outer_cuboid = coarse if times is None else times
+        tables = own, self._cells(outer_cuboid), self._cells(members)
+        for table in tables:
+            self._tables[table].readers += max(1, len(groupings))
+        return with_all(outer_cuboid, cuboid, members, groupings, tables, self._list_counts(cuboid))
 
     def _write_rivals(self, cuboid: Cuboid, shown: Cuboid, members: Cuboid) -> str:
         """Write the missing cells of all members in the periods that another cuboid with the same keys shows."""
         periods = Cuboid(tuple(key for key in cuboid.keys if key not in members.keys))
-        groupings = sorted(self._plan.needs(cuboid).groupings)
-        pairs = [(cuboid.projected(one, periods), one, cuboid.projected(one, members)) for one in groupings]
-        sources = [(self._share(self._with_arrays(shown)), one, of) for of, one, _ in pairs]
+        groupings = [
+            (cuboid.projected(grouping, periods), grouping, cuboid.projected(grouping, members))
+            for grouping in sorted(self._plan.needs(cuboid).groupings)
+        ]
+        sources = [
+            (self._share(self._with_arrays(shown)), grouping, of_periods) for of_periods, grouping, _ in groupings
+        ]
         if (times := self._plan.times_of_per(cuboid, members)) is not None:
-            sources += [(self._share(self._cells(times)), of, of) for of, _, _ in pairs]
-        tables = self._cells_of[cuboid], self._table("periods", write_periods(periods, sources)), self._cells(members)
-        return with_all(periods, cuboid, members, pairs, [*map(self._share, tables)], self._list_counts(cuboid))
+            sources += [(self._share(self._cells(times)), of_periods, of_periods) for of_periods, _, _ in groupings]
+        tables = (
+            self._cells_of[cuboid],
+            self._add_table("periods", write_periods(periods, sources)),
+            self._cells(members),
+        )
+        return with_all(periods, cuboid, members, groupings, [*map(self._share, tables)], self._list_counts(cuboid))
 
     def _with_ends(self, cuboid: Cuboid, coarse: Cuboid, last: LastMember) -> str:
         end = AtEnd("", "", last)
@@ -611,50 +646,64 @@ class StageWriter:
         names = self._share(self._cells_of[cuboid]), self._share(self._cells(coarse)), self._last_members(coarse, last)
         return write_empty_ends(last, coarse, groupings, cuboid, names)
 
-    def _completed(self, cuboid: Cuboid, cells: str, completing: Sequence[Cuboid], members: Sequence[str]) -> str:
+    def _add_rowless_members(
+        self, cuboid: Cuboid, cells: str, completing: Sequence[Cuboid], members: Sequence[str]
+    ) -> str:
         """Write cells together with those of members without rows. Their measures are null, and counts are 0."""
-        known = {key for each in completing for key in each.keys}
-        rest = [key for key in cuboid.keys if key not in known]
-        if rest:
-            names = ", ".join(column for key in rest for column in columns_of(key))
-            shown = f"SELECT DISTINCT {names} FROM {self._read(cells)} WHERE {quote(GROUPING)} = 0"
-            members = [*members, self._table("shown", shown)]
-        sources = [f"{self._read(name)} AS m{i}" for i, name in enumerate(members)]
-        sizes = " * ".join(f"(SELECT count(*)::DOUBLE FROM {self._read(name)})" for name in members)
-        few = f"CASE WHEN {sizes} > {COMBINATIONS_MAX} THEN error({literal(TOO_MANY_MEMBERS)}) ELSE true END"
-        all_cells = self._table("all_cells", f"SELECT * FROM {' CROSS JOIN '.join(sources)}\nWHERE {few}")
+        combinations = self._combine_members(cuboid, cells, completing, members)
         parts = [f"SELECT * FROM {self._read(cells)}"]
-        needs = self._plan.cuboids[cuboid]
-        for grouping in sorted(needs.groupings):
+        zero_counts = [f"0 AS {quote(name)}" for name in self._list_counts(cuboid)]
+        for grouping in sorted(self._plan.cuboids[cuboid].groupings):
             keys = [key for _, key in cuboid.shown(grouping)]
             if not keys:
                 continue
             columns = [column for key in keys for column in columns_of(key)]
-            same = [f"c.{quote(GROUPING)} = {grouping}"]
-            same += [f"c.{quote(key.name)} IS NOT DISTINCT FROM a.{quote(key.name)}" for key in keys]
-            counts = [f"0 AS {quote(name)}" for name in self._list_counts(cuboid)]
+            columns += [*zero_counts, f"{grouping} AS {quote(GROUPING)}"]
+            is_same_cell = [f"c.{quote(GROUPING)} = {grouping}"]
+            is_same_cell += [f"c.{quote(key.name)} IS NOT DISTINCT FROM a.{quote(key.name)}" for key in keys]
             parts.append(
-                f"SELECT DISTINCT {', '.join([*columns, *counts, f'{grouping} AS {quote(GROUPING)}'])}"
-                f"\nFROM {self._read(all_cells)} AS a"
-                f"\nWHERE NOT EXISTS (SELECT 1 FROM {self._read(cells)} AS c WHERE {' AND '.join(same)})"
+                f"SELECT DISTINCT {', '.join(columns)}"
+                f"\nFROM {self._read(combinations)} AS a"
+                f"\nWHERE NOT EXISTS (SELECT 1 FROM {self._read(cells)} AS c WHERE {' AND '.join(is_same_cell)})"
             )
-        return self._table("completed", "\nUNION ALL BY NAME\n".join(parts))
+        return self._add_table("completed", "\nUNION ALL BY NAME\n".join(parts))
 
-    def _aggregate(self, measure: AggregateMeasure, context: Sequence[Condition], facts: RowSource) -> str:
+    def _combine_members(self, cuboid: Cuboid, cells: str, completing: Sequence[Cuboid], members: Sequence[str]) -> str:
+        """Write every combination of the tables of members with the members of the other keys that have cells."""
+        complete_keys = {key for hierarchy in completing for key in hierarchy.keys}
+        tables = [*members]
+        if other_keys := [key for key in cuboid.keys if key not in complete_keys]:
+            columns = ", ".join(column for key in other_keys for column in columns_of(key))
+            shown = f"SELECT DISTINCT {columns} FROM {self._read(cells)} WHERE {quote(GROUPING)} = 0"
+            tables.append(self._add_table("shown", shown))
+        sources = [f"{self._read(table)} AS m{i}" for i, table in enumerate(tables)]
+        size = " * ".join(f"(SELECT count(*)::DOUBLE FROM {self._read(table)})" for table in tables)
+        size_check = f"CASE WHEN {size} > {COMBINATIONS_MAX} THEN error({literal(TOO_MANY_MEMBERS)}) ELSE true END"
+        return self._add_table("all_cells", f"SELECT * FROM {' CROSS JOIN '.join(sources)}\nWHERE {size_check}")
+
+    def _write_aggregate(self, measure: AggregateMeasure, context: Sequence[Condition], facts: RowSource) -> str:
         if not context:
             return facts.measure(measure)
         if (apart := facts.within(measure, context)) is not None:
             return apart
-        before = len(self._where.parameters)
-        where = self._where.over(facts)
-        condition = " AND ".join(where.write(condition) for condition in context)
-        bound = self._where.parameters[before:]
-        sql, times = facts.filtered(measure, condition)
-        # An aggregation may contain its argument several times, so the values are bound as often.
-        self._where.parameters[before:] = bound * times
+        condition, values = self._write_context(context, facts)
+        sql, occurrences = facts.filtered(measure, condition)
+        self._where.parameters.extend(values * occurrences)
         return sql
 
-    def _column(self, context: tuple[Condition, ...], name: str) -> str:
+    def _write_context(self, context: Sequence[Condition], facts: RowSource) -> tuple[str, list[object]]:
+        """Return the SQL of some conditions and their values, which are not bound yet.
+
+        An aggregation may contain the conditions several times, so the caller binds the values as often.
+        """
+        first = len(self._where.parameters)
+        where = self._where.over(facts)
+        sql = " AND ".join(where.write(condition) for condition in context)
+        values = self._where.parameters[first:]
+        del self._where.parameters[first:]
+        return sql, values
+
+    def _name_column(self, context: tuple[Condition, ...], name: str) -> str:
         return f"#{self._contexts[context]} {name}" if context else name
 
     def _direct_sql(self, view: CuboidView, measure: FormulaMeasure | CalculatedMeasure) -> str | None:
@@ -684,34 +733,34 @@ class StageWriter:
             return cumulative(calculation, of, measure.type, cuboid, groupings)
         if isinstance(calculation, Shift) and not calculation.strict:
             return shift(calculation, of, cuboid, groupings)
-        column = self._filtered(view, measure)
+        column = self._find_filtered_column(view, measure)
         return quote(column) if column else None
 
-    def _filtered(self, view: CuboidView, measure: FormulaMeasure | CalculatedMeasure) -> str:
+    def _find_filtered_column(self, view: CuboidView, measure: FormulaMeasure | CalculatedMeasure) -> str:
         """Return the column of the cells for a filter over an aggregate, or "" for other measures."""
         if not isinstance(measure, CalculatedMeasure) or not isinstance(measure.calculation, Filtered):
             return ""
         of = self._plan.measure(measure.calculation.of)
         inner = view.of(measure.calculation).context
-        return self._column(inner, of.name) if isinstance(of, AggregateMeasure) else ""
+        return self._name_column(inner, of.name) if isinstance(of, AggregateMeasure) else ""
 
-    def _applied(self, view: CuboidView, measures: Sequence[CalculatedMeasure], name: str) -> str:
+    def _apply_functions(self, view: CuboidView, measures: Sequence[CalculatedMeasure], name: str) -> str:
         """Write the table with the measures that Python functions compute from the cells of another table."""
         terms = [quote(GROUPING), *(t for key in view.cuboid.keys for t in in_level_order(key.name, key.level))]
         row = f"row_number() OVER (ORDER BY {', '.join(terms)}) AS {quote(ROW)}"
-        text, parameters = self._so_far(f"SELECT *, {row} FROM {self._read(name)}")
+        text, parameters = self._make_statement(f"SELECT *, {row} FROM {self._read(name)}")
         self._applications += 1
         applied = quote(f"##applied {self._applications}")
         if self._run_functions is not None:
             applied = self._run_functions(text, parameters, measures)
-        return self._table("applied", f"SELECT * FROM {applied}")
+        return self._add_table("applied", f"SELECT * FROM {applied}")
 
-    def _so_far(self, query: str) -> tuple[str, list[object]]:
+    def _make_statement(self, query: str) -> tuple[str, list[object]]:
         """Return a query over the tables that are written already as a statement of its own, and its bound values."""
         tables = f"WITH {', '.join(map(str, self._tables.values()))}\n" if self._tables else ""
         return f"{tables}{query}", [*self._where.parameters]
 
-    def _joined(self, view: CuboidView, measures: Sequence[CalculatedMeasure], name: str) -> str:
+    def _write_joins(self, view: CuboidView, measures: Sequence[CalculatedMeasure], name: str) -> str:
         """Write the table with the measures that join others."""
         joins = SharedJoins(self._read)
         columns = ["c.*"]
@@ -721,7 +770,7 @@ class StageWriter:
             else:
                 columns.append(f"{self._join(view, measure, name, joins)} AS {quote(measure.name)}")
         source = "\n".join([f"{self._read(name)} AS c", *joins.write()])
-        return self._table("step", f"SELECT{listed(columns)}\nFROM {source}")
+        return self._add_table("step", f"SELECT{listed(columns)}\nFROM {source}")
 
     def _join(self, view: CuboidView, measure: CalculatedMeasure, own: str, joins: SharedJoins) -> str:
         """Join the table that a measure reads, and return the value of the measure."""
@@ -729,12 +778,12 @@ class StageWriter:
         cuboid = view.cuboid
         groupings = self._groupings(view)
         if isinstance(calculation, Lookup):
-            table, columns = self._lookup(calculation)
+            table, columns = self._write_lookup(calculation)
             alias = joins.add(partial(lookup_join, calculation, table, cuboid), table)
             return lookup_value(calculation, measure.type, alias, columns.index(calculation.column), cuboid)
         assert not isinstance(calculation, FunctionCall | Signed)
         inner = view.of(calculation)
-        table = own if inner == view else self._end(inner)
+        table = own if inner == view else self._write_view(inner)
         if isinstance(calculation, Per | ExtremeMember):
             return self._join_finer(view, calculation, table, joins)
         if isinstance(calculation, Shift):
@@ -745,12 +794,12 @@ class StageWriter:
         assert isinstance(calculation, CellReading)
         alias = joins.add(partial(cell_join, calculation, table, cuboid, groupings), table)
         if isinstance(calculation, Unfiltered):
-            return self._walked(view, calculation, measure, alias, groupings)
+            return self._write_unfiltered(view, calculation, measure, alias, groupings)
         value = f"{alias}.{quote(calculation.of)}"
         if isinstance(calculation, Cumulative):
             return f"CAST({value} AS {measure.type.sql})"
         if isinstance(calculation, Earlier):
-            return self._or_own(view, calculation.of, f"{alias}.{quote(calculation.read)}", groupings)
+            return self._choose_own_or_found(view, calculation.of, f"{alias}.{quote(calculation.read)}", groupings)
         if isinstance(calculation, Ancestor) and calculation.share:
             part = f"CAST(c.{quote(calculation.of)} AS DOUBLE)"
             return f"{part} / nullif(CAST({value} AS DOUBLE), 0)"
@@ -774,11 +823,11 @@ class StageWriter:
         """Join the cell at the last member, and return the columns of the measure."""
         inner = view.of(end)
         groupings = self._groupings(view)
-        table = own if inner == view else self._end(inner)
+        table = own if inner == view else self._write_view(inner)
         tables = self._last_members(view.cuboid, end.last), table
         alias = joins.add(partial(join_last_cell, end.last, tables, view.cuboid, inner.cuboid, groupings), *tables)
         found = [f"{alias}.{quote(GROUPING)} IS NOT NULL AS {name_found(measure.name)}"] if end.last.whole else []
-        return [f"{self._at_end(view, end, measure, alias, groupings)} AS {quote(measure.name)}", *found]
+        return [f"{self._write_value_at_end(view, end, measure, alias, groupings)} AS {quote(measure.name)}", *found]
 
     def _members_before(self, shift: Shift, members: Cuboid) -> str:
         """Write the members of a level with those that a strict shift reads, unless that table exists."""
@@ -786,22 +835,24 @@ class StageWriter:
         sql = members_before(shift, members, cells)
         if sql not in self._shifted_members:
             self._read(cells)
-            self._shifted_members[sql] = self._table("members", sql)
+            self._shifted_members[sql] = self._add_table("members", sql)
         return self._shifted_members[sql]
 
-    def _at_end(self, view: CuboidView, end: AtEnd, measure: Measure, alias: str, groupings: Sequence[int]) -> str:
+    def _write_value_at_end(
+        self, view: CuboidView, end: AtEnd, measure: Measure, alias: str, groupings: Sequence[int]
+    ) -> str:
         """Write the value at the last member, or in the cell itself where it shows the level."""
         found = f"{alias}.{quote(end.read)}"
         if counts_nothing(self._plan.measure(measure.name), self._plan.valued(end.last.base)):
             found = f"CASE WHEN {alias}.{quote(GROUPING)} IS NULL THEN 0 ELSE {found} END"
-        return self._or_own(view, end.of, found, groupings)
+        return self._choose_own_or_found(view, end.of, found, groupings)
 
-    def _or_own(self, view: CuboidView, name: str, found: str, groupings: Sequence[int]) -> str:
+    def _choose_own_or_found(self, view: CuboidView, name: str, found: str, groupings: Sequence[int]) -> str:
         """Write a value found elsewhere, or that of a measure of the cell itself at the groupings that need it."""
         own = self._plan.required_at(view, name)
         return by_grouping(groupings, lambda one: f"c.{quote(name)}" if one in own else found, "c.")
 
-    def _walked(
+    def _write_unfiltered(
         self, view: CuboidView, walk: Unfiltered, measure: CalculatedMeasure, alias: str, groupings: Sequence[int]
     ) -> str:
         """Write the value found without filters. Filters apply where the path of the level is rolled up."""
@@ -811,21 +862,19 @@ class StageWriter:
             filtered = f"c.{quote(walk.of)}"
         return by_grouping(groupings, lambda one: found if is_unfiltered(walk, view.cuboid, one) else filtered, "c.")
 
-    def _lookup(self, lookup: Lookup) -> tuple[str, list[str]]:
+    def _write_lookup(self, lookup: Lookup) -> tuple[str, list[str]]:
         """Write the table with all columns that lookups read in the same row, unless it exists, and return both."""
         row = replace(lookup, column="")
         if row not in self._lookups:
-            measures = (measure for view in self._plan.views.values() for measure in view.values())
-            calculations = (each.calculation for each in measures if isinstance(each, CalculatedMeasure))
-            columns = sorted({e.column for e in calculations if isinstance(e, Lookup) and replace(e, column="") == row})
+            columns = sorted({other.column for other in self._plan.lookups if replace(other, column="") == row})
             sql = lookup_table(lookup, columns, self._table_of(lookup.table))
-            self._lookups[row] = self._table("lookup", sql), columns
+            self._lookups[row] = self._add_table("lookup", sql), columns
         return self._lookups[row]
 
     def _groupings(self, view: CuboidView) -> list[int]:
         return sorted(self._plan.needs(view.cuboid).groupings)
 
-    def _table(self, name: str, sql: str) -> str:
+    def _add_table(self, name: str, sql: str) -> str:
         unique = name
         number = 1
         while unique in self._tables or unique in self._taken:
