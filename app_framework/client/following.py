@@ -96,7 +96,7 @@ class AsyncFollowing:
         self._coming = None
         if coming.cancelled() or (answer := coming.result()) is None:
             return None
-        answer._accepts_marks = self._accepts_warnings
+        answer._accepts_marks = self._accepts_marks
         self.answer, self.versions = answer, answer.versions
         return answer
 
