@@ -36,16 +36,16 @@ class Retention:
         if not old:
             return []
         # The newest old backup has the state with which the period begins.
-        kept = {each.id for each in labels[labels.index(old[-1]) :]}
-        kept |= {id_ for id_, age in ages.items() if age < self.keep}
+        retained = {each.id for each in labels[labels.index(old[-1]) :]}
+        retained |= {id_ for id_, age in ages.items() if age < self.keep}
         for period, pattern in ((self.daily, "%Y-%m-%d"), (self.weekly, "%G-%V"), (self.monthly, "%Y-%m")):
             if period is not None:
                 chosen: dict[str, str] = {}
                 for each in sorted(usable, key=lambda each: bool(each.base)):  # a full backup needs no others
                     if ages[each.id] < period:
                         chosen.setdefault(each.time.astimezone(self.zone).strftime(pattern), each.id)
-                kept.update(chosen.values())
-        return find_unneeded(labels, kept)
+                retained.update(chosen.values())
+        return find_unneeded(labels, retained)
 
     def _measure_ages(self, labels: Sequence[Label], next_due: Callable[[datetime], datetime]) -> dict[str, timedelta]:
         """Return the age of each backup as of the newest one, as far as the backups between them prove it.
@@ -71,9 +71,9 @@ class Retention:
         return timedelta(days=next((days for period, days in periods if period is not None and age < period), 31))
 
 
-def find_unneeded(labels: Sequence[Label], kept: Collection[str]) -> list[Label]:
+def find_unneeded(labels: Sequence[Label], retained: Collection[str]) -> list[Label]:
     """Return the backups that are not kept, and on which no kept one builds."""
-    needed = set(kept)
+    needed = set(retained)
     for index in reversed(range(len(labels))):
         if (each := labels[index]).id in needed:
             is_base_unknown = each.is_damaged and not each.base and index > 0

@@ -349,14 +349,14 @@ class DatabaseCore:
             ModelError: one of them has mistakes; none was added.
         """
         check = ReferenceCheck(self.tables, self.tables)
-        kept = [each for each in self.references if each not in dropped]
-        checked = check.read([*kept, *references])
+        retained = [each for each in self.references if each not in dropped]
+        checked = check.read([*retained, *references])
         if problems := [*check.problems, *check_rows(cursor, self.tables, (), check.references)]:
             raise ModelError(problems)
-        history = HistoryCheck(cursor, self.tables, (), check.references[len(kept) :])
+        history = HistoryCheck(cursor, self.tables, (), check.references[len(retained) :])
         if problems := [*history.check_branches(self.snapshots.branches.values())]:
             raise ModelError(problems)
-        last, reason = history.find_last_violation(self.snapshots.kept)
+        last, reason = history.find_last_violation(self.snapshots.retained)
         if last:
             self.writer.drop_versions(cursor, last)
             _logger.info("the versions up to %d are no longer retained, because %s", last, reason)

@@ -295,7 +295,7 @@ class Database:
     @property
     def versions(self) -> tuple[int, ...]:
         """The data versions that can be read, newest last."""
-        return self._core.snapshots.kept
+        return self._core.snapshots.retained
 
     @property
     def branches(self) -> Mapping[str, Branch]:
@@ -401,8 +401,8 @@ class Database:
         All cursors can read the table after the block has ended without an error. The caller drops the table.
         """
         name = self._core.scratch.new_table(cursor)
-        with self._core.snapshots.pinned(cursor) as kept:
-            yield ScratchTable(name, kept[-1], kept[0])
+        with self._core.snapshots.pinned(cursor) as retained:
+            yield ScratchTable(name, retained[-1], retained[0])
 
     def submit_commit(
         self,

@@ -76,7 +76,7 @@ class HistoryCheck:
                         )
                         yield ModelProblem(rule.path, "NOT_UNIQUE", text)
 
-    def find_last_violation(self, kept: Sequence[int]) -> tuple[int, str]:
+    def find_last_violation(self, retained: Sequence[int]) -> tuple[int, str]:
         """Return the newest of some versions that violates a rule, and the reason; 0 if none does."""
         found = [(0, "")]
         version = quote("#(version)")
@@ -88,7 +88,7 @@ class HistoryCheck:
                 f" WHERE ({quote(FROM)} > {version} OR {quote(TO)} <= {version}) IS NOT TRUE"
                 f" GROUP BY {version}, {names(rule.columns)} HAVING {rule.write_violation()}"
             )
-            last = self._cursor.count(f"SELECT max({version}) FROM ({violating})", [[*kept]])
+            last = self._cursor.count(f"SELECT max({version}) FROM ({violating})", [[*retained]])
             found.append((last, f"{rule} does not hold there"))
         return max(found)
 

@@ -272,13 +272,13 @@ class Writer:
         """
 
         def create(ledger: Ledger, _: set[str]) -> tuple[Branch, TransactionResult]:
-            kept = ledger.kept()
+            retained = ledger.retained()
             self.check_new_branch(name, ledger.branches())
             if follow and base is not None:
                 raise BranchConflictError(name, f"it cannot both follow master and stay at version {base}; choose one")
-            if base is not None and base not in kept:
-                raise VersionGoneError(base, kept[-1])
-            start = base or kept[-1]
+            if base is not None and base not in retained:
+                raise VersionGoneError(base, retained[-1])
+            start = base or retained[-1]
             changed = ledger.advance_branch() if follow else 0
             branch = Branch(name, start, changed or start, changed)
             ledger.set_branch(branch)
@@ -376,10 +376,10 @@ class Writer:
         They count as one of the kept versions. Otherwise, a single transaction could drop the version that a query
         cube has just learnt, and versions of its own before they are acknowledged.
         """
-        kept = ledger.kept()
-        starts = [place for place, version in enumerate(kept) if version not in self._sharing]
-        dropped = [*starts, len(kept)][-self._keep :][0]
-        return ledger.advance(max(len(kept) - dropped, self._snapshots.count_wanted()) + count, count)[-1]
+        retained = ledger.retained()
+        starts = [place for place, version in enumerate(retained) if version not in self._sharing]
+        dropped = [*starts, len(retained)][-self._keep :][0]
+        return ledger.advance(max(len(retained) - dropped, self._snapshots.count_wanted()) + count, count)[-1]
 
     def _is_quick(self, change: Change | CheckedRows) -> bool:
         if self._state is None or change.table not in self._state.tables_with_history:
@@ -455,13 +455,13 @@ class Writer:
                 self._state = state
                 return result
             self._note_outcome(cursor, outcome)
-            kept = ledger.kept()
+            retained = ledger.retained()
             branches = ledger.branches()
-            bases = frozenset(branch.base for branch in branches.values()) - {*kept}
-            leaving = _versions_with_removals(state, outcome, kept[-1])
-            leaving, compacted = self._compact(cursor, leaving, kept[0], bases)
+            bases = frozenset(branch.base for branch in branches.values()) - {*retained}
+            leaving = _versions_with_removals(state, outcome, retained[-1])
+            leaving, compacted = self._compact(cursor, leaving, retained[0], bases)
             cursor.check_wanted()
-            with self._snapshots.publishing(kept, branches, outcome.effects):
+            with self._snapshots.publishing(retained, branches, outcome.effects):
                 cursor.execute("COMMIT")
         except BaseException as error:
             self.constraints.end_transaction(is_committed=False)
@@ -476,7 +476,7 @@ class Writer:
         self._compacted = compacted
         self._bases = bases
         if versions := [each.version for each in outcome.news if each.branch == MASTER]:
-            self._sharing = {version for version in self._sharing if version > kept[0]} | {*versions[1:]}
+            self._sharing = {version for version in self._sharing if version > retained[0]} | {*versions[1:]}
         self._indexes.count_changes({**dict.fromkeys(outcome.of_branch, Effect()), **outcome.effects})
         self._checkpoints.count_transaction(outcome.effects or outcome.of_branch)
         assert ledger.entries is not None
@@ -502,7 +502,7 @@ class Writer:
         """Read the state from the database. Every kept version is assumed to have removed rows from every table."""
         entries = Ledger(cursor, self._clock).read(opened_ms=self.opened_ms)
         names = tables_with_history(cursor)
-        return WriterState(entries, names, dict.fromkeys(names, frozenset({0, *entries.kept})))
+        return WriterState(entries, names, dict.fromkeys(names, frozenset({0, *entries.retained})))
 
     def _compact(
         self, cursor: Cursor, leaving: Mapping[str, frozenset[int]], oldest: int, bases: frozenset[int]

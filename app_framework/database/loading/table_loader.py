@@ -183,7 +183,7 @@ class TableLoader:
 
     def check_history(self, history: HistoryCheck) -> list[ModelProblem]:
         """Return the problems of branches, and give up the versions that violate a key or a reference."""
-        self._drop_versions(*history.find_last_violation(self._ledger.kept()))
+        self._drop_versions(*history.find_last_violation(self._ledger.retained()))
         return [*history.check_branches(self.branches().values())]
 
     def advance_version(self) -> None:
@@ -195,13 +195,13 @@ class TableLoader:
     def finish(self) -> tuple[int, ...]:
         """Return the versions that can be read."""
         last, reason = self._dropped
-        if last >= self._ledger.kept()[0]:
+        if last >= self._ledger.retained()[0]:
             self._save_versions()
             self._ledger.drop_versions(last)
             self.reports.append(f"the versions up to {last} are no longer kept, because {reason}")
         if not self._is_new:
             self._ledger.confirm_loads()
-        return self._ledger.kept()
+        return self._ledger.retained()
 
     def branches(self) -> dict[str, Branch]:
         """Return the branches."""
@@ -598,7 +598,7 @@ class TableLoader:
         newest = self._ledger.version()
         misfits = reload.list_misfits()
         self._discard_columns(table, reload, misfits)
-        retained = (*self._ledger.kept(), version)[-self._keep :]
+        retained = (*self._ledger.retained(), version)[-self._keep :]
         oldest = retained[0]
         if misfits:
             first_misfit = next(iter(misfits.values()))

@@ -43,7 +43,7 @@ class Snapshots:
     runs in a transaction, which keeps the state of its first statement.
 
     Args:
-        kept: the versions that can be read, newest last.
+        retained: the versions that can be read, newest last.
         branches: the branches by name.
         tables: all tables.
         clock: the time of commits.
@@ -58,16 +58,16 @@ class Snapshots:
 
     def __init__(
         self,
-        kept: tuple[int, ...],
+        retained: tuple[int, ...],
         branches: Mapping[str, Branch],
         tables: Mapping[str, TableSchema],
         clock: Clock,
     ) -> None:
-        self.kept = kept
-        self.opened = kept[-1]
+        self.retained = retained
+        self.opened = retained[-1]
         self.branches = branches
         self.changes: Mapping[str, LastChanges] = MappingProxyType({})
-        self.holds = Holds(kept[-1], lambda table: self.changes.get(table, UNCHANGED), clock)
+        self.holds = Holds(retained[-1], lambda table: self.changes.get(table, UNCHANGED), clock)
         self.prepare_ledger: Callable[[], None] = lambda: None
         self._tables = tables
         self._clock = clock
@@ -75,14 +75,14 @@ class Snapshots:
         self._begun = 0
         self._ended = 0
         self._wanted: list[int] = []  # the first version of each block of `keeping`
-        self._opened = kept[-1]
+        self._opened = retained[-1]
         self._hidden_keys = {name: HiddenKeys(each, is_new=False) for name, each in branches.items()}
         self._branch_views = RecentValues[tuple[Branch, int], DataView](BRANCH_VIEWS_MAX)
 
     @property
     def newest(self) -> int:
         """The newest version."""
-        return self.kept[-1]
+        return self.retained[-1]
 
     @property
     def is_quiet(self) -> bool:
@@ -126,10 +126,10 @@ class Snapshots:
         """
         self.prepare_ledger()
         with cursor.snapshot():
-            kept = Ledger(cursor, self._clock).kept()
-            if since not in kept:
-                raise VersionGoneError(since, kept[-1])
-            return job(changes_since(cursor, self._tables, since, kept[-1]))
+            retained = Ledger(cursor, self._clock).retained()
+            if since not in retained:
+                raise VersionGoneError(since, retained[-1])
+            return job(changes_since(cursor, self._tables, since, retained[-1]))
 
     @contextmanager
     def keeping(self) -> Iterator[None]:
@@ -143,28 +143,30 @@ class Snapshots:
     def count_wanted(self) -> int:
         """Return how many of the newest versions readers are `keeping`."""
         oldest = min(self._wanted.copy(), default=None)
-        return 0 if oldest is None else min(sum(version >= oldest for version in self.kept), WANTED_MAX)
+        return 0 if oldest is None else min(sum(version >= oldest for version in self.retained), WANTED_MAX)
 
     @contextmanager
     def pinned(self, cursor: Cursor) -> Iterator[tuple[int, ...]]:
         """Read the newest version inside the block, in a transaction that is committed. Yield the kept versions."""
         self.prepare_ledger()
         with cursor.transaction():
-            yield Ledger(cursor, self._clock).kept()
+            yield Ledger(cursor, self._clock).retained()
 
     @contextmanager
     def publishing(
-        self, kept: tuple[int, ...], branches: Mapping[str, Branch], effects: Mapping[str, Effect]
+        self, retained: tuple[int, ...], branches: Mapping[str, Branch], effects: Mapping[str, Effect]
     ) -> Iterator[None]:
         """Announce a commit before the block runs it, and publish its versions and branches afterwards."""
         before = self.changes
         first = self.newest + 1
-        after = {name: before.get(name, UNCHANGED).plus(effect, kept[-1], first) for name, effect in effects.items()}
+        after = {
+            name: before.get(name, UNCHANGED).plus(effect, retained[-1], first) for name, effect in effects.items()
+        }
         self.changes = MappingProxyType({**before, **after})
         self._begun += 1
         try:
             yield
-            self.kept = kept
+            self.retained = retained
             self.branches = branches
             known = self._hidden_keys
             self._hidden_keys = {
@@ -180,10 +182,10 @@ class Snapshots:
     def refresh(self, cursor: Cursor) -> None:
         """Read the versions and branches from the database."""
         ledger = Ledger(cursor, self._clock)
-        kept = ledger.kept()
+        retained = ledger.retained()
         # A commit that failed may have reached the disk all the same, and may have changed any table.
-        unknown = dict.fromkeys(tables_with_history(cursor), Effect(1, 1)) if kept[-1] != self.newest else {}
-        with self.publishing(kept, ledger.branches(), unknown):
+        unknown = dict.fromkeys(tables_with_history(cursor), Effect(1, 1)) if retained[-1] != self.newest else {}
+        with self.publishing(retained, ledger.branches(), unknown):
             pass
 
     def view(self, cursor: Cursor, version: int | None = None, branch: str = MASTER) -> DataView:
@@ -195,28 +197,30 @@ class Snapshots:
         """
         if branch != MASTER:
             return self._view_branch(cursor, version, branch)
-        kept = Ledger(cursor, self._clock).kept()
-        if version is None or version == kept[-1]:
-            return DataView(kept[-1])
-        if version not in kept:
-            raise VersionGoneError(version, kept[-1])
+        retained = Ledger(cursor, self._clock).retained()
+        if version is None or version == retained[-1]:
+            return DataView(retained[-1])
+        if version not in retained:
+            raise VersionGoneError(version, retained[-1])
         return view_at(cursor, self._tables, version)
 
     def _view_branch(self, cursor: Cursor, version: int | None, name: str) -> DataView:
         ledger = Ledger(cursor, self._clock)
         ended = self._ended
         branch = self.branches.get(name)
-        kept = ledger.kept()
+        retained = ledger.retained()
         is_settled = ended == self._begun  # otherwise, the transaction may have begun on either side of a commit
         if branch is None or not is_settled:
             branch = ledger.branch(name)
         if version not in (None, branch.version):
-            earlier = branch._list_states(kept).get(version or 0)
+            earlier = branch._list_states(retained).get(version or 0)
             if earlier is None:
                 raise VersionGoneError(version or 0, branch.version)
             branch = earlier
         if not is_settled or (view := self._branch_views.get((branch, ended))) is None:
-            view = Overlay(cursor, branch, self._tables).view(kept[-1], self._find_change, self._hidden_keys.get(name))
+            view = Overlay(cursor, branch, self._tables).view(
+                retained[-1], self._find_change, self._hidden_keys.get(name)
+            )
             if is_settled:
                 self._branch_views.keep((branch, ended), view)
         return view

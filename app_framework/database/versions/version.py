@@ -46,16 +46,16 @@ class Branch:
         """Return the branch as it is while master has a version."""
         return replace(self, base=master, version=max(self._changed, master)) if self.follows else self
 
-    def _list_states(self, kept: tuple[int, ...]) -> dict[int, Branch]:
+    def _list_states(self, retained: tuple[int, ...]) -> dict[int, Branch]:
         """Return the states that can be read while master keeps some versions, by version, newest last."""
-        return {each.version: each for each in map(self._rebase, kept)}
+        return {each.version: each for each in map(self._rebase, retained)}
 
 
 @dataclass(frozen=True, slots=True)
 class LedgerEntries:
     """The content of the ledger, so that its only writer need not read it again."""
 
-    kept: tuple[int, ...]  # the versions that can be read, newest last
+    retained: tuple[int, ...]  # the versions that can be read, newest last
     branches: Mapping[str, Branch]  # the branches by name, oldest first
     numbered: int  # the newest version of any branch, or a later number that none has; 0 if there was none
 
@@ -110,12 +110,12 @@ class Ledger:
 
     def read(self, *, opened_ms: int) -> LedgerEntries:
         """Return the present content, for commits to a database that was opened at a time."""
-        return LedgerEntries(self.kept(), self.branches(), max(self._numbered(), opened_ms))
+        return LedgerEntries(self.retained(), self.branches(), max(self._numbered(), opened_ms))
 
-    def kept(self) -> tuple[int, ...]:
+    def retained(self) -> tuple[int, ...]:
         """Return the versions that can be read, newest last."""
         if self.entries is not None:
-            return self.entries.kept
+            return self.entries.retained
         rows = self._cursor.rows(f"SELECT version FROM {META}.versions")  # ORDER BY would double its time
         return tuple(sorted(row[0] for row in rows if isinstance(row[0], int)))
 
@@ -163,43 +163,43 @@ class Ledger:
 
     def version(self) -> int:
         """Return the newest version, 0 if there was no commit."""
-        return max(self.kept(), default=0)
+        return max(self.retained(), default=0)
 
     def next_version(self) -> int:
         """Return the version that `advance` adds first."""
-        return self._next(self.kept())
+        return self._next(self.retained())
 
     def advance(self, keep: int = 1, count: int = 1) -> tuple[int, ...]:
         """Add the versions of `count` commits, drop all but the `keep` newest ones, and return those."""
         now = self._clock.now().isoformat()
-        before = self.kept()
+        before = self.retained()
         first = self._next(before)
-        kept = (*before, *range(first, first + count))[-keep:]
-        if count == 1 and len(kept) == len(before):
+        retained = (*before, *range(first, first + count))[-keep:]
+        if count == 1 and len(retained) == len(before):
             # The new version overwrites the row of the oldest one. This is a single statement, and the table does not
             # grow.
             came = "version = ?, committed_at = CAST(? AS TIMESTAMPTZ) WHERE version = ?"
             self._write(f"UPDATE {META}.versions SET {came}", [first, now, before[0]])
         else:
             if before:
-                self._write(f"DELETE FROM {META}.versions WHERE version < ?", [kept[0]])
+                self._write(f"DELETE FROM {META}.versions WHERE version < ?", [retained[0]])
             self._write(
                 f"INSERT INTO {META}.versions (version, committed_at) SELECT unnest(?), CAST(? AS TIMESTAMPTZ)",
-                [[version for version in kept if version >= first], now],
+                [[version for version in retained if version >= first], now],
             )
         if self.entries is not None:
-            self.entries = replace(self.entries, kept=kept)
-        return kept
+            self.entries = replace(self.entries, retained=retained)
+        return retained
 
     def drop_versions(self, last: int) -> None:
         """Stop keeping the versions up to one that is not the newest."""
         self._write(f"DELETE FROM {META}.versions WHERE version <= ?", [last])
         if self.entries is not None:
-            self.entries = replace(self.entries, kept=tuple(each for each in self.entries.kept if each > last))
+            self.entries = replace(self.entries, retained=tuple(each for each in self.entries.retained if each > last))
 
     def advance_branch(self) -> int:
         """Return the version for a commit to a branch. The number is not used for other data."""
-        version = self._next(self.kept())
+        version = self._next(self.retained())
         self._write(f"DELETE FROM {META}.numbers")
         self._write(f"INSERT INTO {META}.numbers (version) VALUES (?)", [version])
         if self.entries is not None:
@@ -211,8 +211,8 @@ class Ledger:
             return self.entries.numbered
         return self._cursor.count(f"SELECT max(version) FROM {META}.numbers")
 
-    def _next(self, kept: tuple[int, ...]) -> int:
-        last = max(0, self._numbered(), *kept)
+    def _next(self, retained: tuple[int, ...]) -> int:
+        last = max(0, self._numbered(), *retained)
         return (last if self.entries is not None and last else max(last, milliseconds(self._clock))) + 1
 
     def load(self, table: str) -> LoadRecord | None:

@@ -165,7 +165,7 @@ class _FollowedQuery:
     inboxes: dict[str, Inbox] = field(default_factory=dict)
     tasks: BackgroundTasks = field(default_factory=lambda: BackgroundTasks("a continuous query"))
     alarm: asyncio.TimerHandle | None = None
-    answered: CubeQuery | None = None  # the query of the last answer, with dates in its relative periods
+    last_query: CubeQuery | None = None  # the query of the last answer, with dates in its relative periods
     messages: list[tuple[SendAnswer, asyncio.Task[AnswerMessage]]] = field(default_factory=list)
 
     def cancel(self) -> None:
@@ -383,7 +383,7 @@ class ContinuousQueries:
     async def _run_query(self, followed: _FollowedQuery, effect: RunQuery) -> Answered | Untouched:
         cube = followed.manager._route_query(followed.cube, followed.query)
         query = await pin_periods(cube, followed.query)
-        if effect.since is not None and effect.tables is not None and query == followed.answered:
+        if effect.since is not None and effect.tables is not None and query == followed.last_query:
             version = await cube.untouched(query, effect.since, effect.tables)
             # A commit since the first line may have moved the last day with data.
             if version is not None and query == await pin_periods(cube, followed.query):
@@ -406,7 +406,7 @@ class ContinuousQueries:
             # If the rows are the same, this is the previous answer.
             cells.versions = latest.versions
             cells.periods = latest.periods
-        followed.answered = query
+        followed.last_query = query
         return Answered(cells, version, tables)
 
     async def _send(self, followed: _FollowedQuery, effect: SendAnswer) -> None:
