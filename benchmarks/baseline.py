@@ -14,7 +14,8 @@ from tempfile import TemporaryDirectory
 from benchmarks.applications.installation import announce_starter
 from benchmarks.processes import ROOT
 
-RELEASE, COMMIT = "0.7.0", "1df27f17"
+RELEASE = "0.7.0"
+COMMIT = "1df27f17"
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +48,8 @@ def _extract_release(cache: Path) -> Path:
     if not folder.exists():
         cache.mkdir(parents=True, exist_ok=True)
         with TemporaryDirectory(dir=cache) as unfinished:
-            archive, files = Path(unfinished, "release.zip"), Path(unfinished, "files")
+            archive = Path(unfinished, "release.zip")
+            files = Path(unfinished, "files")
             command = ["git", "archive", "--output", str(archive), COMMIT, "app_framework", "starters"]
             if subprocess.run(command, cwd=ROOT, capture_output=True, check=False).returncode:
                 raise RuntimeError(f"the history of the repository lacks {RELEASE}; name a checkout with --baseline")

@@ -300,7 +300,7 @@ class DataCube:
     def _opened(self, record: CubeRecord) -> CubeRecord:
         """Return the record for taking part again: with other rules, with another application, or after it left."""
         record = replace(record, rules=self._rules)
-        (known_ms, start) = record.opened or (0, 0)
+        known_ms, start = record.opened or (0, 0)
         opened_ms = core_of(self._database).writer.opened_ms
         if opened_ms != known_ms and self._database.path != ":memory:" and not self.cube.model.joins.base.parts:
             record = replace(record, opened=(opened_ms, max(opened_ms, start + 1)))
@@ -478,7 +478,7 @@ class DataCube:
 
     def _read_stored(self) -> StoredVersions | None:
         database = self._database
-        (opened_ms, start) = self._record.opened or (None, 0)
+        opened_ms, start = self._record.opened or (None, 0)
         if opened_ms != core_of(database).writer.opened_ms:
             return None
         written = core_of(database).find_last_write([*self._tables, *self._looked_up])

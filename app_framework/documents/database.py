@@ -380,7 +380,8 @@ class DocumentDatabase:
 
     async def _compare_restarts(self, pull: Pull) -> None:
         """Rename the changes here that another replica shows to be lost, and note whether it knows restarts at all."""
-        (seen, known), theirs = self.file.knowledge, pull.restarts
+        seen, known = self.file.knowledge
+        theirs = pull.restarts
         if theirs is not None and (theirs.forks(known, seen, own=self.file.log) or self._must_supersede(theirs)):
             await self.in_transaction(lambda: self.file.learn_restarts(theirs))
         if pull.node and (tells := theirs is not None) != (pull.node in self.file.restart_relays):

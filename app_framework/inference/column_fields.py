@@ -98,7 +98,7 @@ class _ColumnAdder:
     def _add_parts(self, table: ReferredTable, role: ColumnRole) -> None:
         """Add the parts of a date that the first view lacks."""
         column = role.column
-        (stem, hierarchy, shown) = _name_column(table, role)
+        stem, hierarchy, shown = _name_column(table, role)
         date = table.table.write_date(role, table.expression(column))
         if date in self._dates:
             dimension, known = self._dates[date]

@@ -427,7 +427,7 @@ def _shown(name: str) -> str:
 def _format(measure: ColumnRole) -> str:
     """Return the format of a number, according to its size."""
     column = measure.column
-    (low, high) = measure.column.range
+    low, high = measure.column.range
     middle = abs(measure.column.quantiles[1])
     is_part = measure.role is Use.MEAN and low >= 0 and high <= 1 and is_share(column.label)
     if is_part or measure.reason == PERCENTAGES:

@@ -256,7 +256,7 @@ def _as_date(reader: Reader, table: str, column: ColumnProfile, text: str, forma
     if len(fitting) != 1:
         return column  # 01/02/2024 may be in January or in February
     form = formats[fitting[0]]
-    (low, high) = found[3 * fitting[0] + 1 : 3 * fitting[0] + 3]
+    low, high = found[3 * fitting[0] + 1 : 3 * fitting[0] + 3]
     grain: Grain = "month" if "%d" not in form else "day"
     return replace(column, kind="date", date_format=form, grain=grain, low=_bound(low), high=_bound(high))
 

@@ -152,7 +152,7 @@ def _number(column: ColumnProfile, table: TableProfile, *, is_first: bool) -> Co
 def _is_spreadsheet_date(column: ColumnProfile) -> bool:
     """Return whether numbers have the name of a date and the size of days, unlike `sales_to_date` or `per_day`."""
     words = column.words
-    (low, high) = column.range
+    low, high = column.range
     if not words or {"to", "per"} & {*words} or not SPREADSHEET_DAYS.start <= low <= high < SPREADSHEET_DAYS.stop:
         return False
     if words[-1].endswith(("date", "datum", "datetime", "timestamp")) or words[:2] == ("date", "of"):

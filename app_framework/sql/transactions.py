@@ -505,7 +505,8 @@ def _find_own() -> Transaction | None:
 
 async def _wait_for_outcome() -> None:
     """Wait while the work that started this task is being committed, because it can still fail."""
-    found, until_s = _find_own(), time.monotonic() + CLOSED_WITHIN_S
+    found = _find_own()
+    until_s = time.monotonic() + CLOSED_WITHIN_S
     if found is None or _is_committing.get():
         return
     while found.whole.is_over and not (found.whole._has_ended or found.has_failed) and time.monotonic() < until_s:
@@ -535,7 +536,8 @@ def note_commit() -> None:
     """Tell the running transactions that changes are being committed, which their repetition would make twice."""
     running = _running()
     while running is not None:
-        running.has_commits, running = True, running._enclosing
+        running.has_commits = True
+        running = running._enclosing
 
 
 def _running() -> Transaction | None:

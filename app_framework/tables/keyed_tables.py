@@ -257,9 +257,10 @@ class KeyedTables(WaitingStorage):
     def _report_refusals(self, now_s: float) -> None:
         """Tell when the network keeps keys from this node for long, and when that is over."""
         links = self._nodes.links()
+        checked_records = self.records.values() if links.broken or links.majority else ()
         refusals = (
             engine.refusal(record, number)
-            for record in (self.records.values() if links.broken or links.majority else ())
+            for record in checked_records
             if isinstance(engine := self._engine_of(record), ForwardingEngine)
             for number in range(record.settings.partitions)
         )

@@ -409,7 +409,8 @@ class OwnedTables(ForwardingEngine):
         me = self.nodes.name
         if not links.broken and not links.majority:
             return None
-        (owner,), active = self.order_of(record, number), dict(record.partitions[number].active)
+        (owner,) = self.order_of(record, number)
+        active = dict(record.partitions[number].active)
         unreachable = links.unreachable_from(me)
         if not links.majority.isdisjoint(active):
             reason = f"{me!r} cannot use while it is cut off from the majority; try {links.describe(links.majority)}"

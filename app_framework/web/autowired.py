@@ -149,7 +149,8 @@ class HandlerComponents:
             if not binding.is_given:
                 self.found[resolver] = parameter.default
                 return parameter.default
-        wiring, store = self._context.wiring, self._context.store
+        wiring = self._context.wiring
+        store = self._context.store
         if resolver in self._of_requests or any(
             wiring.definitions[name].scope == "request" or name in wiring.looked_up or name in store.providers
             for name in binding.names

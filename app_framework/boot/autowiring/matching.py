@@ -34,8 +34,8 @@ def compare(provided: Any, wanted: Any, depth: int = 0) -> Fit:
     >>> compare(bool, int), compare(list[bool], list[int]), compare(list[str], list[int])
     (<Fit.EXACT: 3>, <Fit.DERIVED: 2>, <Fit.NONE: 0>)
     """
-    (provided, _) = unwrap(provided)
-    (wanted, _) = unwrap(wanted)
+    provided, _ = unwrap(provided)
+    wanted, _ = unwrap(wanted)
     if provided == wanted:
         return Fit.EXACT
     if depth > DEPTH_MAX:
@@ -114,8 +114,8 @@ def _variances(origin: type, count: int) -> list[int]:
 
 def _compare_argument(given: Any, needed: Any, variance: int, depth: int) -> Fit:
     """Compare one type argument of a component with that of a hint."""
-    (given, _) = unwrap(given)
-    (needed, _) = unwrap(needed)
+    given, _ = unwrap(given)
+    needed, _ = unwrap(needed)
     if given == needed:
         return Fit.DERIVED
     if needed is Any or needed is ...:

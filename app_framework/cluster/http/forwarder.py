@@ -222,7 +222,7 @@ class DatabaseForwarder:
         tls = self.tls
         if not is_secure and self.certificate is not None:
             is_secure = True
-            (url, tls) = self.certificate.client_of(url)
+            url, tls = self.certificate.client_of(url)
         key = (tls.section, tls.state()) if is_secure else None
         if key not in self._clients:
             self._clients[key] = httpx.AsyncClient(

@@ -69,7 +69,7 @@ class NodeUrl(RequestBody):
         """Refuse a body that names no node. The error has a fixed text."""
         if any(str(document.get(name) or "").strip() for name in cls.names):
             return document
-        (wanted, *_) = cls.names
+        wanted, *_ = cls.names
         near = near_matches(cls.names[0], document, limit=1)
         missing = f"Missing {'URL' if wanted == 'url' else wanted}"
         raise InvalidBodyError(missing, field=near[0] if near else wanted, near=(wanted,) if near else ())

@@ -160,7 +160,7 @@ def _without(cell: str, sheet: CalamineSheet, area: CellRange) -> str:
     place = CellRange.parse(f"{cell}:{cell}")
     row = place.rows.start
     column = place.columns.start
-    (bottom, right) = sheet.end or (0, 0)
+    bottom, right = sheet.end or (0, 0)
     if row >= bottom:
         rest = CellRange(range(area.columns.start, min(area.columns.stop, right + 1)), range(area.rows.start, row))
     elif column >= right and column > area.columns.start:

@@ -102,7 +102,8 @@ class FileTable:
         nested = {name for name, found in kinds.items() if found == {"nested"}} - declared.keys()
         known = _known(files, declared)
         unknown = [name for name in names if name not in known]
-        readings = known | {column.name: column for column in (types.decide(unknown) if unknown else ())}
+        decided_columns = types.decide(unknown) if unknown else ()
+        readings = known | {column.name: column for column in decided_columns}
         decided = [readings[name] for name in names]
         nested -= known.keys()
         # A blank line has the values in the name of its folder.

@@ -165,7 +165,7 @@ class CopyComparison:
         """The differences by branch, for master and the branches whose answers can have a mark."""
         database = self.database
         holds = self._holds
-        (cached_for, found) = self._cached
+        cached_for, found = self._cached
         if cached_for != (state := (database.version, dict(database.branches), self._known, self._own, holds)):
             names = {MASTER, *database.branches, *(name for each in self.records.values() for name in each.branches)}
             compared = {

@@ -59,7 +59,7 @@ class TreeReader:
 
     async def _read(self, id_: str, tree: str) -> TreeShape:
         contribution = self._view.published[id_].contribution
-        (branch, version) = self._find_state(id_)
+        branch, version = self._find_state(id_)
         key = id_, contribution.incarnation, tree, branch
         known = self._cache.get(key)
         if known is not None and known[0] == version:

@@ -141,7 +141,7 @@ class LogFollower(TableFeed):
     async def _try_to_apply(self) -> bool:
         """Bring the table to the head, and return whether that needs no further attempt."""
         position = self.stored.position
-        (head, _) = await self.log.read_head()
+        head, _ = await self.log.read_head()
         if head is None:
             return await self._meet_empty_log(position)
         await self._check_rows_belong(position, head)

@@ -109,7 +109,8 @@ def _write_changes(file: DatabaseFile, position: Mapping[str, Any], seen: Change
             count += lines.count(b"\n")
         contents = _new_contents(source, file.log, position["contents"])
         copied = 0
-        for digest in sorted(hashes) if contents is None else contents:
+        digests = sorted(hashes) if contents is None else contents
+        for digest in digests:
             copied += _copy_content(source, target, digest)
         target.execute("COMMIT")
         new_position = {

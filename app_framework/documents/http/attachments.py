@@ -113,7 +113,8 @@ async def read_attachment(
     end = attachment.size
     status = 200
     if request.headers.get("if-range", tag) == tag and (wanted := _range(request, attachment.size)) is not None:
-        (first, end), status = wanted, 206
+        first, end = wanted
+        status = 206
         if first >= end:
             return Response(status_code=416, headers={"Content-Range": f"bytes */{attachment.size}"})
         headers["Content-Range"] = f"bytes {first}-{end - 1}/{attachment.size}"

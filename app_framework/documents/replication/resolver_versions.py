@@ -111,7 +111,8 @@ def code_version(function: Callable[..., Any]) -> str:
             if not texts:
                 return ""
             continue  # it was made by a program
-        for part in vars(each).values() if inspect.isclass(each) else [each]:
+        parts = vars(each).values() if inspect.isclass(each) else [each]
+        for part in parts:
             if inspect.isfunction(part):
                 package = part.__module__.partition(".")[0]
                 named = _named_by(part)

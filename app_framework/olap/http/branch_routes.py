@@ -61,7 +61,7 @@ def add_branches(router: APIRouter) -> None:
 
 async def _change_branch(request: Request, manager: Manager, cube: str, change: BranchChange) -> Response:
     access = access_of(request)
-    (method, path) = change.route
+    method, path = change.route
     access.check_route(method, path)
     access.check_branch(change.name, method)
     if forwarder := manager._find_forwarder(cube):

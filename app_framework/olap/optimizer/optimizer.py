@@ -251,7 +251,8 @@ class ScanRewriter:
     ) -> int:
         """Return the size of the largest arrays that pay for the first groups of a scan, 0 for none."""
         levels = scan.keys if grouping is None else grouping.levels
-        types = [scan.tree.joins[()].table.columns[name].type for name in (grouping.columns if grouping else ())]
+        grouped_columns = grouping.columns if grouping else ()
+        types = [scan.tree.joins[()].table.columns[name].type for name in grouped_columns]
         types += [level.type for level in levels if level not in coded]
         if not (types or coded) or any(kind.family not in ("integer", "date", "boolean") for kind in types):
             return 0

@@ -257,7 +257,7 @@ class CubeResults:
             builder = self._begin_query(read, (*read.conditions, *parts_of(level.where)))
             return builder, builder.level(level.argument)
 
-        (builder, own) = await self.in_thread(write)
+        builder, own = await self.in_thread(write)
         columns = [*read.groups]
         same = columns[builder.levels.index(own)] if own in builder.levels else ""
         if not same:

@@ -95,7 +95,7 @@ def _choose_grain(days: Sequence[date]) -> str:
         if len(starts) == 1:
             break
         chosen = grain
-        (start, end) = span_of(days[0], grain)
+        start, end = span_of(days[0], grain)
         periods = round((max(starts) - start).days / ((end - start).days + 1)) + 1
         if len(starts) <= most and len(starts) >= FILLED_MIN * periods:
             break

@@ -227,7 +227,7 @@ class _PeriodPlanner:
         return shift, False
 
     def _describe_earlier(self, compare: str) -> dict[str, object]:
-        (shift, is_rounded) = self._choose_shift(compare)
+        shift, is_rounded = self._choose_shift(compare)
         day = self.reader.day
         covered = self.coverage.covered if self.coverage else DayRange(FIRST_DAY, LAST_DAY)
         inside = covered.intersect(self.days)

@@ -33,7 +33,7 @@ def describe_trend(
     """
     points: dict[DayRange, bool] = {}
     if coverage:
-        (first, day) = coverage.rows.intersect(days)
+        first, day = coverage.rows.intersect(days)
         complete = coverage.complete.intersect(days)
         while day >= first and len(points) < POINTS_MAX:
             point = DayRange(*span_of(day, level.unit))

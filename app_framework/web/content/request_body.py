@@ -253,7 +253,7 @@ def _kind(node: Mapping[str, Any], schema: Mapping[str, Any]) -> str:
         return f"{_FORMATS[node['format']]}{example}"
     kind = _KINDS.get(node.get("type", ""), ("a value", ""))[0]
     if kind == "a list":
-        (first, *_) = _alternatives(node.get("items", {}), schema)
+        first, *_ = _alternatives(node.get("items", {}), schema)
         several = _KINDS.get(first.get("type", ""), ("", "entries"))[1]
         return f"a list of {_range(node, 'Items', '{} to {} ', '{} or more ', 'at most {} ')}{several}"
     if kind == "a text":

@@ -184,7 +184,8 @@ class RequestContext:
         """Use the id that the application has put into the headers of the request or of the answer."""
         given = next((value for name, value in headers if name.lower() == b"x-request-id"), b"")
         if WELL_FORMED_ID.match(given):
-            self.request_id, self._tail = given, ((b"x-request-id", given), *self._tail[1:])
+            self.request_id = given
+            self._tail = ((b"x-request-id", given), *self._tail[1:])
             change_request_id(given.decode())
 
     def add_header(self, name: str, value: str) -> None:

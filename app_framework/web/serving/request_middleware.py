@@ -184,7 +184,8 @@ class RequestMiddleware:
         headers = _read_headers(scope)
         context = self._begin(scope, headers, send)
         token = request_log_context(request_id=context.request_id.decode(), **_trace(headers))
-        context.scope, context.request_headers = scope, scope["headers"]
+        context.scope = scope
+        context.request_headers = scope["headers"]
         reference = ref(context)
         SERVED_REQUEST.set(reference)
         CURRENT_WORK.set(reference)
