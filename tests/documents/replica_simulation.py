@@ -117,7 +117,7 @@ class ReplicaSimulation:
                 self.late.remove((replica, page))
 
     def forget(self, replica: DocumentDatabase) -> None:
-        """Let a replica remove the traces of deletions that it does not need any more."""
+        """Let a replica remove the tombstones that it does not need any more."""
         self.replicas.wait(replica.tidy())
 
     def rest(self, _: DocumentDatabase) -> None:

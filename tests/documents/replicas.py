@@ -87,7 +87,7 @@ def numbers_in(replica: DocumentDatabase, key: str) -> frozenset[int]:
 
 
 def stored_documents(replica: DocumentDatabase) -> Sequence[object]:
-    """Return all documents with their versions, and the revisions, without the traces of deleted documents."""
+    """Return all documents with their versions, and the revisions, without tombstones."""
     columns, exists = "key, vector, modified, collection, body, metadata, state", "body IS NOT NULL OR state = 1"
     statements = (
         f"SELECT {columns} FROM documents WHERE {exists} ORDER BY key",

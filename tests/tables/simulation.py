@@ -65,7 +65,7 @@ class TableSimulation:
         self.queue: list[tuple[float, float, tuple]] = []
         self.files = 0
         self.quiesce_after_s = (0.05, 0.4, partition.QUIESCE_AFTER_S)[seed % 3]
-        """Mostly short, so that the partition rests between the requests and during faults."""
+        """Mostly short, so that the partition quiesces between the requests and during faults."""
         self.clocks = random.Random(-seed)
         self.offset_s = {node: self.clocks.uniform(0, 100) for node in nodes}
         hosts = "AB" if nodes == "AB" else self.random.choice(["AB", "ABC"])
@@ -123,8 +123,8 @@ class TableSimulation:
                 self.at(self.now + 0.01 + self.random.expovariate(10), "record", node, self.record)
 
     def run(self) -> Counter[str]:
-        rests = {"QUIESCE_AFTER_S": self.quiesce_after_s, "QUIESCENCE_S": QUIESCENCE_S}
-        with mock.patch.multiple(partition, PAGE_ROWS=PAGE_ROWS, TOMBSTONE_RETENTION_S=TOMBSTONE_RETENTION_S, **rests):
+        times = {"QUIESCE_AFTER_S": self.quiesce_after_s, "QUIESCENCE_S": QUIESCENCE_S}
+        with mock.patch.multiple(partition, PAGE_ROWS=PAGE_ROWS, TOMBSTONE_RETENTION_S=TOMBSTONE_RETENTION_S, **times):
             return self.play()
 
     def play(self) -> Counter[str]:

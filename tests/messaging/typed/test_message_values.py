@@ -128,3 +128,13 @@ def test_excluded_fields_stay_excluded() -> None:
         password: SecretStr | None = Field(None, exclude=True)
 
     assert send([Added(cards=[Card(1234)], password="hunter2")]) == ([Added(cards=[Card()])], [])
+
+
+def test_a_refusal_names_the_field_that_no_listener_could_read() -> None:
+    @message("users.renamed")
+    class Renamed(BaseModel):
+        user_name: str = Field(alias="user.name", exclude=True)
+
+    received, [refusal] = send([Renamed.model_validate({"user.name": "ada"})])
+    assert received == []
+    assert "no listener could read Renamed.user_name, because" in refusal
