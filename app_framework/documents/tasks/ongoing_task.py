@@ -68,21 +68,21 @@ class OngoingTask:
         }
 
     @classmethod
-    def of(cls, document: Mapping[str, Any]) -> OngoingTask:
+    def of(cls, answer: Mapping[str, Any]) -> OngoingTask:
         """Return the task that `as_answer` has returned."""
         last_run, next_run = (
-            datetime.fromisoformat(document[key]) if document[key] else None for key in ("lastRun", "nextRun")
+            datetime.fromisoformat(answer[key]) if answer[key] else None for key in ("lastRun", "nextRun")
         )
         return cls(
-            document["name"],
-            document["kind"],
-            document["state"],
-            reason=document["reason"] or "",
-            node=document["node"],
-            pinned_node=document["pinnedNode"],
+            answer["name"],
+            answer["kind"],
+            answer["state"],
+            reason=answer["reason"] or "",
+            node=answer["node"],
+            pinned_node=answer["pinnedNode"],
             last_run=last_run,
             next_run=next_run,
-            lag=document["lag"],
+            lag=answer["lag"],
         )
 
 
