@@ -16,7 +16,7 @@ from sqlglot import exp
 from app_framework._internal.recent import RecentValues
 from app_framework.database.errors import EngineError
 from app_framework.database.model.quoting import literal, names, quote
-from app_framework.database.versions.history import ID
+from app_framework.database.model.version_columns import ID
 from app_framework.engines.conversation import Conversation
 from app_framework.engines.engine import CellEngine
 from app_framework.engines.errors import EngineUnavailableError

@@ -24,7 +24,8 @@ from app_framework.database.engine.scratch import Scratch
 from app_framework.database.model.quoting import ROW_NUMBER, names, quote
 from app_framework.database.model.rows import Row, whole
 from app_framework.database.model.schema import TableSchema
-from app_framework.database.versions.history import ID, Effect, match_rowids, present_rows
+from app_framework.database.model.version_columns import ID
+from app_framework.database.versions.history import Effect, match_rowids, present_rows
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor, Engine

@@ -17,8 +17,9 @@ from app_framework.database.model.rejected_rows import RejectedRow
 from app_framework.database.model.rows import whole
 from app_framework.database.model.schema import Reference, TableSchema
 from app_framework.database.model.values import Bound
+from app_framework.database.model.version_columns import FROM
 from app_framework.database.versions.branches import Overlay, Trunk
-from app_framework.database.versions.history import FROM, Effect, filter_rowids, present_rows, remove_rowids
+from app_framework.database.versions.history import Effect, filter_rowids, present_rows, remove_rowids
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor

@@ -18,10 +18,10 @@ from app_framework.database.model.keys import with_keys
 from app_framework.database.model.quoting import literal, names, quote
 from app_framework.database.model.schema import TableSchema
 from app_framework.database.model.values import ValueRefusedError, column_reader
+from app_framework.database.model.version_columns import FROM, ID
 from app_framework.database.parsing.csv_layout import VALUE_CHARS_MAX
 from app_framework.database.parsing.text_file import literal_path
 from app_framework.database.reading.transfer import transferred
-from app_framework.database.versions.history import FROM, ID
 
 if TYPE_CHECKING:
     from app_framework.database.limits import DatabaseLimits

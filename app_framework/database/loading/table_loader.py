@@ -38,14 +38,10 @@ from app_framework.database.model.parts import PART
 from app_framework.database.model.quoting import quote
 from app_framework.database.model.schema import Column, Table, TableSchema, placement_of, whole_copy_of
 from app_framework.database.model.source import MissingFileError, Source, fingerprint
+from app_framework.database.model.version_columns import HIDDEN
 from app_framework.database.reading.load_progress import LoadProgress
 from app_framework.database.reading.parquet_query import SourceQuery, convert_columns, parquet_query
-from app_framework.database.versions.history import (
-    HIDDEN,
-    PREFIX,
-    load_rows,
-    tables_of,
-)
+from app_framework.database.versions.history import PREFIX, load_rows, tables_of
 from app_framework.database.versions.load_record import READER, LoadRecord
 from app_framework.database.versions.receipt import Receipts
 from app_framework.database.versions.row_origins import RowOrigins

@@ -14,11 +14,9 @@ from typing import TYPE_CHECKING
 from app_framework.database.loading.widening import explain_new_meaning
 from app_framework.database.model.quoting import names, quote
 from app_framework.database.model.schema import Table, TableSchema
+from app_framework.database.model.version_columns import FROM, ID, TO
 from app_framework.database.versions.history import (
-    FROM,
-    ID,
     PREFIX,
-    TO,
     create_history,
     has_hidden_columns,
     load_rows,

@@ -18,6 +18,7 @@ from app_framework.database.files.settings import FileSettings
 from app_framework.database.files.source_file import SourceFile
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.rejected_rows import RejectedRow
+from app_framework.database.model.version_columns import HIDDEN
 from app_framework.database.parsing.cell_range import CellRange
 from app_framework.database.parsing.csv_layout import CsvLayout, column_name, csv_layout, csv_signs
 from app_framework.database.parsing.csv_rows import csv_rows
@@ -27,7 +28,6 @@ from app_framework.database.parsing.plain_copy import copy_range, copy_rows
 from app_framework.database.parsing.regular import write_objects, write_rows
 from app_framework.database.parsing.table_check import check_table
 from app_framework.database.parsing.text_file import TextFile
-from app_framework.database.versions.history import HIDDEN
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor

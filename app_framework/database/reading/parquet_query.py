@@ -16,10 +16,10 @@ from app_framework.database.files.source_file import SourceFile
 from app_framework.database.model.columns import fits, misfit, write_conversion
 from app_framework.database.model.datatype import DataType, exact_types
 from app_framework.database.model.quoting import literal_or_null, quote
+from app_framework.database.model.version_columns import HIDDEN
 from app_framework.database.parsing.text_file import literal_path
 from app_framework.database.reading.column_types import ColumnTypes
 from app_framework.database.reading.notation_choice import NotationChoice
-from app_framework.database.versions.history import HIDDEN
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor

@@ -15,11 +15,9 @@ from app_framework.database.model.quoting import names, quote
 from app_framework.database.model.rows import Row
 from app_framework.database.model.schema import TableSchema
 from app_framework.database.model.values import Bound
+from app_framework.database.model.version_columns import FROM, ID, TO
 from app_framework.database.versions.hidden_keys import IDS_MAX, HiddenKeys
 from app_framework.database.versions.history import (
-    FROM,
-    ID,
-    TO,
     DataView,
     Effect,
     create_history,

@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING
 
 from app_framework.database.database import core_of
 from app_framework.database.model.quoting import names, quote
-from app_framework.database.versions.history import FROM, ID, TO, DataView, present_rows, rows_at, rows_lost
+from app_framework.database.model.version_columns import FROM, ID, TO
+from app_framework.database.versions.history import DataView, present_rows, rows_at, rows_lost
 
 if TYPE_CHECKING:
     from app_framework.database import Database

@@ -18,21 +18,13 @@ from app_framework.database.model.changes import Condition
 from app_framework.database.model.quoting import names, quote
 from app_framework.database.model.rows import whole
 from app_framework.database.model.schema import TableSchema
+from app_framework.database.model.version_columns import FROM, ID, TO
 from app_framework.database.versions.version import META
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
     from app_framework.database.versions.branches import BranchView
 
-FROM, TO = "#from", "#to"
-"""The versions that have a row: from the first number, null for loaded rows, until just before the second."""
-
-ID = "#id"
-"""The id that distinguishes equal rows, so that a branch can remove one of them.
-
-Loaded rows have no id until a branch removes them."""
-
-HIDDEN = (FROM, TO, ID)
 HIDDEN_ROW_BYTES = 16
 PREFIX = "#"
 """The first character of the tables behind views. Names of a model's tables cannot begin with it."""
