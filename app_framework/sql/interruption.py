@@ -6,7 +6,7 @@ import asyncio
 import socket
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import closing, contextmanager, suppress
-from contextvars import Context, ContextVar
+from contextvars import ContextVar, copy_context
 from functools import partial
 from logging import getLogger
 from typing import Any
@@ -73,7 +73,7 @@ def cut_connection(connection: PoolProxiedConnection, reason: str) -> Coroutine[
     if kill is not None:
         return _end_with(kill)
     if isinstance(sqlite := getattr(driver, "_connection", driver), CuttableConnection):  # aiosqlite wraps one
-        return _end_with(partial(in_thread, sqlite.cut, Context(), "cut"))
+        return _end_with(partial(in_thread, sqlite.cut, copy_context(), "cut"))
     if hasattr(driver, "terminate"):  # asyncpg, whose `close` cancels the running statement
         return _end_with(partial(driver.close, timeout=CANCEL_S))
     try:
@@ -109,7 +109,7 @@ async def _cancel_and_disconnect(driver: Any, channel: socket.socket) -> None:
             if hasattr(driver, "__aenter__"):
                 await driver.cancel_safe(timeout=CANCEL_S)
             else:
-                await in_thread(partial(_cancel_blocking, driver), Context(), "cut")
+                await in_thread(partial(_cancel_blocking, driver), copy_context(), "cut")
         finally:
             with suppress(OSError):
                 channel.shutdown(socket.SHUT_RDWR)
@@ -167,8 +167,15 @@ def _explain_cut(context: ExceptionContext) -> None:
 
 def _after_return(connection: object, entry: ConnectionPoolEntry) -> None:
     _forget(connection, entry)
-    if entry.info.pop(CUT_BECAUSE, None):
+    if entry.info.pop(CUT_BECAUSE, None) is None:
+        return
+    try:
         entry.invalidate()
+    except asyncio.CancelledError:  # an error of this listener would cost the pool a connection for ever
+        task = asyncio.current_task()
+        assert task is not None
+        task.uncancel()
+        task.cancel()  # it arrives at the next `await`
 
 
 def _forget(_connection: object, entry: ConnectionPoolEntry) -> None:

@@ -1,6 +1,7 @@
 """The deadline of a request ends its statements with every driver, and never hides a commit."""
 
 import asyncio
+import inspect
 import sqlite3
 import threading
 import time
@@ -57,7 +58,7 @@ class Bank:
     def post(self, work: Callable[..., Any], method: str = "POST") -> Any:
         self.work = work
         with Client(self.node) as client:
-            return client.request(method, "/async" if asyncio.iscoroutinefunction(work) else "/def")
+            return client.request(method, "/async" if inspect.iscoroutinefunction(work) else "/def")
 
     def is_first_row_free(self) -> bool:
         with self.outside.connect() as connection:
@@ -253,6 +254,33 @@ def test_commits_do_not_put_the_deadline_off_for_ever(bank: Bank) -> None:
 
     event.listen(bank.node[Engine], "before_cursor_execute", lambda *_: time.sleep(0.001))
     assert bank.post(work).status_code == 504
+
+
+@pytest.mark.parametrize("requests", [40, pytest.param(400, marks=pytest.mark.acceptance)])
+@pytest.mark.parametrize("is_async", [False, True])
+def test_a_deadline_may_expire_at_any_step(session_address: str, is_async: bool, requests: int) -> None:
+    """The time that is left for the statements grows after each timeout, and shrinks after each success."""
+    left_s = 0.005
+    successes = 0
+
+    def take(session: Session) -> None:
+        time.sleep(0 if is_async else max(0.05 - left_s, 0))
+        for number in (1, 2):
+            session.execute(TAKE, {"id": number})
+
+    async def take_async(session: AsyncSession, _: object) -> None:
+        await asyncio.sleep(0.05 - left_s)
+        await session.run_sync(take)
+
+    with open_bank(session_address, **{"server.request-timeout": "50ms"}) as bank:
+        for _ in range(requests):
+            status = bank.post(take_async if is_async else take).status_code
+            assert status in (200, 504)
+            successes += status == 200
+            left_s = min(left_s * (0.6 if status == 200 else 1.2), 0.05)
+        pools: list[Any] = [bank.node[SqlDatabase].engine.pool, bank.node[AsyncEngine].pool]
+        asyncio.run(until(lambda: not any(pool.checkedout() for pool in pools), timeout_s=10))
+        assert bank.read_cents() == [100 - 10 * successes] * 2
 
 
 def test_slow_middleware_does_not_hide_a_commit(bank: Bank) -> None:

@@ -8,6 +8,7 @@ import asyncio
 import itertools
 import random
 import socket
+import sys
 import threading
 import time
 import uuid
@@ -140,7 +141,9 @@ async def handle(name: str, payments: Autowired[Payments]) -> None:
         case "endless-statement":
             await payments.async_session.execute(run.slow_statement)
         case "own-lock":
+            outer = await payments.async_session.connection()
             async with transaction(new=True):
+                await outer.execute(text("SELECT 1"))  # it fails if the block has only begun after the deadline
                 await payments.add(name, "last")
         case "suppressed-timeout":
             with suppress(asyncio.CancelledError):
@@ -169,7 +172,9 @@ def finish_blocking(payments: Payments, run: Run) -> None:
         case "endless-statement":
             payments.session.execute(run.slow_statement)
         case "own-lock":
+            outer = payments.session.connection()
             with transaction(new=True):
+                outer.execute(text("SELECT 1"))
                 payments.add_blocking(run.name, "last")
         case "suppressed-timeout":
             with suppress(Exception):
@@ -200,7 +205,8 @@ def surround_blocking(name: str, payments: Autowired[Payments]) -> Iterator[None
     try:
         yield
     finally:
-        payments.add_blocking(name, "after")
+        if not isinstance(sys.exception(), GeneratorExit):  # FastAPI drops it if it is cancelled before the `yield`
+            payments.add_blocking(name, "after")
 
 
 router = APIRouter()

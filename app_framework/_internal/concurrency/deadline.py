@@ -81,6 +81,8 @@ class Deadline:
 
     def lift(self) -> bool:
         """Let the request report its own outcome, however long that takes. False if it has expired."""
+        if self.is_lifted:
+            return True
         with self._lock:
             if not self.has_expired:
                 self.is_lifted = True

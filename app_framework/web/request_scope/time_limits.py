@@ -108,9 +108,10 @@ class RequestDeadline(Deadline):
 
     def _stop(self, cuts: list[Coroutine[Any, Any, None]], closers: list[Cleanup]) -> None:
         assert self._respond is not None
+        assert self._variables is not None
         loop = asyncio.get_running_loop()
         self._closed = loop.create_future()
-        cutting = [_cleanups.start(cut, "cut of a connection", Context()) for cut in cuts]
+        cutting = [_cleanups.start(cut, "cut of a connection", self._variables.copy()) for cut in cuts]
         work = self._finish(cutting, closers, self._closed, self._respond)
         self._stopping = loop.create_task(work, name="timeout of a request", context=self._variables)
 
@@ -127,7 +128,7 @@ class RequestDeadline(Deadline):
         # Behind middleware, anyio would hold back the cancellation while the handler's thread is running.
         if self.route_task is not None and self.route_task is not self._task:
             self.route_task.cancel()
-        closing = [_cleanups.start(close(), "rollback", Context()) for close in closers]
+        closing = [_cleanups.start(close(), "rollback") for close in closers]
         await asyncio.wait([closed, *closing], timeout=UNWIND_S)
         await respond()
 
