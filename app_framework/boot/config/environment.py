@@ -42,6 +42,7 @@ from app_framework.boot.config.property_source import (
 )
 from app_framework.boot.config.shape import Canonical, Shape, key_of, shape_of_models
 from app_framework.boot.config.unread_settings import (
+    find_files_in_packages,
     find_properties_files,
     find_unknown_profiles,
     find_unprefixed_variables,
@@ -460,18 +461,20 @@ class Environment:
         if refused := [problem for problem in self._idle if is_always_refused(problem)]:
             raise ConfigurationError(refused)
 
-    def _check_unread(self, texts: Iterable[str], profiles: Iterable[str] | None) -> None:
-        """Add a warning for each variable, profile and `.env` file that nothing reads.
+    def _check_unread(self, texts: Sequence[str], profiles: Iterable[str] | None, packages: Iterable[Path]) -> None:
+        """Add a warning for each variable, profile and file that nothing reads.
 
         Args:
             texts: the texts in code that may have placeholders.
             profiles: the profile expressions of all conditions; None for a part of an application, without its files.
+            packages: the folders of the application's packages.
         """
         gathered = self._gathered
         self._unread = [*find_unprefixed_variables(gathered, self._shape, self._merged, self._sources, texts)]
         if profiles is not None:
             self._unread += find_unknown_profiles(gathered, self._resolved, (*profiles, *self._asked_profiles))
-            self._unread += [*find_unread_env_file(gathered), *find_properties_files(gathered)]
+            self._unread += find_unread_env_file(gathered, self._shape, self._merged, self._sources, texts)
+            self._unread += [*find_properties_files(gathered), *find_files_in_packages(gathered, packages)]
 
     def _problems_with(self, required: Iterable[type[ConfigProperties]]) -> tuple[ConfigProblem, ...]:
         """Return all problems, including values that the `required` models lack."""

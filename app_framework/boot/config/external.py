@@ -44,7 +44,7 @@ class External:
 
     source: PropertySource  # their values
     unknown: tuple[ConfigProblem, ...] = ()  # problems for unknown names that are similar to a known one
-    strangers: tuple[ConfigProblem, ...] = ()  # problems for unknown names that are not similar to any known one
+    strangers: tuple[ConfigProblem, ...] = ()  # warnings for variables of missing starters, and of Kubernetes
 
 
 def variables(
@@ -57,7 +57,8 @@ def variables(
     """Return the variables that begin with `prefix` as a source.
 
     ``APP_NATS_CONNECT_TIMEOUT`` and ``APP_NATS_CONNECTTIMEOUT`` set ``nats.connect-timeout``. For keys of the section
-    ``app``, the name of the section can be left out (``APP_NAME``).
+    ``app``, the name of the section can be left out (``APP_NAME``). A name that resembles no setting, such as
+    ``APP_ENV``, belongs to other code.
 
     Args:
         environ: the environment of the process.
@@ -94,11 +95,19 @@ def variables(
         source,
         tuple(_unknown_variable(name, near, origin_of(name)) for name, near in strangers if near),
         (
-            *(_unknown_variable(name, near, origin_of(name)) for name, near in strangers if not near),
             *(describe_unowned_variable(name, key, origin_of(name)) for name, key in unowned.items()),
             *(_service_link(name) for name in sorted(links) if name.endswith("_PORT") and _LINK.fullmatch(links[name])),
         ),
     )
+
+
+def resembles_setting(name: str, prefix: str, shape: Shape, below: ConfigValue) -> bool:
+    """Return whether a variable sets a property, also one of a missing starter, or differs by a typing mistake."""
+    if not name.startswith(prefix):
+        return False
+    key = name.removeprefix(prefix)
+    is_known = key == JSON_VARIABLE or variable_place(key, shape, below) or _find_unowned_key(key, shape)
+    return bool(is_known or near_variables(name, prefix, shape, below))
 
 
 def _find_unowned_key(name: str, root: Shape) -> str | None:
@@ -249,7 +258,7 @@ def _service_link(name: str) -> ConfigProblem:
 def _unknown_variable(name: str, near: tuple[str, ...], origin: Origin) -> ConfigProblem:
     in_file = origin.line is not None
     remove = "remove" if in_file else "unset"
-    action = f"Rename it to {near[0]}, or {remove} {name}." if near else f"{remove.title()} {name} if it is not needed."
+    action = f"Rename it to {near[0]}, or {remove} {name}."
     message = f"no property has the name {name}" if in_file else "no property has this name"
     return ConfigProblem("unknown-variable", message, origin, near, action)
 

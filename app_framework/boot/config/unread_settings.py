@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import contextlib
 import re
+import sys
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
 from app_framework.boot.config.errors import ConfigProblem, offer_to_ignore
-from app_framework.boot.config.external import find_service_links, read_env_files, variable_place
+from app_framework.boot.config.external import find_service_links, read_env_files, resembles_setting, variable_place
 from app_framework.boot.config.files import Gathered, list_profile_names
 from app_framework.boot.config.property_source import ConfigValue, PropertySource, dotted
 from app_framework.boot.config.shape import Shape
@@ -16,6 +17,8 @@ from app_framework.boot.origin import Origin
 from app_framework.errors import near_matches
 
 _ENV_FILE = ".env"
+_FILE_STEM = "application"
+_FILE_NAME = re.compile(rf"{_FILE_STEM}(-.+)?\.ya?ml")
 
 
 def find_unknown_profiles(
@@ -41,19 +44,64 @@ def find_unknown_profiles(
         )
 
 
-def find_unread_env_file(gathered: Gathered) -> Iterator[ConfigProblem]:
-    """Yield the `.env` file of the working folder, unless another file is named or something else has loaded it."""
+def find_unread_env_file(
+    gathered: Gathered, shape: Shape, values: ConfigValue, sources: Sequence[PropertySource], texts: Iterable[str]
+) -> Iterator[ConfigProblem]:
+    """Yield the `.env` file of the working folder, if it has settings of ours that nothing has loaded.
+
+    Its other variables belong to other code. The arguments are those of `find_unprefixed_variables`.
+    """
     if gathered.env_files:
         return
     for file in read_env_files([f"optional:{_ENV_FILE}"], Origin(_ENV_FILE), gathered.directory, gathered.environ):
-        if unset := [name for name in file.values if name not in gathered.environ]:
-            yield ConfigProblem(
-                "unread-env-file",
-                f"this file is not read, so {unset[0]} is not set",
-                file.origins[unset[0]],
-                action=f"Start with --env-file {_ENV_FILE}, or set {gathered.prefix}ENV_FILE={_ENV_FILE}. "
-                f"{offer_to_ignore(_ENV_FILE)}.",
+        placeholders = _list_placeholders(gathered, sources, texts)
+        of_pydantic = set(_list_pydantic_variables())
+        for name in file.values:
+            if name in gathered.environ:
+                continue
+            is_setting = name.upper() not in of_pydantic and (
+                resembles_setting(name, gathered.prefix, shape, values) or _find_key(name, shape, values)
             )
+            if is_setting or name in placeholders:
+                yield ConfigProblem(
+                    "unread-env-file",
+                    f"this file is not read by the framework, so its settings do not get {name}",
+                    file.origins[name],
+                    action=f"Start with --env-file {_ENV_FILE}, or set {gathered.prefix}ENV_FILE={_ENV_FILE}. "
+                    f"{offer_to_ignore(_ENV_FILE)}.",
+                )
+                break
+
+
+def _list_pydantic_variables() -> Iterator[str]:
+    """Yield the variables that classes of pydantic-settings read from a file, such as `APP_NAME` for `app_name`."""
+    base = getattr(sys.modules.get("pydantic_settings"), "BaseSettings", None)
+    waiting = [] if base is None else base.__subclasses__()
+    while waiting:
+        cls = waiting.pop()
+        waiting += cls.__subclasses__()
+        if cls.model_config.get("env_file"):
+            for name, field in cls.model_fields.items():
+                alias = field.validation_alias
+                yield (alias if isinstance(alias, str) else cls.model_config.get("env_prefix", "") + name).upper()
+
+
+def find_files_in_packages(gathered: Gathered, folders: Iterable[Path]) -> Iterator[ConfigProblem]:
+    """Yield the configuration files in some folders of packages, where they are not looked for."""
+    searched = {stem.parent.resolve() for stem in gathered.stems if stem.stem == _FILE_STEM}
+    read = {path.resolve() for path in (*gathered.stems, *(path for _, path in _list_variants(gathered)))}
+    places = (package / below for package in folders for below in ("", "config", "resources"))
+    for folder in dict.fromkeys(places):
+        for path in sorted(folder.glob(f"{_FILE_STEM}*.y*ml")):
+            if _FILE_NAME.fullmatch(path.name) and path.resolve() not in read and folder.resolve() not in searched:
+                shown = path.relative_to(gathered.directory) if path.is_relative_to(gathered.directory) else path
+                yield ConfigProblem(
+                    "unread-file",
+                    f"{shown.as_posix()} is not read, because it is inside a package",
+                    None,
+                    action="Move it beside the module that creates the Application, or name its folder in "
+                    f"Application(directory=…). {offer_to_ignore(shown.as_posix())}.",
+                )
 
 
 def find_properties_files(gathered: Gathered) -> Iterator[ConfigProblem]:
@@ -90,9 +138,7 @@ def find_unprefixed_variables(
     paths |= {name: key for name in environ if name.startswith("SPRING_") and (key := _find_our_key(name))}
     if not paths:
         return
-    leaves = (str(each.value) for source in sources for _, each in source.root.leaves())
-    written = " ".join([*texts, *leaves, *_read_files(gathered)])
-    used = {*re.findall(r"\$\{\s*(\w+)", written), *find_service_links(environ, "")}
+    used = {*_list_placeholders(gathered, sources, texts), *find_service_links(environ, "")}
     origins = {name: origin for file in gathered.env_files for name, origin in file.origins.items()}
     for name in sorted(paths.keys() - used):
         ours = paths[name].removeprefix("app.").upper().replace(".", "_").replace("-", "_")
@@ -102,6 +148,12 @@ def find_unprefixed_variables(
             origins.get(name, Origin(f"environment variable {name}")),
             action=f"Rename it to {prefix}{ours if name.startswith('SPRING_') else name}. {offer_to_ignore(name)}.",
         )
+
+
+def _list_placeholders(gathered: Gathered, sources: Sequence[PropertySource], texts: Iterable[str]) -> set[str]:
+    """Return the names that the placeholders of the configuration and of further texts read."""
+    leaves = (str(leaf.value) for source in sources for _, leaf in source.root.leaves())
+    return set(re.findall(r"\$\{\s*(\w+)", " ".join([*texts, *leaves, *_read_files(gathered)])))
 
 
 def _find_key(name: str, shape: Shape, values: ConfigValue) -> str:

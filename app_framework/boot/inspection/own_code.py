@@ -22,6 +22,7 @@ FILES_MAX = 5_000
 """The most files of one application that are searched for marks."""
 _LIBRARIES = frozenset({"site-packages", "dist-packages"})
 _WORD = re.compile(r"\w+")
+_DEFINITION = re.compile(r"(?:def|class) +(\w+)")
 
 
 @dataclass(frozen=True)
@@ -77,12 +78,30 @@ class OwnFile:
     @cached_property
     def words(self) -> frozenset[str]:
         """The names in its text. Searching them is much faster than parsing it."""
-        return frozenset(_WORD.findall(self.text))
+        return read_words(self.text)
+
+    @cached_property
+    def defined_names(self) -> frozenset[str]:
+        """The names of its classes and functions, at any depth."""
+        return frozenset(_DEFINITION.findall(self.text))
+
+    def list_words(self, first: int, last: int) -> frozenset[str]:
+        """Return the names in some lines, which count from 1."""
+        return read_words("\n".join(self._lines[first - 1 : last]))
+
+    @cached_property
+    def _lines(self) -> list[str]:
+        return self.text.replace("\r\n", "\n").split("\n")
 
     @property
     def package(self) -> str:
         """The package at which its relative imports start."""
         return self.name if self.path.stem == "__init__" else self.name.rpartition(".")[0]
+
+
+def read_words(text: str) -> frozenset[str]:
+    """Return the names in a text."""
+    return frozenset(_WORD.findall(text))
 
 
 def list_source_files(sources: Iterable[object]) -> list[OwnFile]:

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from itertools import accumulate
 from types import FunctionType
 
-from app_framework.boot.inspection.own_code import OwnFile, find_module_file
+from app_framework.boot.inspection.own_code import OwnFile, find_module_file, read_words
 
 ROUTER = "APIRouter"
 _DECORATORS = {
@@ -21,7 +21,6 @@ _DECORATORS = {
 _NAMES = "|".join(sorted(_DECORATORS))
 _MAY_DECLARE = re.compile(rf"@(?:\w+\.)*(?:{_NAMES})\b")
 _IMPORT = re.compile(r"^.*import(?:[\w ]*\([^)]*|(?:.*\\\n)*.*)", re.MULTILINE)
-_WORD = re.compile(r"\w+")
 _Function = ast.FunctionDef | ast.AsyncFunctionDef
 
 
@@ -69,7 +68,7 @@ def list_imported_files(files: Sequence[OwnFile], wanted: Callable[[str], bool])
     waiting = list(files)
     while waiting:
         importer = waiting.pop()
-        if not any(wanted(word) for statement in _IMPORT.findall(importer.text) for word in _WORD.findall(statement)):
+        if not any(wanted(word) for statement in _IMPORT.findall(importer.text) for word in read_words(statement)):
             continue
         for name in SourceText(importer).list_imports():
             if name not in known and any(map(wanted, name.split("."))):

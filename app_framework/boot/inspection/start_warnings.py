@@ -22,7 +22,7 @@ from app_framework.boot.graph.scanning import check_exclusions
 from app_framework.boot.graph.sources import read_beans
 from app_framework.boot.inspection.doubtful_conditions import check_condition
 from app_framework.boot.inspection.own_code import Home
-from app_framework.boot.inspection.unreached import find_unreached
+from app_framework.boot.inspection.unreached import find_unreached, list_package_folders, list_searched_files
 from app_framework.boot.starters import AutoConfiguration
 
 
@@ -50,12 +50,15 @@ def inspect_application(
             assembly.warnings += check_condition(target, condition, environment, is_whole=is_whole)
     assembly.warnings += _find_uninjected(assembly.plain_parameters, definitions)
     schedules = (mark for each in definitions for _, mark in marked_attributes(each.provided_class, ScheduledMark))
-    texts = (str(text) for mark in schedules for text in mark.written.values())
+    texts = [str(text) for mark in schedules for text in mark.written.values()]
     profiles = [each.expression for _, each in conditions if isinstance(each, ProfileCondition)]
-    environment._check_unread(texts, None if home is None else profiles)
     assembly.warnings += check_exclusions(sources)
-    if home is not None:
-        assembly.warnings += find_unreached(home, sources, definitions, (each.target for each in starters))
+    if home is None:
+        environment._check_unread(texts, None, ())
+        return
+    files = list_searched_files(home, sources, (starter.target for starter in starters), assembly.warnings)
+    environment._check_unread(texts, profiles, list_package_folders(home, files))
+    assembly.warnings += find_unreached(home, sources, definitions, files)
 
 
 def inspect_created(assembly: Assembly, store: ComponentStore, environment: Environment) -> tuple[str, ...]:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import inspect
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from pathlib import Path
 from types import CodeType, FunctionType, ModuleType
 from typing import Any
 
@@ -35,8 +36,42 @@ _ROUTER_PARTS = ("routes", "router", "original_router", "app")
 """The attributes in which web applications, routers and mounts have what they serve."""
 
 
+def list_searched_files(
+    home: Home, sources: Sequence[object], starters: Iterable[type], warnings: list[str]
+) -> list[OwnFile]:
+    """Return the files in which the start looks for what has no effect.
+
+    Args:
+        home: the module of the application.
+        sources: its sources.
+        starters: the installed auto-configurations. A starter may be developed within the project.
+        warnings: receives a sentence if there are too many files.
+    """
+    listed = [source for source in sources if isinstance(source, ModuleType)]
+    around = list_own_files(home, [*listed, *import_scanned(sources)], listed)
+    if len(around) > FILES_MAX:
+        warnings.append(
+            f"the search for components and routers that no source reaches gave up after {FILES_MAX:,} files, so it "
+            f"has not read {around.pop().name} and the modules after it. {offer_to_ignore('gave up')}"
+        )
+    scanned = list_source_files(source for source in sources if isinstance(source, Scan))
+    files = list({file.name: file for file in (*scanned, *around)}.values())
+    # The names of tests and migrations do not count for a module that the application imports.
+    files += list_imported_files([*files, *list_source_files(listed)], is_left_out)
+    foreign = {cls.__module__.partition(".")[0] for cls in starters} - {home.package.partition(".")[0], home.name}
+    return [file for file in files if file.name.partition(".")[0] not in foreign]
+
+
+def list_package_folders(home: Home, files: Iterable[OwnFile]) -> list[Path]:
+    """Return the folders of the packages among some files, except those that have an `Application`."""
+    in_packages = [file for file in files if file.package]
+    with_application = {file.path.parent for file in in_packages if _CREATES_APPLICATION.search(file.text)}
+    folders = dict.fromkeys(file.path.parent for file in in_packages) if home.is_project else {}
+    return [folder for folder in folders if folder not in with_application]
+
+
 def find_unreached(
-    home: Home, sources: Sequence[object], definitions: Iterable[Definition], starters: Iterable[type]
+    home: Home, sources: Sequence[object], definitions: Iterable[Definition], files: Sequence[OwnFile]
 ) -> Iterator[str]:
     """Yield a warning for each mark and router that no source reaches.
 
@@ -44,21 +79,10 @@ def find_unreached(
         home: the module of the application.
         sources: its sources.
         definitions: its components, also those that a condition leaves out.
-        starters: the installed auto-configurations. A starter may be developed within the project.
+        files: the files to search.
     """
-    listed = [each for each in sources if isinstance(each, ModuleType)]
-    read = [*listed, *import_scanned(sources)]
-    foreign = {each.__module__.partition(".")[0] for each in starters} - {home.package.partition(".")[0], home.name}
-    files = list_own_files(home, read, listed)
-    if len(files) > FILES_MAX:
-        yield (
-            f"the search for components and routers that no source reaches gave up after {FILES_MAX:,} files, at "
-            f"{files.pop().name}. Move the Application into the package of its code. {offer_to_ignore('gave up')}"
-        )
-    # The names of tests and migrations do not count for a module that the application imports.
-    files += list_imported_files([*files, *list_source_files(sources)], is_left_out)
+    read = [*(source for source in sources if isinstance(source, ModuleType)), *import_scanned(sources)]
     scans = [source for source in sources if isinstance(source, Scan)]
-    files = [file for file in files if file.name.partition(".")[0] not in foreign]
     excluded = {file.name for file in files if any(scan.excludes(file.name) for scan in scans)}
     reach = _Reach(sources, definitions)
     found: list[Declared] = []

@@ -50,7 +50,6 @@ def test_a_start_logs_what_is_ignored_or_deprecated(caplog: pytest.LogCaptureFix
     environ = {"APP_MAIL_PORT": "tcp://10.0.0.1:25", "APP_ZZZZZZ": "1"}
     with ContextRunner(sources=[Mail]).yaml("mail.host: here").environ(environ).run():
         pass
-    deprecated, link, unknown = sorted(each.getMessage() for each in caplog.records if each.levelname == "WARNING")
+    deprecated, link = sorted(each.getMessage() for each in caplog.records if each.levelname == "WARNING")
     assert "<inline>:1:1: mail.host is deprecated" in deprecated
     assert "environment variable APP_MAIL_PORT: Kubernetes sets it" in link
-    assert "environment variable APP_ZZZZZZ: no property has this name" in unknown

@@ -77,6 +77,53 @@ def test_an_unread_env_file_is_named_without_its_values(project: Project, runner
         assert read_warnings(runner.environ(environ)) == []
 
 
+@pytest.mark.parametrize(
+    ("name", "is_named"),
+    [
+        *((name, True) for name in ("APP_SHOP_TAX_RTAE", "SHOP_TAX_RATE", "SHOP_PAUSE", "RATE", "APP_NAME")),
+        *((name, False) for name in ("APP_ENV", "SECRET_KEY", "DATABASE_URL", "PROJECT_NAME", "DEBUG")),
+    ],
+)
+def test_an_env_file_is_named_only_for_settings_of_ours(
+    project: Project, runner: ContextRunner, name: str, is_named: bool
+) -> None:
+    project.write({".env": f"OTHER=1\n{name}=1", "application.yml": "shop.tax-rate: ${RATE:0}"})
+    assert [warning.partition(": ")[0] for warning in read_warnings(runner)] == [".env:2"] * is_named
+
+
+def test_what_pydantic_settings_reads_from_the_file_is_not_named(project: Project) -> None:
+    settings = """
+        from pydantic_settings import BaseSettings
+        class Settings(BaseSettings, env_file=".env", env_prefix="app_"):
+            version: str = ""
+        app = Application()
+    """
+    project.write({"main.py": settings, ".env": "APP_VERSION=2"})
+    assert read_warnings(project.runner()) == []
+    assert project.load().Settings().version == "2"
+
+
+@pytest.mark.parametrize("name", ["shop/application.yml", "shop/resources/application-prod.yaml"])
+def test_a_configuration_file_inside_the_package_is_named(project: Project, name: str) -> None:
+    project.write({"main.py": "app = Application(scan='shop')", "shop/a.py": "", name: "", "shop/applications.yml": ""})
+    (warning,) = read_warnings(project.runner())
+    assert warning.startswith(f"{name} is not read, because it is inside a package")
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"main.py": "from shop.main import app", "shop/main.py": "app = Application(scan='shop')"},
+        {"main.py": "import pathlib\napp = Application(scan='shop', directory=pathlib.Path('shop').absolute())"},
+        {"application.yml": "app.config.import: shop/application.yml"},
+        {"shop/worker.py": "app = Application()"},
+    ],
+)
+def test_it_is_not_named_if_something_reads_it(project: Project, files: dict[str, str]) -> None:
+    project.write({"main.py": "app = Application(scan='shop')", "shop/a.py": "", "shop/application.yml": "", **files})
+    assert read_warnings(project.runner()) == []
+
+
 @pytest.mark.parametrize("name", ["SHOP_TAX_RATE", "SHOP_TAXRATE", "LOGGING_LEVEL_ROOT"])
 def test_a_variable_without_the_prefix_is_named(runner: ContextRunner, name: str) -> None:
     (warning,) = read_warnings(runner.environ({name: "secret"}))

@@ -125,13 +125,10 @@ def test_a_variable_near_a_known_name_is_an_error(folder: ConfigFolder, wrong: s
 
 
 @pytest.mark.parametrize("name", ["APP_HOME", "APP_ENV", "APP_PORT", "APP_MOUNT_POINT", "APP_URL", "APP__", "APP_X_Y"])
-def test_any_other_unknown_variable_is_a_warning(folder: ConfigFolder, name: str) -> None:
+def test_any_other_unknown_variable_is_left_alone(folder: ConfigFolder, name: str) -> None:
     """Other programs use the same prefix."""
     environment = folder.load(environ={name: "1"})
-    assert environment.problems == ()
-    assert [str(warning) for warning in environment.warnings] == [
-        f"environment variable {name}: no property has this name"
-    ]
+    assert (environment.problems, environment.warnings) == ((), ())
 
 
 def test_variables_without_the_prefix_are_nobodys_business(folder: ConfigFolder) -> None:
@@ -222,7 +219,7 @@ def test_the_name_that_messages_suggest_is_understood(steps: tuple[str | int, ..
 def test_a_name_of_very_many_parts_is_not_searched(folder: ConfigFolder) -> None:
     """Readings double with every part; the bound keeps the start quick."""
     environment = folder.load(environ={"APP_SCHEMAS_" + "_".join("A" * 200): "1"})
-    assert len(environment.warnings) == 1
+    assert environment.get("schemas") is None
 
 
 @given(st.text("abc", max_size=6), st.text("abc", max_size=6))

@@ -166,6 +166,43 @@ def test_a_module_that_cannot_be_imported_stops_the_start(project: Project, code
     description = project.runner().fails().description
     assert "cannot import the module shop.a" in description
     assert told in description
+    assert 'scan_exclude=["shop.a"]' in description
+
+
+@pytest.mark.parametrize(
+    ("excluded", "files"),
+    [
+        ("'shop.old'", "old.py"),
+        ("'shop.old'", "old/__init__.py old/deep/er.py"),
+        ("['shop.old', '.shop.b']", "old/a.py b.py"),
+        ("'*_old'", "prices_old.py b/c_old/d.py"),
+        ("'shop.*.script?'", "b/scripts/c.py"),
+        ("['shop.tests', '*.migrations']", "tests/a.py"),
+    ],
+)
+def test_excluded_modules_are_not_imported(project: Project, excluded: str, files: str) -> None:
+    main = {"main.py": f"app = Application(scan='shop', scan_exclude={excluded})"}
+    project.write({**main, "shop/older.py": write_component("A"), **{f"shop/{name}": BOMB for name in files.split()}})
+    assert list_own(project.runner()) == ["a"]
+    assert project.runner().prepare().wiring.warnings == ()
+
+
+@pytest.mark.parametrize("name", ["shop.debgu", "debug", "shop.debug.py"])
+def test_an_excluded_name_that_is_no_module_is_refused(project: Project, name: str) -> None:
+    project.write({"main.py": f"app = Application(scan='shop', scan_exclude='{name}')", "shop/debug.py": ""})
+    assert "Did you mean: shop.debug" in project.runner().fails().description
+
+
+def test_a_pattern_that_excludes_nothing_is_named(project: Project) -> None:
+    project.write({"main.py": "app = Application(scan='shop', scan_exclude='*_old')", "shop/a.py": ""})
+    (warning,) = project.runner().prepare().wiring.warnings
+    assert warning.startswith("scan_exclude='*_old' fits no module")
+
+
+@pytest.mark.parametrize(("scan", "excluded"), [("shop", "shop/old"), ("shop", None), ("shop", [""]), ((), "shop.a")])
+def test_what_cannot_be_excluded_is_refused_at_once(scan: str, excluded: str) -> None:
+    with pytest.raises(UserError, match="scan_exclude"):
+        Application(scan=scan, scan_exclude=excluded)
 
 
 def test_a_misspelt_package_is_refused(project: Project) -> None:

@@ -85,7 +85,42 @@ def test_the_package_around_that_of_the_application_counts_once_it_is_used(
     assert ["shop.fraud.Fraud" in each for each in read_warnings(project.runner("shop.web.main"))] == [True] * is_named
 
 
+@pytest.mark.parametrize(
+    ("path", "importing"),
+    [
+        ("blood_test", "from shop.blood_test import Fraud"),
+        ("test_drives", "from . import (\n    test_drives,\n)"),
+        ("test/results", "def read():\n    import shop.test.results"),
+        ("migrations/birds", "import importlib\nimportlib.import_module('shop.migrations.birds')"),
+    ],
+)
+def test_an_imported_module_is_named_even_if_a_scan_skips_its_name(project: Project, path: str, importing: str) -> None:
+    module = f"shop.{path.replace('/', '.')}"
+    project.write({"main.py": "app = Application(scan='shop')", f"shop/{path}.py": FRAUD, "shop/visits.py": importing})
+    (warning,) = read_warnings(project.runner())
+    assert f"@component on {module}.Fraud" in warning
+    assert f'add "{module}" to Application(scan=' in warning
+    project.write({"fixed.py": f"app = Application(scan=['shop', '{module}'])"})
+    assert "fraud" in project.runner("fixed").prepare().definitions
+    assert read_warnings(project.runner("fixed")) == []
+
+
+@pytest.mark.slow
+def test_a_search_that_gives_up_says_so(project: Project) -> None:
+    project.write({"main.py": "app = Application()", "vendor/__init__.py": ""})
+    for number in range(5_000):
+        (project.folder / f"vendor/m{number}.py").touch()
+    (warning,) = read_warnings(project.runner())
+    assert "gave up after 5,000 files" in warning
+
+
 CORRECT = {
+    "the scan excludes it": {"main.py": "app = Application(scan='shop', scan_exclude='shop.a')", "shop/a.py": FRAUD},
+    "only tests import it": {
+        "main.py": "app = Application(scan='shop')",
+        "conftest.py": "import shop.fakes_test",
+        "shop/fakes_test.py": FRAUD,
+    },
     "a condition leaves it out": {
         "main.py": "app = Application(scan='shop')",
         "shop/a.py": "@component(on_profile('prod'))\nclass Fraud: ...",

@@ -40,10 +40,10 @@ def test_check_names_what_was_read_and_says_ok(af: Af, shop: Path, golden: Golde
 
 def test_check_warns_about_a_variable_that_nobody_reads(af: Af, shop: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A warning is no failure, and no data."""
-    monkeypatch.setenv("APP_ZZZZZZ", "1")
+    monkeypatch.setenv("APP_SERVER_PORT", "tcp://10.0.0.1:80")  # as Kubernetes sets it
     done = af("config", "check")
     assert done.exit_code == 0
-    assert "warning: environment variable APP_ZZZZZZ" in done.stderr
+    assert "warning: environment variable APP_SERVER_PORT" in done.stderr
 
 
 def test_check_tells_every_mistake_at_once(af: Af, folder: Path, golden: GoldenFiles) -> None:
