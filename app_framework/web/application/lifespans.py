@@ -76,7 +76,7 @@ class Lifespans:
                 await self._enter(router, self._api, ())
         wanted = set(map(id, sources.with_lifespans))
         roots = list(list_mounted(sources.at_root))
-        wanted.update(map(id, roots))
+        wanted.update(map(id, [*roots, *list_mounted(sources.mounts)]))
         nested = set(map(id, list_parts([*sources.routers, *roots])))
         waiting: list[tuple[Starlette, tuple[object, ...]]] = []
         waiting += [(app, (self._api, *sources.routers)) for app in list_mounted(sources.routers)]

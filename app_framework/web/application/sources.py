@@ -39,6 +39,7 @@ class WebSources:
         routers: the routers, and last one with the single routes.
         applications: the applications of FastAPI and Starlette, with the middleware around them.
         selection: the decisions about what was only found in modules; None if there is nothing of that kind.
+        mounts: the mounts that are sources themselves.
         at_root: the mounts that answer every path, first those of `applications`.
         outer: the middleware that runs before the login, which has a negative `order`.
         inner: the other middleware.
@@ -54,6 +55,7 @@ class WebSources:
         served = self._select([*components, *(instance for _, instance in middleware)], context)
         self.applications: list[Any] = [target for target in served if is_application(target)]
         routes = [target for target in served if isinstance(target, BaseRoute)]
+        self.mounts = [route for route in routes if isinstance(route, Mount | Host)]
         single = [route for route in routes if not is_at_root(route)]
         self.routers: list[Router] = [target for target in served if isinstance(target, Router)]
         if single:

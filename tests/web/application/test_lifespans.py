@@ -107,6 +107,15 @@ def test_the_lifespans_of_exactly_the_served_applications_run(project: Project, 
         assert project.load("shop.web").runs == expected
 
 
+def test_an_application_under_a_prefix_keeps_its_lifespan(project: Project) -> None:
+    main = "from starlette.routing import Mount\napp = Application(sources=[Mount('/shop', api)])"
+    project.write({"main.py": f"{COMMON}api = fill(FastAPI(lifespan=consume), 'jobs')\n{main}"})
+    with project.web_runner().run() as context, Client(context) as client:
+        assert client.get("/shop/jobs").json() == ["jobs", "client of jobs"]
+        assert "/shop/openapi.json" in client.get("/shop/docs").text
+        assert [client.get(path).status_code for path in ("/jobs", "/actuator/health")] == [404, 200]
+
+
 def test_each_route_has_the_state_and_the_dependencies_of_its_own_lifespan(project: Project) -> None:
     code = """
 first = fill(APIRouter(lifespan=make("first")), "first")

@@ -15,6 +15,7 @@ from typing import Any
 import pytest
 from fastapi.testclient import TestClient
 
+from app_framework.errors import FrameworkError
 from app_framework.testing import Client
 from tests.boot.projects import Project
 
@@ -183,6 +184,13 @@ WAYS = {
     "namespace": "api.include_router(types.SimpleNamespace(part=debug.router).part)",
     "builder": "from shop.helpers import Builder\nBuilder(debug.router).build()",
     "method": "from shop.helpers import Builder\nBuilder(None).add(debug.router)",
+    "subclass": "class Base:\n    parts = []\n    def add(self): api.include_router(self.parts[0])\n"
+    "class Debug(Base):\n    parts = [debug.router]",
+    "unbound method": "FastAPI.include_router(api, debug.router)",
+    "decorator": "def add(find): api.include_router(find())\n@add\ndef find(): return debug.router",
+    "second name": "found = []\nsame = found\nsame.append(debug.router)\napi.include_router(found[0])",
+    "list of routes": "parts = FastAPI().routes\nparts.extend(debug.router.routes)",
+    "enum": "import enum\nclass Part(enum.Enum):\n    DEBUG = debug.router\napi.include_router(Part.DEBUG.value)",
     "match": "match debug.router:\n    case one: api.include_router(one)",
     "mount object": "from starlette.routing import Mount as At\nparts = [At('/in', debug.router)]",
     "host": "api.host('debug.example', debug.router)",
@@ -263,6 +271,12 @@ def test_both_fixes_decide(project: Project, arguments: str, status: int) -> Non
     assert serve(project, "/debug", "/ping") == [status, 200]
 
 
+def test_the_check_of_the_configuration_makes_the_same_decision(project: Project) -> None:
+    write_switched_off(project, UNDECIDED["getattr"])
+    with pytest.raises(FrameworkError, match="It cannot be decided"):
+        project.web_runner().prepare().check()
+
+
 HARMLESS = """
 import logging, uvicorn
 from fastapi.openapi.utils import get_openapi
@@ -288,13 +302,14 @@ def main():
     @cbv(debug.router)
     class View: ...
     client = TestClient(api)
+    job = admin_pages.schedule(print, args=[api])
     return uvicorn.Server(uvicorn.Config(api))
 
 class Plugin:
     def __init__(self, app): self.app = app
 
 plugin = Plugin(api)
-api.add_middleware(Login) if ON else None
+if ON: api.add_middleware(Login)
 """
 
 
@@ -436,6 +451,8 @@ def test_a_wrapped_application_is_served_with_its_middleware(project: Project, c
         "def create(): return protect(api)",
         "def create():\n    from company import secure\n    return secure(api)",
         "async def app(scope, receive, send): await api(scope, receive, send)",
+        "def create():\n    api.add_middleware(Login)\n    return api",
+        "def create():\n    class Own(Login): ...\n    return Own(api)",
         "app = protect(api)\nif ON: app = Login(app)",
         "if __name__ == '__main__':\n    import uvicorn\n    uvicorn.run(Login(api))",
     ],

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field, replace
 from enum import Enum
 from types import BuiltinFunctionType, FunctionType, MethodType
 
+from starlette.applications import Starlette
 from starlette.routing import Router
 
 from app_framework.boot.inspection.own_code import OwnFile
@@ -33,7 +34,8 @@ from app_framework.web.application.parts import is_application, is_asgi, is_asgi
 MOUNTS = ("mount", "host", "Mount", "Host")
 LOOKUPS = frozenset(
     {"import_module", "__import__", "import_string", "import_from_string", "import_object", "resolve_name"}
-    | {"getmembers", "module_from_spec", "run_module", "run_path", "entry_points", "globals", "eval"}
+    | {"getmembers", "module_from_spec", "run_module", "run_path", "entry_points", "globals"}
+    | {"eval", "locate", "attrgetter", "methodcaller", "getattr_static", "load_module"}
 )
 """Functions that find objects by names that are computed."""
 _ROUTES = ("add_route", "add_api_route", "add_websocket_route", "add_api_websocket_route", "Route", "WebSocketRoute")
@@ -53,6 +55,7 @@ class Effect(Enum):
     INCLUDES = "includes or mounts"
     LISTS = "provides or lists"
     WRAPS = "wraps"
+    GUARDS = "has not run, and would add middleware to"
     PASSES = "calls code that may include or wrap"
     COMPUTES = "includes something by a computed name, which may be"
     UNREADABLE = "cannot be read as source code, and may include"
@@ -88,12 +91,13 @@ class Call:
     place: Place
     name: str  # the last part of the name, as it is written
     callees: Values
-    receivers: Values  # the objects whose method it calls
-    positional: list[Values]
-    keywords: dict[str, Values]
-    unpacked: Values  # the arguments behind `*` and `**`
-    is_discarded: bool  # whether nothing uses its result
-    is_decorator: bool
+    receivers: Values = NOTHING  # the objects whose method it calls
+    positional: list[Values] = field(default_factory=list)
+    keywords: dict[str, Values] = field(default_factory=dict)
+    unpacked: Values = NOTHING  # the arguments behind `*` and `**`
+    is_discarded: bool = False  # whether nothing uses its result
+    is_decorator: bool = False
+    may_be_included: bool = False  # whether the code around it includes something, perhaps its result
     # The present value of the variable that receives its result, if the line has certainly run.
     assigned: list[object] = field(default_factory=list)
 
@@ -122,13 +126,12 @@ class Calls:
     def apply(self, call: Call) -> Values:
         """Return the values of a call's result."""
         names = {call.name, *(_name_callee(callee)[1] for callee in call.callees)}
-        is_relevant = any(map(self._variables.is_relevant, call.arguments))
-        if is_relevant:
-            self._variables.words.update(names - {""})  # the file that defines the function is read, too
+        if call.may_be_included or self._receives_known(call):
+            self._variables.called.update(names)
         result = self._apply_inclusion(call, names)
         if result is not None:
             return result
-        if not names.isdisjoint(LOOKUPS) or (call.name in ("load", "vars", "locals") and len(call.positional) < 2):
+        if not names.isdisjoint(LOOKUPS):
             return frozenset([Computed()])
         if self._has_made_wrapper(call):
             return NOTHING
@@ -146,7 +149,14 @@ class Calls:
 
     def apply_definitions(self, call: Call) -> Values:
         """Return the result of the application's own classes and functions that a call may reach."""
-        return NOTHING.union(*(self._apply_definition(call, scope) for scope in self._find_definitions(call)))
+        select = self._variables.select_followed
+        followed = replace(
+            call,
+            positional=[select(values) for values in call.positional],
+            keywords={name: select(values) for name, values in call.keywords.items()},
+            unpacked=select(call.unpacked),
+        )
+        return NOTHING.union(*(self._apply_definition(followed, scope) for scope in self._find_definitions(call)))
 
     def record(self, effect: Effect, values: Iterable[Value], place: Place, receivers: Values = NOTHING) -> None:
         """Record a use of the tracked objects among some values. An object does not include itself."""
@@ -164,7 +174,8 @@ class Calls:
         self.record(Effect.INCLUDES, [value for value in values if not isinstance(value, Created)], place, receivers)
         for value in values:
             if isinstance(value, Created) and not value.is_returned:
-                self.record(Effect.INCLUDES, filter(_is_router, self._list_tracked([value])), place, receivers)
+                created = [target for target in self._list_tracked([value]) if _is_router(target)]
+                self.record(Effect.INCLUDES, created, place, receivers)
             elif isinstance(value, Computed):
                 candidates = self._find_by_name(value.attribute)
                 routers = [target for target in candidates if _is_router(target) or not only_routers]
@@ -185,6 +196,10 @@ class Calls:
         modules = {_name_callee(callee)[0].partition(".")[0] for callee in call.callees}
         return modules <= {"", *sys.stdlib_module_names} and not any(map(name_module, call.receivers))
 
+    def _receives_known(self, call: Call) -> bool:
+        """Return whether a call receives a tracked object or a module, so that the code behind it must be read."""
+        return any(self._variables.is_relevant(value) for value in call.arguments if not isinstance(value, Computed))
+
     def _apply_inclusion(self, call: Call, names: set[str]) -> Values | None:
         """Return the result of a call that includes or mounts something; None for other calls."""
         names = names | {callee.name for callee in call.callees if isinstance(callee, IncludeMethod)}
@@ -192,15 +207,31 @@ class Calls:
             parts = call.keywords.get("routes", NOTHING) | call.keywords.get("middleware", NOTHING)
             self.record_inclusion(parts, call.place, call.receivers)
         if "include_router" in names:
-            self.record_inclusion(call.read_argument(0, "router"), call.place, call.receivers, only_routers=True)
-        elif not names.isdisjoint(MOUNTS) and (mounted := call.read_argument(1, "app")):
+            given = call.read_argument(0, "router").union(*call.positional)
+            routers = frozenset(value for value in given if not isinstance(value, Existing) or _is_router(value))
+            self.record_inclusion(routers, call.place, call.receivers, only_routers=True)
+        elif not names.isdisjoint(MOUNTS) and (mounted := call.read_argument(1, "app") | call.read_argument(2)):
             self.record_inclusion(mounted, call.place, call.receivers)
+        elif "add_middleware" in names:
+            self._add_middleware(call)
         elif not names.isdisjoint(_ROUTES):
             endpoints = call.read_argument(1, "endpoint", "route")
             self.record(Effect.INCLUDES, endpoints, call.place, call.receivers)
         else:
             return None
         return self.apply_definitions(call)  # a function of the application may have such a name
+
+    def _add_middleware(self, call: Call) -> None:
+        """Record what middleware receives, and the middleware that a factory or a script has not added yet."""
+        self.record(Effect.PASSES, call.arguments & self._variables.tracked, call.place, call.receivers)
+        classes = call.read_argument(0, "middleware_class")
+        names = {value.name if isinstance(value, Scope) else _name_callee(value)[1] for value in classes} - {""}
+        if names and not call.place.is_conditional and Argument() not in call.receivers:
+            for receiver in self._variables.tracked & call.receivers:
+                if isinstance(receiver.target, Starlette) and names.isdisjoint(
+                    getattr(middleware.cls, "__name__", "") for middleware in receiver.target.user_middleware
+                ):
+                    self.record(Effect.GUARDS, [receiver], call.place)
 
     def _has_made_wrapper(self, call: Call) -> bool:
         """Return whether a call has run, and its result is a tracked wrapper around all the tracked arguments."""
@@ -215,33 +246,31 @@ class Calls:
         found = [callee for callee in call.callees if isinstance(callee, Scope)]
         origins = [_name_callee(callee) for callee in call.callees]
         for module, name in origins:
-            found += [
-                scope for scope in self._variables.definitions.get(name, ()) if name and scope.file.name == module
-            ]
+            if module in self._variables.files and not any(scope.file.name == module for scope in found):
+                found += [scope for scope in self._variables.definitions.get(name, ()) if scope.file.name == module]
         if any(isinstance(receiver, Computed) for receiver in call.receivers):
             found += self._variables.definitions.get(call.name, ())
         return list(dict.fromkeys(found))
 
     def _apply_definition(self, call: Call, definition: Scope) -> Values:
         if not isinstance(definition.node, ast.ClassDef):
-            self._bind(call, definition)
+            if not call.arguments <= {Argument()} or not self._variables.tracked.isdisjoint(call.receivers):
+                self._bind(call, definition)
+            if call.may_be_included:
+                self._variables.wanted.add(definition)
             result = self._variables.read_result(definition)
-            if any("cache" in ast.unparse(mark) for mark in getattr(definition.node, "decorator_list", ())):
+            if definition.has_decorator("cache", "lru_cache", "cached"):
                 return result | {replace(value, is_returned=True) for value in result if isinstance(value, Created)}
             return frozenset(replace(v, is_returned=True) if isinstance(v, Created) else v for v in result)
-        methods = {
-            scope.name: scope
-            for name in ("__init__", "__call__")
-            for scope in self._variables.definitions.get(name, ())
-            if scope.parent is definition
-        }
-        existing = [callee.target for callee in call.callees if isinstance(callee, Existing)]
-        if any(map(is_asgi_class, existing)) or (
-            "__call__" in methods and len(_list_parameters(methods["__call__"])) == 4
-        ):
+        ancestors = self._variables.list_ancestors(definition)
+        existing = [value.target for value in ancestors | call.callees if isinstance(value, Existing)]
+        calls = [method for method in self._variables.definitions.get("__call__", ()) if method.parent in ancestors]
+        if any(map(is_asgi_class, existing)) or any(len(_list_parameters(method)) == 4 for method in calls):
             return self._wrap(call)
-        if "__init__" in methods:
-            self._bind(call, methods["__init__"])
+        constructors = self._variables.definitions.get("__init__", ())
+        if constructors := [method for method in constructors if method.parent in ancestors]:
+            for constructor in constructors:
+                self._bind(call, constructor)
             return NOTHING
         is_record = definition.node.decorator_list or any(
             isinstance(line, ast.AnnAssign) for line in definition.node.body
@@ -254,6 +283,8 @@ class Calls:
         """Add the arguments of a call to the parameters of a function."""
         assert isinstance(function.node, ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda)
         signature = function.node.args
+        if self._receives_known(call) or not self._variables.tracked.isdisjoint(call.receivers):
+            self._variables.wanted.add(function)
         parameters = _list_parameters(function)
         if function.parent and isinstance(function.parent.node, ast.ClassDef) and parameters[:1] in (["self"], ["cls"]):
             self._variables.assign(function, parameters.pop(0), call.receivers & self._variables.tracked)
@@ -280,7 +311,7 @@ class Calls:
             return call.arguments
         if libraries and libraries <= sys.stdlib_module_names:
             self._apply_callbacks(call)
-            return call.arguments
+            return replace(call, keywords={**call.keywords, "key": NOTHING}).arguments
         classes = [callee.target for callee in call.callees if isinstance(callee, Existing)]
         classes = [cls for cls in classes if issubclass(type(cls), type)]
         if any(map(is_asgi_class, classes)):
@@ -302,6 +333,8 @@ class Calls:
         """Record a call of middleware. Its result stands for what it wraps, so that mounting it counts."""
         wrapped = call.arguments & self._variables.tracked
         self.record(Effect.WRAPS, wrapped, call.place)
+        route_lists = [value for value in call.arguments if isinstance(value, RoutesOf) and _is_router(value.whole)]
+        self.record(Effect.WRAPS, route_lists, call.place)
         return wrapped | {value for value in call.read_argument(0, "app") if isinstance(value, Computed)}
 
     def _pass_to_unknown(self, call: Call, *, may_wrap: bool = True) -> Values:
@@ -320,8 +353,18 @@ class Calls:
             return NOTHING
         if call.is_discarded or call.is_decorator or not may_wrap:
             return NOTHING
+        written = [
+            *call.node.args[: len(call.positional)],
+            *(keyword.value for keyword in call.node.keywords if keyword.arg),
+        ]
+        # An application in a list, as in `args=[app]`, is meant for some other function.
+        single = [
+            values
+            for values, node in zip([*call.positional, *call.keywords.values()], written, strict=False)
+            if not isinstance(node, ast.List | ast.Tuple | ast.Dict)
+        ]
         applications = frozenset(
-            target for target in given if target in call.arguments and is_application(target.target)
+            target for target in given & call.unpacked.union(*single) if is_application(target.target)
         )
         self.record(Effect.PASSES, applications, call.place, call.receivers)
         return applications

@@ -8,13 +8,14 @@ from __future__ import annotations
 
 import ast
 import builtins
+import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from functools import lru_cache
 from importlib.machinery import SourcelessFileLoader
 from types import CodeType
 
-from app_framework.boot.inspection.own_code import OwnFile
+from app_framework.boot.inspection.own_code import OwnFile, read_words
 from app_framework.boot.inspection.source_text import parse_text, resolve_import
 from app_framework.web.application.inclusions.calls import LOOKUPS, MOUNTS, Call, Calls, Effect, Place, Use
 from app_framework.web.application.inclusions.values import (
@@ -23,7 +24,6 @@ from app_framework.web.application.inclusions.values import (
     Computed,
     Created,
     Existing,
-    RoutesOf,
     Scope,
     Values,
     read_module,
@@ -32,6 +32,11 @@ from app_framework.web.application.inclusions.values import (
 from app_framework.web.application.inclusions.variables import Variables
 
 _INCLUDING_WORDS = frozenset({"include_router", *MOUNTS}) - {"host"}
+_REFLECTING_WORDS = frozenset({"getattr", "vars", "__dict__", "modules", "host"})
+_DECLARATION = re.compile(
+    r"^[ \t]*@\w+\.(?:get|post|put|patch|delete|websocket)\(|^\w+(?:: *APIRouter)? *= *APIRouter\(", re.MULTILINE
+)
+"""The only ways in which most modules mention their router. Such a module is not parsed."""
 _WRITERS = ("append", "appendleft", "extend", "insert", "add", "update", "setdefault")
 _ROUTE_LISTS = ("routes", "user_middleware")
 _Function = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
@@ -43,15 +48,21 @@ def find_uses(files: Sequence[OwnFile], objects: Iterable[object]) -> dict[int, 
     identities = {target.identity for target in variables.tracked}
     variables.words.update(_INCLUDING_WORDS, LOOKUPS, ["routes"])
     for file in files:
-        existing = list(variables.list_existing(file.name).items())
-        variables.words.update(name for name, value in existing if id(value) in identities)
+        for name, value in list(variables.list_existing(file.name).items()):
+            is_collection = type(value) in (list, tuple, set, dict) and not name.startswith("__")
+            if id(value) in identities or (
+                is_collection and variables.read_existing(file.name, name) & variables.tracked
+            ):
+                variables.words.add(name)
     calls = Calls(variables)
     trees: dict[OwnFile, ast.Module | None] = {}
+    mentioned = {file: read_words(_DECLARATION.sub("", file.text)) for file in files}
     progress = None
-    while progress != (progress := (variables.changes, len(variables.words), len(variables.needed))):
+    while progress != variables.progress:
+        progress = variables.progress
         calls.uses.clear()
         for file in files:
-            if file not in trees and _is_worth_reading(file, variables):
+            if file not in trees and _is_worth_reading(file, mentioned[file], variables):
                 trees[file] = parse_text(file.text) if file.path.suffix == ".py" else None
         for file, tree in trees.items():
             if not (tree and _trace_file(file, tree, variables, calls)) and _may_include(file):
@@ -59,8 +70,10 @@ def find_uses(files: Sequence[OwnFile], objects: Iterable[object]) -> dict[int, 
     return {target.identity: uses for target, uses in calls.uses.items()}
 
 
-def _is_worth_reading(file: OwnFile, variables: Variables) -> bool:
-    return file.path.suffix != ".py" or file.name in variables.needed or not file.words.isdisjoint(variables.words)
+def _is_worth_reading(file: OwnFile, mentioned: frozenset[str], variables: Variables) -> bool:
+    if file.path.suffix != ".py" or file.name in variables.needed:
+        return True
+    return not (mentioned.isdisjoint(variables.words) and file.defined_names.isdisjoint(variables.called))
 
 
 def _trace_file(file: OwnFile, tree: ast.Module, variables: Variables, calls: Calls) -> bool:
@@ -155,7 +168,7 @@ class _Tracer:
                 return self._evaluate(owner)
             case ast.IfExp(condition, first, second):
                 self._evaluate(condition)
-                return self.run([first, second])
+                return _Tracer(self._scope, self._variables, self._calls, is_conditional=True).run([first, second])
             case ast.Compare() | ast.JoinedStr() | ast.UnaryOp():
                 self.run(ast.iter_child_nodes(node))
             case _:
@@ -175,15 +188,35 @@ class _Tracer:
         scope = self._variables.enter(node, self._scope.file, self._scope)
         inner = _Tracer(scope, self._variables, self._calls, is_conditional=self._is_conditional)
         for decorator in getattr(node, "decorator_list", ()):
-            if isinstance(decorator, ast.Call):
-                self._call(decorator, is_decorator=True)
-        if not isinstance(node, ast.ClassDef):
+            self._decorate(decorator, scope)
+        if isinstance(node, ast.ClassDef):
+            self._variables.assign_bases(scope, self.run(node.bases))
+        elif self._is_worth_tracing(scope):
             self._assign_parameters(node, scope)
+        else:
+            return frozenset([scope])
         if isinstance(node, ast.Lambda):
             self._variables.assign_result(scope, inner.run([node.body]))
         else:
             inner.run(node.body)
         return frozenset([scope])
+
+    def _is_worth_tracing(self, function: Scope) -> bool:
+        """Return whether a function may meet a tracked object. Most are handlers and services, which cannot."""
+        if isinstance(self._scope.node, _Function) or function in self._variables.wanted:
+            return True
+        return not (function.words.isdisjoint(self._variables.words) and function.words.isdisjoint(_REFLECTING_WORDS))
+
+    def _decorate(self, decorator: ast.expr, decorated: Scope) -> None:
+        """Give a function to its decorator, if it returns a tracked object. The decorator may include that."""
+        if isinstance(decorator, ast.Call):
+            callees = self._call(decorator, is_decorator=True)
+        else:
+            callees = self._evaluate(decorator)
+        if self._variables.is_relevant(decorated):
+            node = ast.Call(decorator, [], [])
+            given: list[Values] = [frozenset([decorated])]
+            self._calls.apply(Call(node, self._locate(decorator), "", callees, positional=given, is_decorator=True))
 
     def _assign_parameters(self, node: _Function, function: Scope) -> None:
         positional = [*node.args.posonlyargs, *node.args.args]
@@ -194,9 +227,10 @@ class _Tracer:
         for parameter, default in defaults:
             if default is not None:
                 self._variables.assign(function, parameter.arg, self._evaluate(default))
+        is_bean = function.has_decorator("bean")
         for parameter in (*positional, *node.args.kwonlyargs):
             # A bean can receive the routers of the scan.
-            is_injected = _is_bean(node) and parameter.annotation and "Router" in ast.unparse(parameter.annotation)
+            is_injected = is_bean and parameter.annotation and "Router" in ast.unparse(parameter.annotation)
             self._variables.assign(function, parameter.arg, frozenset([Computed() if is_injected else Argument()]))
 
     def _branch(self, node: ast.If | ast.Match) -> None:
@@ -205,11 +239,14 @@ class _Tracer:
             for pattern in (inner for case in node.cases for inner in ast.walk(case.pattern)):
                 if name := getattr(pattern, "name", None):
                     self._variables.assign(self._scope, name, subject)
-        _Tracer(self._scope, self._variables, self._calls, is_conditional=True).run(ast.iter_child_nodes(node))
+        # The code of a script is not a choice. It is what the author runs.
+        is_script = isinstance(node, ast.If) and "__main__" in ast.unparse(node.test)
+        inner = _Tracer(self._scope, self._variables, self._calls, is_conditional=self._is_conditional or not is_script)
+        inner.run(ast.iter_child_nodes(node))
 
     def _return(self, node: ast.stmt | ast.expr, values: Values) -> None:
         self._variables.assign_result(self._scope, values)
-        if _is_bean(self._scope.node):
+        if self._scope.has_decorator("bean"):
             self._calls.record_listing(values, Place(self._scope.file, node.lineno, is_conditional=True))
 
     def _assign_all(self, statement: ast.stmt, targets: Sequence[ast.expr], value: ast.expr) -> None:
@@ -233,6 +270,8 @@ class _Tracer:
             values = self._evaluate(value)
         for target in targets:
             self._assign(target, values)
+            if isinstance(target, ast.Name) and isinstance(value, ast.Name | ast.Attribute):
+                self._variables.add_alias(self._scope, target.id, value)
 
     def _assign(self, target: ast.expr, values: Values) -> None:
         match target:
@@ -243,7 +282,8 @@ class _Tracer:
                 if name in _ROUTE_LISTS and self._find_class(owner) is None:
                     self._calls.record_inclusion(values, self._locate(target), owners)
                 else:
-                    self._variables.assign_attribute(owners, name, values, self._find_class(owner))
+                    followed = self._variables.select_followed(values)
+                    self._variables.assign_attribute(owners, name, followed, self._find_class(owner))
             case ast.Subscript(collection):
                 self._add_items(collection, values)
             case ast.Tuple(items) | ast.List(items):
@@ -252,12 +292,12 @@ class _Tracer:
             case ast.Starred(item):
                 self._assign(item, values)
 
-    def _add_items(self, collection: ast.expr, values: Values) -> None:
+    def _add_items(self, collection: ast.expr, values: Values, seen: tuple[ast.expr, ...] = ()) -> None:
         """Add values to a collection. Where its other names are not known, any code may find them in it."""
         if isinstance(collection, ast.Name):
-            route_lists = frozenset(value for value in self._evaluate(collection) if isinstance(value, RoutesOf))
-            if route_lists:
-                self._calls.record_inclusion(values, self._locate(collection), route_lists)
+            for scope, original in self._variables.list_aliases(self._scope, collection.id):
+                if original not in seen:
+                    _Tracer(scope, self._variables, self._calls)._add_items(original, values, (*seen, original))
             self._variables.add_items(self._scope, collection.id, values)
             signature = getattr(self._scope.node, "args", None)
             if signature is None or collection.id not in [parameter.arg for parameter in signature.args]:
@@ -280,6 +320,8 @@ class _Tracer:
             name = node.func.attr
             receivers = self._evaluate(node.func.value)
             callees = self._variables.read_attribute(receivers, name, self._find_class(node.func.value))
+            if isinstance(node.func.value, ast.Call) and (cls := self._find_class(node.func.value.func, ("super",))):
+                callees |= self._variables.read_attribute(self._variables.list_ancestors(cls), name)
         else:
             name = node.func.id if isinstance(node.func, ast.Name) else ""
             callees = self._evaluate(node.func)
@@ -295,6 +337,7 @@ class _Tracer:
             unpacked=self.run([*node.args[starred:], *(keyword.value for keyword in node.keywords if not keyword.arg)]),
             is_discarded=is_discarded,
             is_decorator=is_decorator,
+            may_be_included=not (is_discarded or is_decorator or self._scope.words.isdisjoint(_INCLUDING_WORDS)),
             assigned=list(assigned),
         )
         result = self._call_with_name(call)
@@ -313,8 +356,11 @@ class _Tracer:
         match call.name, texts:
             case "getattr", [_, str(name), *_]:
                 return self._variables.read_attribute(call.read_argument(0), name) | call.read_argument(2)
-            case "getattr", _:
-                return frozenset([Computed()])
+            case ("getattr", _) | ("vars", [_]):
+                owners = call.read_argument(0)
+                return frozenset([Computed()]) if any(map(self._variables.may_hold, owners)) else NOTHING
+            case "vars" | "locals", []:
+                return frozenset([Computed()]) if self._scope.parent is None else NOTHING
             case "setattr", [_, str(name), _]:
                 self._variables.assign_attribute(call.read_argument(0), name, call.read_argument(2), None)
                 return NOTHING
@@ -325,9 +371,9 @@ class _Tracer:
                 return read_module(name)
         return None
 
-    def _find_class(self, owner: ast.expr) -> Scope | None:
-        """Return the class around the code, if an expression is `self` or `cls`."""
-        scope: Scope | None = self._scope if isinstance(owner, ast.Name) and owner.id in ("self", "cls") else None
+    def _find_class(self, owner: ast.expr, names: tuple[str, ...] = ("self", "cls")) -> Scope | None:
+        """Return the class around the code, if an expression is one of some names."""
+        scope: Scope | None = self._scope if isinstance(owner, ast.Name) and owner.id in names else None
         while scope is not None and not isinstance(scope.node, ast.ClassDef):
             scope = scope.parent
         return scope
@@ -348,8 +394,3 @@ def _count_assignments(module: ast.AST) -> Counter[str]:
         elif not isinstance(node, _Function | ast.ClassDef):
             waiting += ast.iter_child_nodes(node)
     return counts
-
-
-def _is_bean(node: ast.AST) -> bool:
-    marks = (mark.func if isinstance(mark, ast.Call) else mark for mark in getattr(node, "decorator_list", ()))
-    return any(getattr(mark, "id", getattr(mark, "attr", "")) == "bean" for mark in marks)

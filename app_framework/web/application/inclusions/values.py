@@ -5,6 +5,7 @@ from __future__ import annotations
 import ast
 import sys
 from dataclasses import dataclass, field
+from functools import cached_property
 from types import ModuleType
 from typing import TypeAlias
 
@@ -12,6 +13,7 @@ from app_framework.boot.inspection.own_code import OwnFile
 
 NESTING_MAX = 4
 """The depth to which collections in variables are searched."""
+_SCOPES = (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda, ast.ClassDef)
 _PLAIN = (str, bytes, int, float, bool, type(None))
 
 
@@ -76,12 +78,31 @@ class Scope:
     file: OwnFile
     node: ast.AST
     parent: Scope | None
-    names: frozenset[str]  # the local variables
+
+    @cached_property
+    def names(self) -> frozenset[str]:
+        """The local variables of the class or function."""
+        return _list_locals(self.node)
+
+    @cached_property
+    def words(self) -> frozenset[str]:
+        """The names in the text of the module, or in that of the class or function without its decorators."""
+        if isinstance(self.node, ast.stmt | ast.expr):
+            return self.file.list_words(self.node.lineno, self.node.end_lineno or self.node.lineno)
+        return self.file.words
 
     @property
     def name(self) -> str:
         """The name of the class or function."""
         return getattr(self.node, "name", "")
+
+    def has_decorator(self, *names: str) -> bool:
+        """Return whether the class or function has a decorator with one of some names, in any module."""
+        for decorator in getattr(self.node, "decorator_list", ()):
+            written = decorator.func if isinstance(decorator, ast.Call) else decorator
+            if getattr(written, "id", getattr(written, "attr", "")) in names:
+                return True
+        return False
 
 
 Value: TypeAlias = Existing | RoutesOf | NotImported | Computed | Created | Argument | IncludeMethod | Scope
@@ -98,8 +119,8 @@ def read_object(target: object, depth: int = 0) -> Values:
         if issubclass(kind, collection):
             if depth == NESTING_MAX:
                 return NOTHING
-            read_items = dict.values if collection is dict else collection.__iter__
-            items = [item for item in list(read_items(target)) if type(item) not in _PLAIN]  # type: ignore[arg-type]
+            read_items = vars(collection)["values" if collection is dict else "__iter__"]  # not that of a subclass
+            items = [item for item in list(read_items(target)) if type(item) not in _PLAIN]
             return NOTHING.union(*(read_object(item, depth + 1) for item in items))
     return frozenset([Existing.of(target)])
 
@@ -115,3 +136,24 @@ def name_module(value: Value) -> str:
     if isinstance(value, Existing) and issubclass(type(value.target), ModuleType):
         return str(vars(value.target).get("__name__", ""))
     return value.name if isinstance(value, NotImported) else ""
+
+
+def _list_locals(scope: ast.AST) -> frozenset[str]:
+    names: set[str] = set()
+    outer: set[str] = set()
+    waiting = list(ast.iter_child_nodes(scope))
+    while waiting:
+        node = waiting.pop()
+        if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store):
+            names.add(node.id)
+        elif isinstance(node, ast.arg):
+            names.add(node.arg)
+        elif isinstance(node, ast.alias):
+            names.add(node.asname or node.name.partition(".")[0])
+        elif isinstance(node, ast.Global | ast.Nonlocal):
+            outer.update(node.names)
+        elif isinstance(node, (*_SCOPES, ast.MatchAs, ast.MatchStar)):
+            names.add(getattr(node, "name", None) or "")
+        if not isinstance(node, _SCOPES):
+            waiting += ast.iter_child_nodes(node)
+    return frozenset(names - outer)

@@ -7,6 +7,7 @@ import inspect
 import sys
 from collections import defaultdict
 from collections.abc import Hashable, Iterator, Mapping
+from itertools import accumulate
 
 from app_framework.boot.inspection.own_code import OwnFile
 from app_framework.web.application.inclusions.values import (
@@ -25,12 +26,14 @@ from app_framework.web.application.inclusions.values import (
     read_module,
     read_object,
 )
+from app_framework.web.application.parts import is_asgi_class
 
 INCLUDE_METHODS = ("include_router", "mount", "host")
 RESULT = "return"
 """The variable that holds what a function returns or yields."""
+BASES = "class"
+"""The variable that holds the base classes of a class."""
 _NAME_PARTS_MAX = 8  # `node = node.parent` would make names longer for ever
-_SCOPES = (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda, ast.ClassDef)
 
 
 class Variables:
@@ -41,8 +44,9 @@ class Variables:
         tracked: the routers, applications, routes and middleware that modules have.
 
     Attributes:
-        changes: the number of times that a value was added.
-        words: the names through which a tracked object can be reached. A file without any of them cannot use one.
+        words: the names through which a tracked object can be reached. Code without any of them is not read.
+        called: the names of the classes and functions whose files are read for their calls.
+        wanted: the functions that are read for their calls.
         needed: the modules that are not imported, and whose variables were read.
         definitions: the classes and functions, by name.
     """
@@ -50,27 +54,64 @@ class Variables:
     def __init__(self, files: Mapping[str, OwnFile], tracked: frozenset[Existing]) -> None:
         self.files = files
         self.tracked = tracked
-        self.changes = 0
+        self._changes = 0
         self.words: set[str] = set()
+        self.called: set[str] = set()
+        self.wanted: set[Scope] = set()
         self.needed: set[str] = set()
         self.definitions: dict[str, list[Scope]] = defaultdict(list)
         self._values: dict[Hashable, Values] = {}
         self._imports: dict[tuple[Hashable, str], set[tuple[str, str]]] = defaultdict(set)
         self._existing: dict[tuple[str, str], Values] = {}
+        self._classes: dict[str, set[Scope | None]] = defaultdict(set)  # those that assign an attribute, by its name
+        self._aliases: dict[tuple[Hashable, str], set[tuple[Scope, ast.expr]]] = defaultdict(set)
+        self._packages = {above for name in files for above in accumulate(name.split(".")[:-1], "{}.{}".format)}
+        self._holders: dict[Existing, bool] = {}
+        self._members: dict[tuple[Existing, str], Values] = {}
+        self._created: dict[ast.Call, set[tuple[str, str]]] = defaultdict(set)  # the variables with each result
         self._scopes: dict[ast.AST, Scope] = {}
+
+    @property
+    def progress(self) -> int:
+        """A number that grows with everything that is learned."""
+        return self._changes + len(self.words) + len(self.called) + len(self.wanted) + len(self.needed)
 
     def enter(self, node: ast.AST, file: OwnFile, parent: Scope | None) -> Scope:
         """Return the scope of a module, a class or a function."""
         if node not in self._scopes:
-            scope = Scope(file, node, parent, _list_locals(node) if parent else frozenset())
+            scope = Scope(file, node, parent)
             self._scopes[node] = scope
-            self.definitions[scope.name].append(scope)
-            self.changes += 1
+            if scope.name:
+                self.definitions[scope.name].append(scope)
+            self._changes += 1
         return self._scopes[node]
 
     def is_relevant(self, value: Value) -> bool:
         """Return whether a value is a tracked object, or may lead to one."""
+        if isinstance(value, Scope):
+            return not self.tracked.isdisjoint(self.read_result(value))
         return value in self.tracked or isinstance(value, RoutesOf | Computed) or name_module(value) in self.files
+
+    def select_followed(self, values: Values) -> Values:
+        """Return the values that are followed into parameters, results and attributes. All would take minutes."""
+        return frozenset(filter(self._is_followed, values))
+
+    def may_hold(self, value: Value) -> bool:
+        """Return whether a value may have a tracked object as an attribute."""
+        if isinstance(value, Computed) or name_module(value) in self.files:
+            return True
+        if isinstance(value, NotImported):
+            return value.name in self._packages
+        if isinstance(value, Existing) and value not in self._holders:
+            self._holders[value] = not self.tracked.isdisjoint(map(Existing.of, _list_attributes(value.target)))
+        return isinstance(value, Existing) and self._holders[value]
+
+    def _is_followed(self, value: Value) -> bool:
+        if isinstance(value, Existing):
+            return value in self.tracked or self.may_hold(value) or is_asgi_class(value.target)
+        if isinstance(value, Scope | NotImported):
+            return self.is_relevant(value)
+        return True
 
     def read(self, scope: Scope, name: str) -> Values:
         """Return the values of a name, as the code of a scope sees it."""
@@ -95,7 +136,8 @@ class Variables:
             values |= self._read_member(origin, imported, seen)
         for origin, _ in self._imports.get((module, "*"), ()):
             values |= self.read_global(origin, name, seen)
-        if module in self.files and self.files[module].module is None:
+        file = self.files.get(module)
+        if file is not None and file.module is None and name in file.words and name not in file.defined_names:
             self.needed.add(module)
         return values | existing
 
@@ -112,21 +154,44 @@ class Variables:
 
     def find_created(self, created: Created) -> Iterator[Existing]:
         """Yield the tracked objects in the variables of modules that a call may have created."""
-        for key, values in self._values.items():
-            if isinstance(key, tuple) and isinstance(key[0], str) and Created(created.call, is_returned=True) in values:
-                yield from (value for value in self.tracked if value in self.read_existing(*key))
+        for module, name in self._created.get(created.call, ()):
+            yield from self.tracked & self.read_existing(module, name)
 
     def assign(self, scope: Scope, name: str, values: Values) -> None:
         """Add values to a variable."""
         owner = _find_owner(scope, name)
         self._add((owner, name), values, name if isinstance(owner, str) else "")
+        for value in values:
+            if isinstance(owner, str) and isinstance(value, Created) and value.is_returned:
+                self._created[value.call].add((owner, name))
         if isinstance(owner, Scope) and isinstance(owner.node, ast.ClassDef):
             self.assign_attribute(NOTHING, name, values, owner)
+            if any(ast.unparse(base).endswith("Enum") for base in owner.node.bases):
+                self.assign_attribute(NOTHING, "value", values, owner)
+
+    def assign_bases(self, cls: Scope, values: Values) -> None:
+        """Add base classes to a class."""
+        self._add((cls, BASES), values, "")
+
+    def list_ancestors(self, cls: Scope) -> Values:
+        """Return a class with its base classes, at any depth."""
+        ancestors: set[Value] = {cls}
+        waiting = [cls]
+        while waiting:
+            further = self._values.get((waiting.pop(), BASES), NOTHING) - ancestors
+            ancestors |= further
+            waiting += [base for base in further if isinstance(base, Scope)]
+        return frozenset(ancestors)
 
     def assign_result(self, function: Scope, values: Values) -> None:
         """Add values to what a function returns."""
-        self._add((function, RESULT), values, function.name)
-        if any(ast.unparse(mark).endswith("property") for mark in getattr(function.node, "decorator_list", ())):
+        values = self.select_followed(values)
+        # Names of methods are too common to read all code that has one, unless it leads to a known object.
+        is_function = function.parent is not None and function.parent.parent is None
+        self._add((function, RESULT), values, function.name if is_function or values & self.tracked else "")
+        if is_function and any(isinstance(value, Created) for value in values):
+            self.words.add(function.name)
+        if values and function.has_decorator("property", "cached_property"):
             self.assign_attribute(NOTHING, function.name, values, function.parent)
 
     def read_result(self, function: Scope) -> Values:
@@ -145,12 +210,23 @@ class Variables:
             seen |= further
             waiting += further
 
+    def add_alias(self, scope: Scope, name: str, original: ast.expr) -> None:
+        """Note that a variable is another name for a collection."""
+        aliases = self._aliases[_find_owner(scope, name), name]
+        if (scope, original) not in aliases:
+            aliases.add((scope, original))
+            self._changes += 1
+
+    def list_aliases(self, scope: Scope, name: str) -> list[tuple[Scope, ast.expr]]:
+        """Return the expressions for which a variable is another name, each with its scope."""
+        return list(self._aliases.get((_find_owner(scope, name), name), ()))
+
     def add_import(self, scope: Scope, name: str, module: str, imported: str) -> None:
         """Note that a variable is what another module has under some name."""
         origins = self._imports[_find_owner(scope, name), name]
         if (module, imported) not in origins:
             origins.add((module, imported))
-            self.changes += 1
+            self._changes += 1
         if imported in self.words and name != "*":
             self.words.add(name)
 
@@ -158,10 +234,10 @@ class Variables:
         """Add values to an attribute. Objects are not told apart, except for `self` in the methods of a class."""
         for module in filter(None, map(name_module, owners)):
             self._add((module, name), values, name)
-        self._add(name, values, name)
-        self._add((cls, "self", name), values, name)
-        if cls is not None and (cls, "self", name) not in self._values:
-            self._values[cls, "self", name] = NOTHING
+        word = "" if self.tracked.isdisjoint(values) else name
+        self._add(name, values, word)
+        self._add((cls, "self", name), values, word)
+        self._classes[name].add(cls)
 
     def read_attribute(self, owners: Values, name: str, cls: Scope | None = None) -> Values:
         """Return the values of an attribute of some objects. `cls` is the class, if the object is `self`."""
@@ -172,8 +248,11 @@ class Variables:
             values.add(IncludeMethod(name))
         if owners and all(map(name_module, owners)):
             return frozenset(values)
-        if cls is not None and (cls, "self", name) in self._values:
-            return self._values[cls, "self", name].union(values, self._values.get((None, "self", name), NOTHING))
+        if cls is not None and cls in self._classes[name]:
+            for other in self._classes[name]:
+                if other is None or other in self.list_ancestors(cls) or cls in self.list_ancestors(other):
+                    values.update(self._values.get((other, "self", name), NOTHING))
+            return frozenset(values)
         return self._values.get(name, NOTHING).union(values)
 
     def _read_attribute_of(self, owner: Value, name: str) -> Values:
@@ -182,13 +261,18 @@ class Variables:
                 return self._read_member(module, name) & self.tracked | {Computed()}
             return self._read_member(module, name)
         if isinstance(owner, Computed):
-            return frozenset([owner if name == "routes" else Computed(name)])
+            return frozenset([owner if name == "routes" else Computed(name)]) if name in self.words else NOTHING
         if isinstance(owner, Argument):
             return frozenset([owner])
         if isinstance(owner, RoutesOf):
             return frozenset([owner]) if name in ("endpoint", "app") else NOTHING
         if not isinstance(owner, Existing):
             return NOTHING
+        if (owner, name) not in self._members:
+            self._members[owner, name] = self._read_existing_attribute(owner, name)
+        return self._members[owner, name]
+
+    def _read_existing_attribute(self, owner: Existing, name: str) -> Values:
         member = inspect.getattr_static(owner.target, name, owner)
         if owner not in self.tracked:
             return NOTHING if member is owner else read_object(member)
@@ -204,7 +288,7 @@ class Variables:
         is_unknown = not values and module not in self.files and full_name.count(".") < _NAME_PARTS_MAX
         if is_unknown or full_name in self.files or full_name in sys.modules:
             return values | read_module(full_name)
-        if not values and any(known.startswith(f"{full_name}.") for known in self.files):
+        if not values and full_name in self._packages:
             return frozenset([NotImported(full_name)])  # a folder without `__init__.py`
         return values
 
@@ -212,9 +296,16 @@ class Variables:
         known = self._values.get(key, NOTHING)
         if not values <= known:
             self._values[key] = known | values
-            self.changes += 1
-            if word and any(self.is_relevant(value) and not name_module(value) for value in values):
+            self._changes += 1
+            if word and any(value in self.tracked or isinstance(value, RoutesOf | Computed) for value in values):
                 self.words.add(word)
+
+
+def _list_attributes(target: object) -> list[object]:
+    try:
+        return list(object.__getattribute__(target, "__dict__").values())
+    except AttributeError:
+        return []
 
 
 def _find_owner(scope: Scope, name: str) -> Scope | str:
@@ -225,24 +316,3 @@ def _find_owner(scope: Scope, name: str) -> Scope | str:
             return current
         current = current.parent
     return scope.file.name
-
-
-def _list_locals(scope: ast.AST) -> frozenset[str]:
-    names: set[str] = set()
-    outer: set[str] = set()
-    waiting = list(ast.iter_child_nodes(scope))
-    while waiting:
-        node = waiting.pop()
-        if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store):
-            names.add(node.id)
-        elif isinstance(node, ast.arg):
-            names.add(node.arg)
-        elif isinstance(node, ast.alias):
-            names.add(node.asname or node.name.partition(".")[0])
-        elif isinstance(node, ast.Global | ast.Nonlocal):
-            outer.update(node.names)
-        elif isinstance(node, (*_SCOPES, ast.MatchAs, ast.MatchStar)):
-            names.add(getattr(node, "name", None) or "")
-        if not isinstance(node, _SCOPES):
-            waiting += ast.iter_child_nodes(node)
-    return frozenset(names - outer)
