@@ -77,8 +77,8 @@ class Tables:
             while not all(  # noqa: ASYNC110 (no event tells of it)
                 len(each.active) == copies and each.owner[0] == each.nodes[0]
                 for node in self.pair
-                for each in (node.records[name].partitions if name in node.records else [None])
-                if each is not None
+                if name in node.records
+                for each in node.records[name].partitions
             ):
                 await asyncio.sleep(0.05)
         await asyncio.sleep(2)
