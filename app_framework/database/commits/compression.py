@@ -65,7 +65,7 @@ class Compression:
             self._rows[table] += added
 
     def note_commit(self) -> None:
-        """Take note that more commits are likely."""
+        """Take note that more commits are likely. Any thread may call this."""
         if self._begins_s < math.inf:  # a copy during the start is no sign of a feed
             self._committed_s = time.monotonic()
 

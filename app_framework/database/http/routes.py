@@ -19,6 +19,7 @@ from typing_extensions import TypedDict
 
 from app_framework.boot import ApplicationContext
 from app_framework.database import Branch, Database, TableSchema, UnknownTableError
+from app_framework.database.database import core_of
 from app_framework.database.files.compression import UnpackedTooLargeError, compression_of, unpacked
 from app_framework.database.files.errors import FileRefusedError
 from app_framework.database.files.formats import FORMATS, FileFormat
@@ -133,6 +134,7 @@ async def insert_rows(
     """Insert rows into a table in one commit. A row replaces an existing row with the same key."""
     schema = _schema(database, table)
     access_of(request).check_branch(branch, "POST")
+    core_of(database).compression.note_commit()  # or a long checkpoint might begin while the rows are read
     headers = request.headers
     row_format = read_format(headers.get("content-type", ""), headers.get("content-encoding", ""))
     unpacked_max = find_unpacked_max(properties)

@@ -21,7 +21,9 @@ from app_framework.database.database import core_of
 from app_framework.database.engine.duckdb import Cursor
 from app_framework.database.model.rows import Row
 from app_framework.database.versions.history import DataView
-from app_framework.testing import ContextRunner, DistributionTestHelper
+from app_framework.olap.autoconfigure import OlapAutoConfiguration
+from app_framework.testing import Client, ContextRunner, DistributionTestHelper
+from app_framework.web.autoconfigure import WebAutoConfiguration
 from tests.database.checkpoints import submit_checkpoint
 
 pytestmark = pytest.mark.slow
@@ -203,6 +205,22 @@ def test_a_table_without_a_source_gets_time_for_its_first_commit(file: Path, mon
         assert not is_small(database)
         monkeypatch.setattr(compression, "LONG_QUIET_S", 0)
         await_compression(database)
+
+
+def test_a_request_postpones_it_before_its_rows_are_read(file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    for name, value in {"BRIEF_ROWS_MAX": 0, "LONG_QUIET_S": 600, "FIRST_QUERY_S": 600}.items():
+        monkeypatch.setattr(compression, name, value)
+    runner = ContextRunner(auto=[WebAutoConfiguration, OlapAutoConfiguration, DatabaseAutoConfiguration])
+    properties = {"database.tables.sales.source.parquet": str(file), "server.enabled": False}
+    with runner.properties(properties).run() as context, Client(context) as client:
+        database = context[Database]
+        headers = {"content-type": "application/json"}
+        assert client.post("/database/tables/sales/rows", content=b"[{", headers=headers).status_code == 400
+        monkeypatch.setattr(compression, "FIRST_QUERY_S", 0)
+        database.confirm().result()
+        wait_until(lambda: core_of(database).idle_s > 4 * compression.QUIET_S)
+        correct_row(database, 0)  # it would wait for a checkpoint
+        assert not is_small(database)
 
 
 def test_busy_queries_postpone_it_for_a_limited_time(file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
