@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import re
-from collections.abc import Iterator
+from collections.abc import AsyncIterator, Iterator
 
 import pytest
 from fastapi import APIRouter, FastAPI, Response
@@ -172,8 +172,12 @@ def test_a_body_over_the_bound_is_not_an_internal_error_of_the_application(web: 
             FastAPI(routes=router.routes, exception_handlers={500: lambda *_: Response("", 500)})
         ],
     }[place]
-    with web.sources(*sources).properties({"server.max-body-size": "10B"}).run() as context, Client(context) as client:
-        response = client.post("/echo/a", content=_chunks(11))
+
+    async def send_without_length() -> AsyncIterator[bytes]:  # `Client` would read it first, and send its length
+        yield b"x" * 11
+
+    with web.sources(*sources).properties({"server.max-body-size": "10B"}).run() as context:
+        response = context.call(AsyncClient(context).post("/echo/a", content=send_without_length()))
     assert (response.status_code, response.json()["code"]) == (413, "TOO_LARGE")
 
 
