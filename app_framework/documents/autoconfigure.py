@@ -89,7 +89,7 @@ PHASE = 900
 """Phase before the web server, so that documents are served from the first request on."""
 RETRY_S = 1.0
 FAILED_S = 5.0
-"""The pause before background work begins again."""
+"""The backoff before background work begins again."""
 OPEN_FILES = 65_536
 """The number of open files that a node permits itself, if the system does."""
 DATABASES = "app_framework.documents.databases:DocumentDatabases"
@@ -149,7 +149,7 @@ class StorageService(Lifecycle):
     def list_names(self) -> list[str]:
         """Return the databases or tables, for people."""
         records = sorted(self._storage.records.items())
-        return [f"{self.noun} {name!r}" for name, each in records if not getattr(each, "is_deleted", False)]
+        return [f"{self.noun} {name!r}" for name, record in records if not getattr(record, "is_deleted", False)]
 
     async def start(self) -> None:
         """Open the storage."""
@@ -214,15 +214,15 @@ class TaskService(Lifecycle):
 
     def __init__(self, tasks: DatabaseTasks, tables: TableTasks | None = None) -> None:
         self._tables = tables
-        self._components = [each for each in (tasks, tables) if each is not None]
+        self._components = [component for component in (tasks, tables) if component is not None]
         self._work = BackgroundTasks("document databases")
 
     async def start(self) -> None:
         """Begin."""
         if self._tables is not None:
             await self._tables.open()
-        for each in self._components:
-            self._work.start(each.run(), type(each).__name__)
+        for component in self._components:
+            self._work.start(component.run(), type(component).__name__)
 
     async def stop(self) -> None:
         """Stop. Another node continues the tasks, or this one after its next start."""
@@ -234,7 +234,7 @@ class DocumentStoreService(Lifecycle):
 
     Args:
         store: the document store of this node, or the one that the application has instead.
-        access: answers the sessions of other nodes; None on a node that is alone.
+        access: serves the sessions of other nodes; None on a node that is alone.
     """
 
     phase = PHASE + 10  # `node_store.PHASE`
@@ -253,7 +253,7 @@ class DocumentStoreService(Lifecycle):
             await self._access.open()
 
     async def stop(self) -> None:
-        """Answer no more sessions of other nodes."""
+        """Stop serving sessions of other nodes."""
         if self._access is not None:
             await self._access.close()
 
@@ -271,7 +271,7 @@ class PrivateStorage(PrivateState):
         def list_names() -> list[str]:
             if context.is_starting or context.is_late(DATABASES) or (node and len(node.view().nodes) > 1):
                 return []
-            return [name for each in context.all(StorageService) for name in each.list_names()]
+            return [name for service in context.all(StorageService) for name in service.list_names()]
 
         hint = "Keep shared state in the database of sql.url, or join the processes in a cluster (cluster.peers)"
         super().__init__(list_names, hint)
@@ -296,7 +296,7 @@ class DocumentsIndicator(HealthIndicator):
 
         role: type[Any] = WaitingStorage
         health = health_of(self.context[DocumentDatabases], self.context.all(role))
-        warnings = [*(each.refusal for each in self.context.all(StorageService)), *self.private.details.values()]
+        warnings = [*(service.refusal for service in self.context.all(StorageService)), *self.private.details.values()]
         warning = "; ".join(filter(None, warnings))
         return replace(health, details={**health.details, "warning": warning}) if warning else health
 
@@ -316,7 +316,7 @@ class DatabasesEndpoint(Endpoint):
         from app_framework.documents.databases import DocumentDatabases
         from app_framework.documents.health import report_of
 
-        feeds = [feed for each in self.context.all(DocumentTables) for feed in each.feeds]
+        feeds = [feed for tables in self.context.all(DocumentTables) for feed in tables.feeds]
         return EndpointResponse(report_of(self.context[DocumentDatabases], feeds))
 
 
@@ -380,7 +380,7 @@ class DocumentsAutoConfiguration:
 
     @bean
     def documents_feature(self) -> Feature:
-        """Tells the other nodes that this one can have databases."""
+        """Notifies the other nodes that this one can have databases."""
         return Feature.DOCUMENTS
 
     @bean(late=UNUSED, node_only=True)
@@ -427,12 +427,12 @@ class DocumentsAutoConfiguration:
             name: functools.partial(
                 databases.create,
                 name,
-                replication_factor=each.replication_factor,
-                nodes=each.nodes,
-                settings=each.settings,
-                is_dynamic=each.dynamic_distribution,
+                replication_factor=database.replication_factor,
+                nodes=database.nodes,
+                settings=database.settings,
+                is_dynamic=database.dynamic_distribution,
             )
-            for name, each in properties.databases.items()
+            for name, database in properties.databases.items()
         }
         if node is None or messengers is None:
             return DocumentService(
@@ -555,7 +555,7 @@ class DocumentsAutoConfiguration:
 
     @configuration_check
     def check_databases(self, environment: Environment) -> None:
-        """Report mistakes in the settings of the declared databases."""
+        """Report errors in the settings of the declared databases."""
         from app_framework.documents.errors import DatabaseSettingsError
         from app_framework.documents.settings import DocumentDatabaseSettings
 

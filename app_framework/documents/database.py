@@ -206,7 +206,7 @@ class DocumentDatabase:
         ]
 
     def query(self, query: DocumentQuery, *, started_s: float | None = None) -> DocumentAnswer:
-        """Return the answer to a query. It reads nothing yet, and is read in a thread, see `DocumentAnswer`.
+        """Return the result of a query. It reads nothing yet, and is read in a thread, see `DocumentAnswer`.
 
         Args:
             query: the query.
@@ -288,7 +288,11 @@ class DocumentDatabase:
         """Return the hashes of content that is not stored here."""
 
         def work() -> list[str]:
-            return [each for each in hashes if not has_content(self.file.writer, each, self._now_ms())]
+            return [
+                content_hash
+                for content_hash in hashes
+                if not has_content(self.file.writer, content_hash, self._now_ms())
+            ]
 
         return await self.in_transaction(work)
 
@@ -384,9 +388,9 @@ class DocumentDatabase:
         theirs = pull.restarts
         if theirs is not None and (theirs.forks(known, seen, own=self.file.log) or self._must_supersede(theirs)):
             await self.in_transaction(lambda: self.file.learn_restarts(theirs))
-        if pull.node and (tells := theirs is not None) != (pull.node in self.file.restart_relays):
-            with suppress(DatabaseWriteError):  # the disk is full; the next pull tells it again
-                await self.in_transaction(lambda: self.file.note_restart_relay(pull.node, relays=tells))
+        if pull.node and (relays := theirs is not None) != (pull.node in self.file.restart_relays):
+            with suppress(DatabaseWriteError):  # the disk is full; the next pull reports it again
+                await self.in_transaction(lambda: self.file.note_restart_relay(pull.node, relays=relays))
 
     def _must_supersede(self, theirs: Restarts | None) -> bool:
         """Return whether a wrong clock makes another replica take a lost state of this file for the present one."""
@@ -396,7 +400,7 @@ class DocumentDatabase:
         )
 
     async def admit(self, pull: Pull) -> None:
-        """Record what another replica knows, because its request for changes confirms earlier answers.
+        """Record what another replica knows, because its request for changes confirms earlier responses.
 
         Raises:
             RestoredFileError: the file of this replica is an older copy of itself.
@@ -437,7 +441,7 @@ class DocumentDatabase:
             await wait_briefly(self._confirmed, OBJECTION_S)
         if self.file.is_restored:
             raise RestoredFileError(str(self.file.path))
-        others = {each.node for each in self.record.members if each.exists} - {self.node}
+        others = {member.node for member in self.record.members if member.exists} - {self.node}
         if self._has_met_all() or not others.issubset(self.file.restart_relays):
             await self.in_transaction(self.file.confirm)
         else:
@@ -454,7 +458,7 @@ class DocumentDatabase:
 
     def _has_met_all(self) -> bool:
         """Return whether every other replica has compared its numbers with this file since it was opened."""
-        return {each.log for each in self.record.members if each.node != self.node and each.exists} <= self._met
+        return {member.log for member in self.record.members if member.node != self.node and member.exists} <= self._met
 
     def _check(self, seen: ChangeVector, log: str) -> None:
         """Compare the numbers of this file with what another replica knows of it."""
@@ -472,14 +476,14 @@ class DocumentDatabase:
 
     def others(self) -> list[ChangeVector | None]:
         """Return what each other replica knows; None for one that has not pulled since this node started."""
-        return [self.seen_by.get(each) for each in self.record.logs.items() if each[0] != self.node]
+        return [self.seen_by.get(replica) for replica in self.record.logs.items() if replica[0] != self.node]
 
     def copies_of(self, vector: ChangeVector) -> int:
         """Return how many other replicas have stored a change."""
         return sum(seen is not None and seen.covers(vector) for seen in self.others())
 
     def _notify_waiters(self) -> None:
-        """Answer the writes that wait for other replicas and are stored on enough of them."""
+        """Complete the writes that wait for other replicas and are stored on enough of them."""
         for waiter in tuple(self._waiters):
             if not waiter.done.done() and self.copies_of(waiter.written) >= waiter.wanted:
                 waiter.done.set_result(None)

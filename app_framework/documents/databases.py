@@ -66,7 +66,7 @@ WRITERS_MAX = 16
 RESTORING = ".restoring"
 """The ending of the folder of a database that is being restored. What a killed node leaves of it is removed."""
 UNCLEAR_S = 300.0
-"""The time after which a decision whose answer was lost is surely made or not."""
+"""The time after which a metadata change whose response was lost is surely made or not."""
 
 
 class DocumentDatabases(Mapping[str, DocumentDatabase]):
@@ -80,7 +80,7 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
         nodes: returns the nodes on which a database can be placed, this one among them.
         tag: returns the tag of a node, which change vectors show.
         cluster: returns the id of the cluster of the node; empty while it has none yet.
-        inactive: returns the nodes that do not answer now.
+        inactive: returns the nodes that do not respond now.
         lacking: returns the nodes that cannot have databases, because of their release or their starters.
         begin: called before the first change of the cluster, which gives its nodes their tags.
         limits: the limits of each database.
@@ -155,7 +155,7 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
 
     @property
     def store(self) -> FollowedStore:
-        """The consensus store, for decisions on databases."""
+        """The consensus store, for the metadata of databases."""
         return self.registry.store
 
     # -- life of the node ----------------------------------------------------------------------------------------------
@@ -219,12 +219,12 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
         return len(self.local.served)
 
     def working_nodes(self, name: str) -> tuple[list[str], Collection[str]]:
-        """Return the nodes that have a complete copy of a database, and the nodes of the cluster that do not answer."""
-        members = [each.node for each in self.record(name).members if each.exists and each.state == "member"]
+        """Return the nodes that have a complete copy of a database, and the unresponsive nodes of the cluster."""
+        members = [member.node for member in self.record(name).members if member.exists and member.state == "member"]
         return members, self._nodes.inactive()
 
     def other_nodes(self) -> list[str]:
-        """Return the other nodes of the cluster that answer."""
+        """Return the other nodes of the cluster that respond."""
         return self._nodes.others()
 
     # -- changes of the cluster ----------------------------------------------------------------------------------------
@@ -319,7 +319,7 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
                 self._tasks.start(self._remove_restored(record, delay_s), f"removing what a restore of {name} has left")
 
     async def _remove_restored(self, record: DatabaseRecord, delay_s: float) -> None:
-        """Remove what a restore has made, unless the cluster has its record after a pause."""
+        """Remove what a restore has made, unless the cluster has its record after a delay."""
         await asyncio.sleep(delay_s)
         while True:
             try:
@@ -360,7 +360,7 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
         entries = [entry for prefix in ENTRIES for entry in await self.store.entries(f"{prefix}.{id_}")]
         # A restore leaves a log without transactions, which only has the next index.
         log = f"documents.transactions.{id_}"
-        return all(each.key == log and not TransactionLog.from_bytes(each.value, 0).last for each in entries)
+        return all(entry.key == log and not TransactionLog.from_bytes(entry.value, 0).last for entry in entries)
 
     async def _former_record(self, name: str, *, may_be_empty: bool = False) -> DatabaseRecord | None:
         """Return the record that a new database replaces; None if there is none.
@@ -403,8 +403,10 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
         """Remove a node from a database. Its file is deleted when all of its changes are on the others."""
         # A node that has lost its disk stays a member until it can report the loss, so the others are asked.
         newest = await self.registry.change(name, lambda record: record)
-        candidates = [each for each in newest.logs if each != node and each not in self._nodes.inactive()]
-        with_file = {each for each in candidates if await self._known_on(each, newest) is not None}
+        candidates = [
+            candidate for candidate in newest.logs if candidate != node and candidate not in self._nodes.inactive()
+        ]
+        with_file = {candidate for candidate in candidates if await self._known_on(candidate, newest) is not None}
 
         def removed(record: DatabaseRecord) -> DatabaseRecord:
             remaining = record.remove(node, inactive=record.logs.keys() - with_file)
@@ -460,7 +462,7 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
         """Return every change that each other replica of a database knows now.
 
         Raises:
-            DatabaseUnavailableError: one of them does not answer.
+            DatabaseUnavailableError: one of them does not respond.
         """
         known = []
         for member in database.record.members:
@@ -475,17 +477,17 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
         """Return the changes that each replica of any database of the cluster knows now.
 
         Raises:
-            DatabaseUnavailableError: all are needed, and one does not answer.
+            DatabaseUnavailableError: all are needed, and one does not respond.
         """
         record = self.record(name)
         nodes = [member.node for member in record.members if member.exists]
         known = await asyncio.gather(*(self._known_on(node, record) for node in nodes))
         if needs_all and None in known:
             raise DatabaseUnavailableError(name, f"its copy on {nodes[known.index(None)]} does not answer")
-        return [each for each in known if each is not None]
+        return [vector for vector in known if vector is not None]
 
     async def _known_on(self, node: str, record: DatabaseRecord) -> ChangeVector | None:
-        """Return the changes that the replica of a node knows; None if the node has no file, or does not answer."""
+        """Return the changes that the replica of a node knows; None if the node has no file, or does not respond."""
         if node == self.node and record.name in self.local.all:
             return self.local.all[record.name].report().known
         if node != self.node and self._messenger is not None:
@@ -503,7 +505,7 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
 
     @deprecated("registry.look_up")
     async def look_up(self, name: str) -> None:
-        """Call `registry.look_up`, but change nothing if the consensus store does not answer."""
+        """Call `registry.look_up`, but change nothing if the consensus store does not respond."""
         with suppress(DatabaseUnavailableError):
             await self.registry.look_up(name)
 

@@ -59,11 +59,11 @@ class DocumentTooLargeError(UserError):
 
 
 class DocumentQueryError(UserError):
-    """Raised when a query over documents has a mistake.
+    """Raised when a query over documents is invalid.
 
     Attributes:
         field: the place in the query, such as ``where.Age``.
-        detail: a description of the mistake and its cure.
+        detail: a description of the error, and a hint.
         near: the names that were probably meant.
     """
 
@@ -353,7 +353,7 @@ class UnclearRestoreError(ServiceUnavailableError):
 
 
 class DatabaseSettingsError(UserError):
-    """Raised when the settings of a database have a mistake.
+    """Raised when the settings of a database are invalid.
 
     Attributes:
         key: the setting, such as ``conflicts.Carts``.

@@ -17,14 +17,14 @@ if TYPE_CHECKING:
 def health_of(databases: DocumentDatabases, others: Sequence[WaitingStorage] = ()) -> Health:
     """Return UP while every database of this node is complete, writes its changes, and follows its other replicas.
 
-    The state is UNKNOWN, too, while files are kept for an operator, or while other storage waits.
+    The state is UNKNOWN, too, while files are retained for an operator, or while other storage waits.
 
     Args:
         databases: the databases of the node.
         others: its other storage, such as keyed tables.
     """
     losses = [f"database {name!r} is lost: {loss}" for name, loss in sorted(databases.local.lost.items())]
-    if losses := losses + [loss for each in others if (loss := each._describe_loss())]:
+    if losses := losses + [loss for storage in others if (loss := storage._describe_loss())]:
         return Health.down("; ".join(losses), databases=len(databases))
     if broken := {name: database.trouble for name, database in databases.items() if database.trouble}:
         failures = "; ".join(f"{name}: {failure}" for name, failure in sorted(broken.items()))
@@ -38,8 +38,8 @@ def health_of(databases: DocumentDatabases, others: Sequence[WaitingStorage] = (
         if link.state.failure
     )
     retained = databases.registry.describe_retained()
-    differences = [str(DifferentResolversError(*each)) for each in databases.versions.differences.items()]
-    waiting = [each.waiting_reason for each in others if each.waiting_reason]
+    differences = [str(DifferentResolversError(*difference)) for difference in databases.versions.differences.items()]
+    waiting = [storage.waiting_reason for storage in others if storage.waiting_reason]
     if incomplete or silent or retained or differences or waiting:
         reasons = [f"not complete yet: {', '.join(incomplete)}"] if incomplete else []
         reasons += [f"{name}: {databases.local.explain_absence(name)}" for name in incomplete]
@@ -63,12 +63,12 @@ def report_of(databases: DocumentDatabases, feeds: Sequence[TableFeed] = ()) -> 
                 "bytes": database.indexes.size_bytes,
                 "fields": [
                     {
-                        "collection": each.collection or None,
-                        "field": each.field,
-                        "declared": each.is_declared,
-                        "complete": each.is_complete,
+                        "collection": index.collection or None,
+                        "field": index.field,
+                        "declared": index.is_declared,
+                        "complete": index.is_complete,
                     }
-                    for each in database.indexes.list()
+                    for index in database.indexes.list()
                 ],
             },
             "replicas": [member.node for member in database.record.members],

@@ -1,4 +1,4 @@
-"""Limits of document databases. The settings of a node have them as defaults."""
+"""Limits of document databases. They are the defaults of the settings of a node."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """Access of sessions to the databases of a cluster from inside a node.
 
 A database of this node is read and written directly. Requests for another one go to its nodes over the messenger, the
-preferred one first. `DocumentAccessService` answers them there.
+preferred one first. `DocumentAccessService` serves them there.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ IDLE_S = 10.0
 TIMEOUT_S = 30.0
 STREAM_S = 24 * 3600.0
 SILENCE_S = 3.0
-"""The time after which a node that does not answer a short request is left for the next one."""
+"""The time after which a node that does not respond to a short request is skipped for the next one."""
 RETRY_S = 1.0
 REFUSED = ("INVALID_REQUEST", "UNKNOWN_VERSION")
 """Codes with which every node refuses to follow changes from a position."""
@@ -73,18 +73,24 @@ class LocalAccess:
         """Write changes in one transaction, and return the new change vectors."""
         if len(writes) > self._database.limits.batch_max:
             raise TooManyChangesError(self._database.limits.batch_max)
-        changes = [self._change(each) for each in writes]
+        changes = [self._change(document_write) for document_write in writes]
         return [str(vector) for vector in await self._database.write(changes, replicas=replicas, timeout_s=wait_s)]
 
-    def _change(self, each: DocumentWrite) -> Change:
-        expected = None if each.expected is None else ChangeVector.parse(each.expected)
-        if each.text is None:
-            return Change(each.id, None, expected=expected)
+    def _change(self, document_write: DocumentWrite) -> Change:
+        expected = None if document_write.expected is None else ChangeVector.parse(document_write.expected)
+        if document_write.text is None:
+            return Change(document_write.id, None, expected=expected)
         size_max = self._database.limits.document_bytes_max
-        return change_of(each.id, each.text, size_max=size_max, expected=expected, is_patch=each.is_patch)
+        return change_of(
+            document_write.id,
+            document_write.text,
+            size_max=size_max,
+            expected=expected,
+            is_patch=document_write.is_patch,
+        )
 
     async def query(self, query: Mapping[str, Any]) -> Mapping[str, Any]:
-        """Return the answer to a query."""
+        """Return the result of a query."""
         result = self._database.query(DocumentQuery.parse(query))
 
         def read() -> Mapping[str, Any]:
@@ -143,7 +149,7 @@ class NodeAccess:
         if (local := await self._local()) is not None:
             return await local.write(writes, replicas=replicas, wait_s=wait_s)
         arguments = {
-            "writes": [list(astuple(each)) for each in writes],
+            "writes": [list(astuple(document_write)) for document_write in writes],
             "replicas": replicas,
             "wait": wait_s if replicas else 0.0,
         }
@@ -157,7 +163,7 @@ class NodeAccess:
         return found
 
     async def query(self, query: Mapping[str, Any]) -> Mapping[str, Any]:
-        """Return the answer to a query."""
+        """Return the result of a query."""
         if (local := await self._local()) is not None:
             return await local.query(query)
         found: Mapping[str, Any] = await self._request("query", {"query": query})
@@ -183,7 +189,7 @@ class NodeAccess:
     async def subscription(
         self, name: str, operation: str, request: Mapping[str, Any] | None, *, timeout_s: float | None = None
     ) -> Mapping[str, Any]:
-        """Create a subscription, or get its state or next batch. The answer is that of the HTTP endpoint."""
+        """Create a subscription, or get its state or next batch. The response is that of the HTTP endpoint."""
         if await self._local() is not None:
             return await serve_worker(self._subscriptions, self._name, name, operation, request)
         arguments = {"name": name, "path": operation, "request": request}
@@ -222,13 +228,15 @@ class NodeAccess:
     def _others(self) -> list[str]:
         """Return the other nodes of the database that may serve clients, the preferred one first."""
         members = self._databases.record(self._name).members
-        return [each.node for each in members if each.node != self._databases.node and each.state != "promotable"]
+        return [
+            member.node for member in members if member.node != self._databases.node and member.state != "promotable"
+        ]
 
     async def _request(self, operation: str, arguments: Mapping[str, Any], *, timeout_s: float = TIMEOUT_S) -> Any:
-        """Send a request to one node after the other, and return the result of the first one that answers.
+        """Send a request to one node after the other, and return the result of the first one that responds.
 
         Raises:
-            AllNodesDownError: no node answers.
+            AllNodesDownError: no node responds.
             _RetriedError: a node refuses a change that an earlier one may have executed.
         """
         failures: list[tuple[str, str]] = []
@@ -236,7 +244,7 @@ class NodeAccess:
         if self._messenger is not None:
             for node in self._others():
                 try:
-                    answer = b"".join([chunk async for chunk in self._stream(node, operation, arguments, timeout_s)])
+                    response = b"".join([chunk async for chunk in self._stream(node, operation, arguments, timeout_s)])
                 except MessengerError as error:
                     failures.append((node, str(error)))
                     is_retry = is_retry or not isinstance(error, NoRespondersError)
@@ -244,7 +252,7 @@ class NodeAccess:
                 except RemoteError as error:
                     failures.append((node, error.detail))
                     continue
-                outcome = parse(answer)
+                outcome = parse(response)
                 if "problem" not in outcome:
                     return outcome["result"]
                 refusal = error_of(node, outcome["problem"])
@@ -291,7 +299,7 @@ class _RetriedError(Exception):
 
 
 class DocumentAccessService:
-    """Answers the sessions of other nodes.
+    """Serves the sessions of other nodes.
 
     Args:
         databases: the databases of this node.
@@ -305,12 +313,12 @@ class DocumentAccessService:
         self._service: Service | None = None
 
     async def open(self) -> None:
-        """Answer requests from now on."""
+        """Serve requests from now on."""
         subject = subject_of(self._databases.node, "access")
         self._service = await self._messenger.serve(subject, self._handle_call, direct=True)
 
     async def close(self) -> None:
-        """Answer no more requests."""
+        """Stop serving requests."""
         if self._service is not None:
             await self._service.stop()
             await self._service.unsubscribe()
@@ -336,7 +344,7 @@ class DocumentAccessService:
         if request["operation"] == "subscription":
             place = (request["database"], request["name"], request["path"])
             return await serve_worker(self._subscriptions, *place, request["request"])
-        writes = [DocumentWrite(*each) for each in request["writes"]]
+        writes = [DocumentWrite(*fields) for fields in request["writes"]]
         return await access.write(writes, replicas=request["replicas"], wait_s=float(request["wait"]))
 
 
@@ -348,6 +356,6 @@ def _problem(error: UserError | ReplicationTimeoutError) -> dict[str, Any]:
             "id": error.id,
             "reason": error.reason,
             "changeVector": error.change_vector,
-            "versions": [each.as_json() for each in error.versions],
+            "versions": [version.as_json() for version in error.versions],
         }
     return problem | {name: getattr(error, name) for name in ("document", "replicas") if hasattr(error, name)}

@@ -1,4 +1,4 @@
-"""Settings that all replicas of a database share: how conflicts are resolved, how many revisions are kept, and indexes.
+"""Settings that all replicas of a database share: conflict strategies, the number of retained revisions, and indexes.
 
 >>> settings = DocumentDatabaseSettings.of({"conflicts": {"Carts": {"union": "Items"}}, "revisions": {"Accounts": 10}})
 >>> settings.strategy("Users") is None, settings.revisions_of("Accounts")
@@ -51,7 +51,7 @@ class DocumentDatabaseSettings:
 
     # The strategy by collection. None leaves conflicts to people.
     strategies: Mapping[str, Strategy | None] = field(default_factory=dict)
-    revisions: Mapping[str, int] = field(default_factory=dict)  # the number of kept revisions by collection
+    revisions: Mapping[str, int] = field(default_factory=dict)  # the number of retained revisions by collection
     # The fields with an index by collection; an empty name stands for all documents.
     indexes: Mapping[str, Sequence[str]] = field(default_factory=dict)
 
@@ -129,7 +129,11 @@ def _strategy(
             if not (is_stored or _TAG.match(tag)):
                 raise DatabaseSettingsError(key, "write the tag of a node, such as A, as change vectors show it", value)
             return of_node(tag)
-        if "union" in value and set(value) <= {"union", "by"} and all(isinstance(each, str) for each in value.values()):
+        if (
+            "union" in value
+            and set(value) <= {"union", "by"}
+            and all(isinstance(option, str) for option in value.values())
+        ):
             if not is_stored:
                 for name in value.values():
                     _check_union(key, name, value)

@@ -342,7 +342,7 @@ class ServiceSimulation:
             self.snapshots[node.name] = folder, self._on_disk(folder)
 
     def _return_disk(self, node: Node) -> None:
-        """Bring the last snapshot of a disk back, as after a mistake of an administrator."""
+        """Bring the last snapshot of a disk back, as after an administrator's mistake."""
         folder, kept = self.snapshots.get(node.name, (None, frozenset()))
         if folder is not None and self._can_lose(node, kept):
             node.crash()
@@ -363,7 +363,7 @@ class ServiceSimulation:
             self._boot(self.nodes[name])
 
     def _can_lose(self, node: Node, kept: frozenset[int | str]) -> bool:
-        """Return whether other nodes have copies. Note the content that is nowhere else, and not kept on this disk.
+        """Return whether other nodes have copies. Note the content that is nowhere else, and not retained on this disk.
 
         The file that a removed node still has does not count as a copy. The database does not return from it.
         """
@@ -450,14 +450,14 @@ class ServiceSimulation:
 
 
 async def _quietly(work: Any) -> None:
-    """Run something whose failure is no fault: nodes are down, and the caller is told."""
+    """Run something whose failure is no fault: nodes are down, and the caller is notified."""
     with suppress(FrameworkError, UserError, DocumentConflictError, DatabaseChangeError):
         await work
 
 
 @contextmanager
 def _seeded(chance: random.Random) -> Iterator[None]:
-    """Draw ids and pauses of the product from the seed."""
+    """Draw ids and delays of the product from the seed."""
     random.seed(chance.random())
     with (
         mock.patch("secrets.choice", chance.choice),

@@ -131,7 +131,7 @@ def test_a_declared_database_uses_a_function_of_the_application(tmp_path: Path) 
         DocumentsAutoConfiguration().check_databases(context[Environment])  # `af config check` knows no functions
 
 
-def test_a_component_that_starts_too_early_is_told_its_phase(tmp_path: Path) -> None:
+def test_a_component_that_starts_too_early_gets_an_error_with_its_phase(tmp_path: Path) -> None:
     class Hasty(Greeter):
         """One that starts before the databases."""
 

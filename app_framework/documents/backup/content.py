@@ -166,9 +166,9 @@ def read_documents(
     try:
         file.strategies = settings.strategy
         file.retained_revisions = settings.revisions_of
-        for each in files[1:]:
-            entries = entries if (later := _read_entries(each)) is None else later
-            with _opened(each) as source, file.transaction():
+        for incremental in files[1:]:
+            entries = entries if (later := _read_entries(incremental)) is None else later
+            with _opened(incremental) as source, file.transaction():
                 _take_contents(source, file.writer)
                 lines = (line for (chunk,) in source.execute("SELECT lines FROM changes ORDER BY number")
                          for line in chunk.splitlines(keepends=True))  # fmt: skip
@@ -278,7 +278,7 @@ def _read_entries(path: Path) -> dict[str, bytes] | None:
         if kinds - {"table", "index"}:
             raise sqlite3.DatabaseError("it has parts that no backup has")
         if not connection.execute("SELECT 1 FROM sqlite_master WHERE name='entries'").fetchone():
-            return None  # the consensus store did not answer when the backup was made
+            return None  # the consensus store did not respond when the backup was made
         return dict(connection.execute("SELECT key, value FROM entries"))
 
 

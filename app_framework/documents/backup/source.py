@@ -74,7 +74,7 @@ class DocumentBackups(BackupSource):
 
         def make_file(path: Path, log: str) -> Mapping[str, bytes]:
             entries = dict(skip_lost_indexes(read_documents(files, path, log, settings)))
-            for key in [each for each in entries if each.startswith(f"{TASKS}/")]:
+            for key in [entry_key for entry_key in entries if entry_key.startswith(f"{TASKS}/")]:
                 task = TaskRecord.from_bytes(entries[key], 0)
                 # In a running node, the table may have other rows, or follow the database beside this one.
                 if not (task.fills_table and facts.get("isRecovery")):

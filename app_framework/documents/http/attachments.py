@@ -54,7 +54,7 @@ _RANGE = re.compile(r"bytes=(\d{0,18})-(\d{0,18})\Z")
 async def write_attachment(
     database: Name, name: AttachmentName, id_: DocumentId, request: Request, databases: Databases
 ) -> Response:
-    """Add or replace an attachment of a document, which gets a new version. `Content-Type` is kept."""
+    """Add or replace an attachment of a document, which gets a new version. `Content-Type` is preserved."""
     found = databases[database]
     expected = expected_vector(request, found, id_)
     replicas = wanted_replicas(request)

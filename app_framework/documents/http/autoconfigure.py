@@ -223,7 +223,7 @@ class _Feeds:
     def __call__(self) -> list[TableFeed]:
         if self._found[0] is not (assembly := core_of(self._context).assembly):  # late components replace it
             self._found = assembly, self._find_owners()
-        return [feed for each in self._found[1] for feed in each.feeds]
+        return [feed for owner in self._found[1] for feed in owner.feeds]
 
     def list_followed(self, setting: str, table: str) -> list[str]:
         """Return the database or keyed table that a setting in the source of an analytic table names."""

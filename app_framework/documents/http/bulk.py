@@ -59,9 +59,9 @@ async def load_documents(
 ) -> Response:
     """Load many documents: NDJSON of any length is stored in many transactions.
 
-    Each line is an entry as in a batch. The answer has a line after each transaction. A mistake ends the load. The
-    transactions before it stay, and the last line of the answer has their number and the problem. A mistake in the
-    first transaction answers its own status.
+    Each line is an entry as in a batch. The response has a line after each transaction. An error ends the load. The
+    transactions before it stay, and the last line of the response has their number and the problem. An error in the
+    first transaction is returned with its own status.
     """
     load = _Load(databases[database], request, batch)
     await load.store_next()
@@ -100,7 +100,7 @@ class _Load:
         self._stored += len(changes)
 
     async def progress(self) -> AsyncIterator[bytes]:
-        """Store everything, and yield the lines of the answer."""
+        """Store everything, and yield the lines of the response."""
         reported_s = time.monotonic()
         yield dumps({"documents": self._stored}) + b"\n"
         try:
@@ -116,7 +116,7 @@ class _Load:
 
 
 class _ProgressResponse(StreamingResponse):
-    """An answer that is sent while the body of the request is still read."""
+    """A response that is sent while the body of the request is still read."""
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Send it. The reader of the body notices when the client leaves."""

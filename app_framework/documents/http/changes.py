@@ -68,7 +68,7 @@ async def follow_changes(
 
 
 class _EventStream(StreamingResponse):
-    """An answer that counts as a connection of a node from its creation to its end."""
+    """A response that counts as a connection of a node from its creation to its end."""
 
     def __init__(self, databases: DocumentDatabases, events: AsyncIterator[str]) -> None:
         headers = {"Cache-Control": "no-store", "X-Accel-Buffering": "no"}

@@ -2,7 +2,7 @@
 
     curl -X PUT 'localhost:8080/databases/Spade/compare-exchange/names/ada?index=0' -d '{"value": "users/1"}'
 
-Values and transactions are stored in the consensus store, so without a majority they answer `NO_QUORUM`.
+Values and transactions are stored in the consensus store, so without a majority they return `NO_QUORUM`.
 """
 
 from __future__ import annotations
@@ -81,8 +81,8 @@ class ClusterTransaction(_TransactionBody):
     def _check_content(self) -> Self:
         if not self.compare_exchange and not self.documents:
             raise InvalidBodyError("the transaction is empty; write compareExchange, documents, or both")
-        for place, each in enumerate(self.compare_exchange):
-            if each.delete and "value" in each.model_fields_set:
+        for place, exchange in enumerate(self.compare_exchange):
+            if exchange.delete and "value" in exchange.model_fields_set:
                 place_ = f"compareExchange[{place}]"
                 raise InvalidBodyError(f"{place_} has either a value or delete: true", field=f"{place_}.delete")
         return self
@@ -136,18 +136,24 @@ async def execute(
 ) -> Response:
     """Write documents and values for the whole cluster, or nothing if a value is not as expected."""
     exchanges = [
-        CompareExchange(each.key, each.index, each.value, each.delete or "value" in each.model_fields_set, each.delete)
-        for each in body.compare_exchange
+        CompareExchange(
+            exchange.key,
+            exchange.index,
+            exchange.value,
+            exchange.delete or "value" in exchange.model_fields_set,
+            exchange.delete,
+        )
+        for exchange in body.compare_exchange
     ]
     changes = await parsed(write(body.documents).encode(), changes_of) if body.documents else []
-    for each in exchanges:
-        if each.is_written:
-            access_of(request).check("DELETE" if each.is_deleted else "PUT", _path(database, each.key))
+    for exchange in exchanges:
+        if exchange.is_written:
+            access_of(request).check("DELETE" if exchange.is_deleted else "PUT", _path(database, exchange.key))
     with _readable(request, database):
         done = await transactions.execute(database, exchanges, changes, operation=body.operation)
     documents = [
         {"@id": change.key, "@change-vector": str(vector)}
-        for change, vector in zip(changes, done.vectors, strict=False)  # a repeated operation may know none any more
+        for change, vector in zip(changes, done.vectors, strict=False)  # a retried operation may know none any more
     ]
     return text_response(write({"index": done.index, "documents": documents}))
 

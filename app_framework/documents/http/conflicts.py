@@ -182,7 +182,7 @@ async def list_revisions(
 ) -> Response:
     """List the revisions of a document: older versions, and those that lost a conflict.
 
-    `revisions` in the settings says how many are kept. The list ends early after 32 MB; continue with `offset`.
+    `revisions` in the settings says how many are retained. The list ends early after 32 MB; continue with `offset`.
     """
     found = databases[database]
     revisions = await asyncio.to_thread(revisions_of, found, check_id(id), limit, offset)
@@ -208,7 +208,7 @@ class ShownVersion:
     """One version of a conflict."""
 
     version: Version  # the content
-    node: str | None  # the node that wrote it; None if that cannot be told
+    node: str | None  # the node that wrote it; None if that cannot be determined
     is_ancestor: bool = False  # whether the others come from it
 
 
@@ -217,7 +217,7 @@ class ShownConflict:
     """A document with several versions, for people."""
 
     stored: StoredDocument  # the document
-    # its versions, the oldest first, and the one from which they come, if it was kept
+    # its versions, the oldest first, and the one from which they come, if it was retained
     versions: tuple[ShownVersion, ...]
     merged: str | None  # the text of a suggested merge; None if all versions are deletions
 
@@ -260,13 +260,13 @@ def conflict_entry(database: DocumentDatabase, stored: StoredDocument) -> dict[s
         "changeVector": str(stored.resolution.vector),
         "versions": [
             {
-                "changeVector": str(each.version.vector),
-                "lastModified": time_text(each.version.modified_ms),
-                "node": each.node,
-                "document": json_text(each.version.body),
-                **({"ancestor": True} if each.is_ancestor else {}),
+                "changeVector": str(version.version.vector),
+                "lastModified": time_text(version.version.modified_ms),
+                "node": version.node,
+                "document": json_text(version.version.body),
+                **({"ancestor": True} if version.is_ancestor else {}),
             }
-            for each in conflict.versions
+            for version in conflict.versions
         ],
         "merged": json_text(conflict.merged),
         "reason": stored.resolution.reason,
@@ -289,7 +289,7 @@ def revisions_of(database: DocumentDatabase, id_: str, limit: int, offset: int =
                 if version.body != body
             ]
         shown = lost[offset : offset + limit]
-        listed = [each.version.vector for each in lost]
+        listed = [revision.version.vector for revision in lost]
         return shown + database.file.revisions(
             id_, limit=limit - len(shown), offset=max(0, offset - len(lost)), without=listed, connection=connection
         )

@@ -1,4 +1,4 @@
-"""Routes to create and change document databases. Every node answers them from the records of the cluster.
+"""Routes to create and change document databases. Every node serves them from the records of the cluster.
 
 curl localhost:8080/databases -d '{"name": "Spade", "replicationFactor": 2}'
 """
@@ -161,7 +161,7 @@ async def create_database(body: JsonBody[NewDatabase], request: Request, databas
     )
     # Until the others have their copies, the database would be unavailable without its first node.
     await databases.registry.until(
-        lambda: all(each.exists for each in databases.records.get(body.name, record).members), COPIES_S
+        lambda: all(member.exists for member in databases.records.get(body.name, record).members), COPIES_S
     )
     location = f"{request.scope.get('root_path', '')}/databases/{record.name}/topology"
     return json_response(describe_database(record, databases), 201, {"Location": location})
@@ -202,7 +202,7 @@ async def read_topology(database: Name, request: Request, databases: Databases) 
 @records.post("/databases/{database}/nodes", operation_id="addDatabaseNode")
 @answers(DatabaseTopology, *_CHANGE_CODES)
 async def add_node(database: Name, body: JsonBody[NodeName], request: Request, databases: Databases) -> Response:
-    """Add a node to a database. It copies all documents, and then answers for the database itself."""
+    """Add a node to a database. It copies all documents, and then serves the database itself."""
     forwarder: DatabaseForwarder = await find_forwarder(request)
     record = await databases.add_node(database, forwarder.node_named(body.node))
     return json_response(await _topology(request, record))
@@ -226,7 +226,7 @@ async def remove_node(
 @records.get("/databases/{database}/settings", operation_id="readDatabaseSettings")
 @answers(DatabaseSettings)
 async def read_settings(database: Name, databases: Databases) -> Response:
-    """Read the settings of a database: strategies for conflicts, kept revisions, and indexes. All copies share them."""
+    """Read the settings that all copies of a database share: conflict strategies, retained revisions, and indexes."""
     return json_response(databases.record(database).settings)
 
 

@@ -67,13 +67,13 @@ MergePatch = Annotated[Object, about("The fields to replace.", examples=[{"Age":
 async def read_document(database: Name, id_: Id, request: Request, databases: Databases) -> Response:
     """Read a document with its `@metadata`. Its change vector is the `ETag`.
 
-    A document with several versions answers 409 with the entry of `GET …/conflicts`.
+    A document with several versions returns 409 with the entry of `GET …/conflicts`.
     """
     return await _read(databases[database], id_, request)
 
 
 async def read_directly(request: Request, database: str, id: str) -> Response:  # noqa: A002
-    """Answer like `read_document`, but without FastAPI's routing and dependencies."""
+    """Respond like `read_document`, but without FastAPI's routing and dependencies."""
     return await _READ(request)
 
 
@@ -194,7 +194,7 @@ async def write_documents(
     wait_s = wait_time_s(request)
     await refuse_without_client(request)
     vectors = await found.write(changes, replicas=replicas, timeout_s=wait_s) if changes else []
-    return json_response([_entry_of(found, *each) for each in zip(changes, vectors, strict=True)])
+    return json_response([_entry_of(found, *pair) for pair in zip(changes, vectors, strict=True)])
 
 
 def _is_batch(request: Request, body: bytes) -> bool:

@@ -74,7 +74,7 @@ class StudioRoute(ReplicaRoute):
     """A page about the documents of a database. If no node has them now, the page says why."""
 
     def handler(self, handle: Handler) -> Handler:
-        """Return what answers a request."""
+        """Return the handler of a request."""
         respond = super().handler(handle)
 
         async def shown(request: Request) -> Response:
@@ -126,7 +126,7 @@ def _add_lists(router: APIRouter, context: ApplicationContext, find: Callable[[]
         listed = []
         for record in await visible(databases, access):
             topology = record.as_topology({}, {name: node.tag for name, node in nodes.items()})
-            members = [{**each, "active": _is_active(nodes, str(each["node"]))} for each in _nodes_of(topology)]
+            members = [{**member, "active": _is_active(nodes, str(member["node"]))} for member in _nodes_of(topology)]
             others = [name for name, node in nodes.items() if record.member(name) is None and node.type != "witness"]
             listed.append({**describe_database(record, databases), "nodes": members, "others": others})
         if form == "json":
@@ -149,7 +149,9 @@ def _add_lists(router: APIRouter, context: ApplicationContext, find: Callable[[]
             count = None
             if record.name in databases:
                 count = len(databases[record.name].file.conflicted(limit=PAGE_CONFLICTS + 1, is_open=True))
-            listed.append({"name": record.name, "conflicts": count, "members": [each.node for each in record.members]})
+            listed.append(
+                {"name": record.name, "conflicts": count, "members": [member.node for member in record.members]}
+            )
         if form == "json":
             return json_page({**describe_node(context), "databases": listed})
         return render_page(
@@ -168,7 +170,9 @@ def _add_lists(router: APIRouter, context: ApplicationContext, find: Callable[[]
             {
                 "name": record.name,
                 "position": databases[record.name].file.end,
-                "members": [{"node": each.node, "state": each.state, "reason": each.reason} for each in record.members],
+                "members": [
+                    {"node": member.node, "state": member.state, "reason": member.reason} for member in record.members
+                ],
                 "links": _links(databases, record.name, nodes),
             }
             for record in await visible(databases, access_of(request))
@@ -212,13 +216,15 @@ def _add_documents(router: APIRouter, context: ApplicationContext) -> None:
             "prefix": prefix,
             "documents": [
                 {
-                    "id": each.id,
-                    "collection": each.collection,
-                    "lastModified": time_text(each.modified_ms),
-                    "changeVector": each.vector,
-                    "beginning": each.beginning if len(each.beginning) == each.chars else f"{each.beginning}…",
+                    "id": document.id,
+                    "collection": document.collection,
+                    "lastModified": time_text(document.modified_ms),
+                    "changeVector": document.vector,
+                    "beginning": document.beginning
+                    if len(document.beginning) == document.chars
+                    else f"{document.beginning}…",
                 }
-                for each in shown
+                for document in shown
             ],
             "next": shown[-1].id if len(listed) > len(shown) else None,
         }
@@ -285,7 +291,7 @@ def _add_documents(router: APIRouter, context: ApplicationContext) -> None:
             text="" if is_too_large else await asyncio.to_thread(indented, text),
             vector=str(version.vector) if version else "",
             modified=time_text(version.modified_ms) if version else "",
-            revisions=[_shown_revision(each.version, each.reason) for each in revisions],
+            revisions=[_shown_revision(revision.version, revision.reason) for revision in revisions],
             has_older=has_older,
             is_too_large=is_too_large,
         )
@@ -303,17 +309,17 @@ def _add_tasks(router: APIRouter, context: ApplicationContext) -> None:
     ) -> Response:
         """Return the ongoing tasks of a database, with a form for administrators."""
         found = databases[database]
-        listed = [each.as_answer() for each in await ongoing.of(database)]
+        listed = [task.as_answer() for task in await ongoing.of(database)]
         if form == "json":
             return json_page({"database": database, "node": databases.node, "tasks": listed})
         records = {record.name: record for record in tasks.records(database)}
         shown = []
-        for each in listed:
-            record = records.get(str(each["name"])) if each["kind"] in ("replication", "etl") else None
+        for task in listed:
+            record = records.get(str(task["name"])) if task["kind"] in ("replication", "etl") else None
             is_webhook = record is not None and "webhook" in record.document
-            kind = "webhook" if is_webhook else TASK_KINDS[str(each["kind"])]
+            kind = "webhook" if is_webhook else TASK_KINDS[str(task["kind"])]
             refused = tasks.refused(database, record.name) if record is not None else 0
-            shown.append({**each, "shown_kind": kind, "may_delete": record is not None, "refused": refused})
+            shown.append({**task, "shown_kind": kind, "may_delete": record is not None, "refused": refused})
         return render_page(
             TEMPLATES / "database_tasks.html",
             node=describe_node(context),
@@ -369,7 +375,7 @@ async def _conflict_page(
         entry = await asyncio.to_thread(conflict_entry, database, stored)
         return json_page({"database": database.name, "node": database.node, **entry})
     conflict, lines = await asyncio.to_thread(_compared, database, stored)
-    is_too_large = sum(len(each.version.body or "") for each in conflict.versions) > EDITED_CHARS_MAX
+    is_too_large = sum(len(version.version.body or "") for version in conflict.versions) > EDITED_CHARS_MAX
     return render_page(
         TEMPLATES / "conflict.html",
         node=describe_node(context),
@@ -379,15 +385,15 @@ async def _conflict_page(
         reason=stored.resolution.reason,
         versions=[
             {
-                "vector": str(each.version.vector),
-                "modified": time_text(each.version.modified_ms),
-                "node": each.node,
-                "is_ancestor": each.is_ancestor,
-                "is_deletion": each.version.body is None,
-                "text": each.version.body or "",
+                "vector": str(version.version.vector),
+                "modified": time_text(version.version.modified_ms),
+                "node": version.node,
+                "is_ancestor": version.is_ancestor,
+                "is_deletion": version.version.body is None,
+                "text": version.version.body or "",
                 "lines": marked_lines,
             }
-            for each, marked_lines in zip(conflict.versions, lines, strict=True)
+            for version, marked_lines in zip(conflict.versions, lines, strict=True)
         ],
         draft="" if is_too_large else indented(conflict.merged or "{}"),
         is_too_large=is_too_large,
@@ -396,9 +402,9 @@ async def _conflict_page(
 
 
 def _compared(database: DocumentDatabase, stored: StoredDocument) -> tuple[ShownConflict, list[list[tuple[str, bool]]]]:
-    """Return a conflict, and the lines of each version. Each line has a mark if another version does not have it."""
+    """Return a conflict, and the lines of each version. Each line is flagged if another version does not have it."""
     conflict = conflict_of(database, stored)
-    texts = [each.version.body or "" for each in conflict.versions]
+    texts = [version.version.body or "" for version in conflict.versions]
     if sum(map(len, texts)) > EDITED_CHARS_MAX:
         return conflict, [[(f"{len(text):,} characters", False)] for text in texts]
     return conflict, marked([indented(text) for text in texts])
@@ -475,28 +481,28 @@ def indented(text: str) -> str:
     depth = 0
     previous = ""
     for found in _PART.finditer(text):
-        each = found[0]
-        if each in ("}", "]"):
+        part = found[0]
+        if part in ("}", "]"):
             depth -= 1
             if previous not in ("{", "["):
                 parts.append("\n" + "  " * depth)
         elif previous in ("{", "[", ","):
             parts.append("\n" + "  " * depth)
-        parts.append(": " if each == ":" else each)
-        depth += each in ("{", "[")
-        previous = each
+        parts.append(": " if part == ":" else part)
+        depth += part in ("{", "[")
+        previous = part
     return "".join(parts)
 
 
 def marked(texts: Sequence[str]) -> list[list[tuple[str, bool]]]:
-    """Return the lines of several texts. Each line has a mark if another text does not have it.
+    """Return the lines of several texts. Each line is flagged if another text does not have it.
 
     >>> marked([indented('{"Age": 1}'), indented('{"Age": 2}')])[0]
     [('{', False), ('  "Age": 1', True), ('}', False)]
     """
     lines = [text.split("\n") for text in texts]
     if sum(map(len, lines)) > LINES_COMPARED_MAX:
-        return [[(line, False) for line in each] for each in lines]
+        return [[(line, False) for line in text_lines] for text_lines in lines]
     result = []
     for number, own in enumerate(lines):
         differs = [False] * len(own)

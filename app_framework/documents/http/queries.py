@@ -70,17 +70,18 @@ async def query_documents(database: Name, request: Request, databases: Databases
 @router.get("/databases/{database}/query", operation_id="queryDocumentsByAddress")
 @answers(FoundDocuments, "INVALID_QUERY", parameters=f"{SCHEMAS}:DOCUMENT_PARAMETERS")
 async def query_by_address(database: Name, request: Request, databases: Databases) -> Response:
-    """Query documents by an address. The answer is that of a POST. Repeat `where.NAME=VALUE` for a list of values."""
+    """Query documents by an address. The response is that of a POST. Repeat `where.NAME=VALUE` for a list of values."""
     started_s = time.monotonic()
     found = databases[database]
-    parameters = [each for each in request.query_params.multi_items() if each[0] != "consistency"]  # read by the route
+    # The route reads `consistency` itself.
+    parameters = [parameter for parameter in request.query_params.multi_items() if parameter[0] != "consistency"]
     return await _run_query(request, found, DocumentQuery.of_address(parameters), started_s)
 
 
 @router.get("/databases/{database}/indexes")
 @answers(INDEXES)
 async def list_indexes(database: Name, databases: Databases) -> Response:
-    """List the indexes of a database on the answering node.
+    """List the indexes of a database on the responding node.
 
     Its settings declare some, others were created for slow queries.
     """
@@ -89,14 +90,14 @@ async def list_indexes(database: Name, databases: Databases) -> Response:
     def entries() -> list[dict[str, object]]:
         return [
             {
-                "collection": each.collection or None,
-                "field": each.field,
-                "declared": each.is_declared,
-                "state": "complete" if each.is_complete else "building",
-                "entries": found.indexes.count(each),
-                "lastUsed": time_text(each.used_ms),
+                "collection": index.collection or None,
+                "field": index.field,
+                "declared": index.is_declared,
+                "state": "complete" if index.is_complete else "building",
+                "entries": found.indexes.count(index),
+                "lastUsed": time_text(index.used_ms),
             }
-            for each in found.indexes.list()
+            for index in found.indexes.list()
         ]
 
     indexes = await asyncio.get_running_loop().run_in_executor(QUERY_THREADS, entries)
@@ -106,7 +107,7 @@ async def list_indexes(database: Name, databases: Databases) -> Response:
 
 
 async def _run_query(request: Request, database: DocumentDatabase, query: DocumentQuery, started_s: float) -> Response:
-    """Send an answer while it is read. Errors before its first piece are problems with a status of their own."""
+    """Send a response while it is read. Errors before its first piece are problems with a status of their own."""
     result = database.query(query, started_s=started_s)
     pieces = result.pieces()
     try:

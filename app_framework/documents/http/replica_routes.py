@@ -1,4 +1,4 @@
-"""Routes below `/databases/{database}`. Every node answers for every database of the cluster.
+"""Routes below `/databases/{database}`. Every node serves every database of the cluster.
 
     router = APIRouter(tags=["databases"], route_class=ReplicaRoute)
 
@@ -50,9 +50,9 @@ find_forwarder = Resolver(DatabaseForwarder)
 
 
 class DatabaseRoute(APIRoute):
-    """A route that every node answers from the record of the database, without its documents.
+    """A route that every node serves from the record of the database, without its documents.
 
-    Every answer has the revision of the record as a header.
+    Every response has the revision of the record as a header.
     """
 
     def get_route_handler(self) -> Handler:
@@ -60,7 +60,7 @@ class DatabaseRoute(APIRoute):
         return with_revision(self.handler(super().get_route_handler()))
 
     def handler(self, handle: Handler) -> Handler:
-        """Return what answers a request, given the function of the route."""
+        """Return the handler of a request, given the function of the route."""
         return handle
 
 
@@ -69,12 +69,12 @@ class ReplicaRoute(DatabaseRoute):
     """A route that needs the documents of the database. Other nodes forward it to one that has them."""
 
     def handler(self, handle: Handler) -> Handler:
-        """Return what answers a request: the function of the route, or another node."""
+        """Return the handler of a request: the function of the route, or another node."""
         return on_replica(handle)
 
 
 def with_revision(handle: Handler) -> Handler:
-    """Return a handler whose answers have the revision of the record."""
+    """Return a handler whose responses have the revision of the record."""
 
     async def respond(request: Request) -> Response:
         databases: DocumentDatabases = await _find_databases(request)
@@ -94,7 +94,7 @@ def on_replica(handle: Handler) -> Handler:
     async def respond(request: Request) -> Response:
         databases: DocumentDatabases = await _find_databases(request)
         name = request.path_params["database"]
-        if databases.local.is_opening(name):  # another node may have told the client that it was created
+        if databases.local.is_opening(name):  # another node may have notified the client that it was created
             await databases.registry.until(lambda: not databases.local.is_opening(name))
         record = databases.record(name)
         member = record.member(databases.node)
@@ -112,18 +112,18 @@ async def _forward_request(
     record: DatabaseRecord,
     handle: Callable[[Request], Awaitable[Response]],
 ) -> Response:
-    """Send a request to the nodes that have a database, one after the other, until one answers.
+    """Send a request to the nodes that have a database, one after the other, until one responds.
 
     Raises:
         WrongNodeError: the request may not be forwarded, or was forwarded already.
-        NoReplicaRespondsError: none of them answers.
+        NoReplicaRespondsError: none of them responds.
     """
     if loss := databases.local.lost.get(record.name):
         raise LostDatabaseError(record.name, loss)
     forwarder: DatabaseForwarder = await find_forwarder(request)
     nodes = forwarder.nodes()
     if FORWARDED_BY in request.headers or not may_forward(request):
-        urls = {each.node: nodes[each.node].url for each in record.members if each.node in nodes}
+        urls = {member.node: nodes[member.node].url for member in record.members if member.node in nodes}
         raise WrongNodeError(record.name, {node: url for node, url in urls.items() if node != databases.node})
 
     def preference(member: DatabaseReplica) -> tuple[bool, int]:
@@ -156,7 +156,7 @@ async def _forward_request(
 
 
 def _takes_any_copy(request: Request) -> bool:
-    """Return whether a copy that still catches up may answer: on request, or because another node has tried members.
+    """Return whether a copy that still catches up may respond: on request, or because another node has tried members.
 
     Raises:
         InvalidBodyError: `consistency` has an unknown value.

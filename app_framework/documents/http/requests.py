@@ -162,8 +162,8 @@ def expected_vector(request: Request, database: DocumentDatabase, id_: str) -> C
         )
     vectors = [ChangeVector.parse(tag) for tag in tags]
     stored = database.read(id_) if len(vectors) > 1 or tags[0].startswith("hash:") else None
-    current = [stored.resolution.vector, *(each.vector for each in stored.versions)] if stored is not None else []
-    return next((each for each in current if each in vectors or entity_tag(each)[1:-1] in tags), vectors[0])
+    current = [stored.resolution.vector, *(version.vector for version in stored.versions)] if stored is not None else []
+    return next((vector for vector in current if vector in vectors or entity_tag(vector)[1:-1] in tags), vectors[0])
 
 
 def wanted_replicas(request: Request) -> Replicas:
@@ -201,5 +201,5 @@ def wait_time_s(request: Request) -> float:
 
 
 def text_response(text: str, status: int = 200) -> Response:
-    """Return an answer that is JSON text already, and that no cache may store."""
+    """Return a response that is JSON text already, and that no cache may store."""
     return Response(text, status, {"Cache-Control": "no-store"}, "application/json")

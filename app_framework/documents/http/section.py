@@ -33,9 +33,11 @@ class DatabasesSection(StudioSection):
             without = "Unknown until this node has joined its cluster"
         count = len(records)
         here = sum(record.name in known for record in records) if known is not None else 0
-        conflicts = sum(len(each.file.conflicted(limit=1, is_open=True)) for each in known.values()) if known else 0
+        conflicts = (
+            sum(len(database.file.conflicted(limit=1, is_open=True)) for database in known.values()) if known else 0
+        )
         links = known.local.links.values() if known else ()
-        failing = [link for each in links for link in each.values() if link.state.failure]
+        failing = [link for database_links in links for link in database_links.values() if link.state.failure]
         databases = f"{count} database{'' if count == 1 else 's'}, {here} on this node" if count else without
         return [
             StudioItem("Databases", "/studio/databases", databases),

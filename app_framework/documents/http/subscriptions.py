@@ -105,7 +105,7 @@ class Batch(TypedDict):
 @answers(list[Subscription], "NO_QUORUM", "UNAVAILABLE")
 async def list_subscriptions(database: Name, subscriptions: AllSubscriptions) -> Response:
     """List the subscriptions of a database with their workers, and the number of documents that were processed."""
-    return text_response(write([each.as_answer() for each in await subscriptions.all(database)]))
+    return text_response(write([subscription.as_answer() for subscription in await subscriptions.all(database)]))
 
 
 @router.post("/databases/{database}/subscriptions")

@@ -194,7 +194,7 @@ async def delete_task(database: Name, name: TaskName, tasks: Tasks) -> Response:
 @records.get("/databases/{database}/tasks/{name}/undelivered")
 @answers(list[UndeliveredDocument], "NO_QUORUM", "UNAVAILABLE")
 async def list_undelivered(database: Name, name: TaskName, tasks: Tasks) -> Response:
-    """List the documents that the receiver of a task has refused, each with its last answer."""
+    """List the documents that the receiver of a task has refused, each with its last response."""
     return _list_response(await tasks.undelivered(database, name))
 
 
@@ -233,7 +233,7 @@ async def read_position(database: Name, databases: Databases) -> Response:
 async def take_documents(database: Name, request: Request, databases: Databases, replica: Replica = "") -> Response:
     """Take over documents of another database with their change vectors, as a task of another cluster sends them.
 
-    `missing` in the answer lists attachments that have to be sent first. Then nothing was stored.
+    `missing` in the response lists attachments that have to be sent first. Then nothing was stored.
     """
     found = databases[database]
     check_replica(found, replica)

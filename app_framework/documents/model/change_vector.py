@@ -153,7 +153,7 @@ class VectorSeries:
         self.base = base
         self._log = log
         self._numbers = base.advance(log, 1)._numbers
-        entries = [entry_text(each, number) for each, number in self._numbers.items()]
+        entries = [entry_text(entry_log, number) for entry_log, number in self._numbers.items()]
         place = list(self._numbers).index(log)
         tag, _, file = log.partition("-")
         self._before = "".join(f"{entry}," for entry in entries[:place]) + f"{tag}:"

@@ -174,7 +174,7 @@ class DocumentQuery:
     search: str | None = None  # words that must be in the texts of the document; None for no search
     # The order; documents that are equal in it, and all without one, are ordered by their ids.
     order: tuple[FieldOrder, ...] = ()
-    fields: tuple[FieldPath, ...] = ()  # the fields that the answer has; empty for whole documents
+    fields: tuple[FieldPath, ...] = ()  # the fields that the result has; empty for whole documents
     limit: int = LIMIT  # the largest number of documents
     offset: int = 0  # the number of documents that are left out at the beginning
     cursor: str = ""  # the cursor of the page before; empty for the first page
@@ -185,7 +185,7 @@ class DocumentQuery:
         """Return the query of a decoded JSON object.
 
         Raises:
-            DocumentQueryError: the query has a mistake.
+            DocumentQueryError: the query is invalid.
         """
         if not isinstance(document, Mapping):
             raise DocumentQueryError("", 'a query is a JSON object, such as {"collection": "Users"}')
@@ -193,11 +193,11 @@ class DocumentQuery:
             _check_key(str(key))
         where = _conditions("where", document.get("where"))
         alternatives = _list("any", document.get("any"), CONDITIONS_MAX)
-        any_ = tuple(_conditions(f"any[{number}]", each) for number, each in enumerate(alternatives))
+        any_ = tuple(_conditions(f"any[{number}]", alternative) for number, alternative in enumerate(alternatives))
         if len(where) + sum(map(len, any_)) > CONDITIONS_MAX:
             raise DocumentQueryError("where", f"a query has at most {CONDITIONS_MAX} conditions")
         order = [
-            _order(f"order[{i}]", each) for i, each in enumerate(_list("order", document.get("order"), ORDERS_MAX))
+            _order(f"order[{i}]", term) for i, term in enumerate(_list("order", document.get("order"), ORDERS_MAX))
         ]
         names = _list("fields", document.get("fields"), FIELDS_MAX)
         fields = [_plain_path(f"fields[{number}]", name) for number, name in enumerate(names)]
@@ -224,7 +224,7 @@ class DocumentQuery:
         also be JSON.
 
         Raises:
-            DocumentQueryError: the query has a mistake.
+            DocumentQueryError: the query is invalid.
         """
         document: dict[str, Any] = {}
         simple: dict[str, list[object]] = {}
@@ -237,7 +237,7 @@ class DocumentQuery:
             elif name in ("where", "any"):
                 document[name] = _json(name, value)
             elif name in ("order", "fields"):
-                document[name] = [each.strip() for each in value.split(",") if each.strip()]
+                document[name] = [part.strip() for part in value.split(",") if part.strip()]
             elif name in ("limit", "offset"):
                 document[name] = int(value) if value.isascii() and value.isdecimal() and len(value) < 20 else value
             else:
@@ -324,7 +324,7 @@ def _advice(word: str, spellings: Mapping[str, str]) -> str:
 def _combines(value: object) -> bool:
     """Return whether a value has conditions, and is none itself."""
     if isinstance(value, list | tuple):
-        return any(isinstance(each, Mapping) for each in value)
+        return any(isinstance(element, Mapping) for element in value)
     return isinstance(value, Mapping) and not value.keys() <= {"not", "from", "to", "prefix"}
 
 

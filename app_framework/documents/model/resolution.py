@@ -85,7 +85,9 @@ def of_node(tag: str) -> Strategy:
     """Return a strategy that chooses the last version which the node with this tag wrote."""
 
     def choose(versions: Versions) -> Version | None:
-        written = [each for each in versions if any(log.partition("-")[0] == tag for log in own_logs(each, versions))]
+        written = [
+            version for version in versions if any(log.partition("-")[0] == tag for log in own_logs(version, versions))
+        ]
         return written[-1] if written else None
 
     return choose

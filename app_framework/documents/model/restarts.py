@@ -60,7 +60,7 @@ class Restarts:
 
     @staticmethod
     def of_reader(cursors: Mapping[str, int]) -> Restarts | None:
-        """Return the restarts that a reader knows; None if it does not tell."""
+        """Return the restarts that a reader knows; None if it does not say."""
         texts = (key.removeprefix(IN_CURSORS) for key in cursors if key.startswith(IN_CURSORS))
         return next(map(Restarts.parse, texts), None)
 
@@ -76,7 +76,7 @@ class Restarts:
         return Restarts(tuple(sorted((log, time_ms, int(after)) for log, _, after, time_ms in parts if log)))
 
     def as_markers(self) -> ChangeVector:
-        """Return all restarts as marks, for a reader that cannot go back and so must recognize lost changes."""
+        """Return all restarts as markers, for a reader that cannot go back and so must recognize lost changes."""
         return ChangeVector({f"{log}{AFTER}{after}{MARKER_SUFFIX}": time_ms for log, time_ms, after in self.entries})
 
     def add_to_cursors(self, cursors: Mapping[str, int]) -> dict[str, int]:
@@ -85,7 +85,7 @@ class Restarts:
         return logs | {f"{IN_CURSORS}{self.merge(Restarts.of_reader(cursors))}": 0}
 
     def mark(self, position: ChangeVector) -> ChangeVector:
-        """Return the position of a reader together with these restarts, which tell what its numbers mean."""
+        """Return the position of a reader together with these restarts, which define what its numbers mean."""
         times = {log + MARKER_SUFFIX: time_ms for log, time_ms, _ in self.entries if position[log]}
         return position.merge(ChangeVector(times)) if times else position
 
@@ -125,7 +125,7 @@ class Restarts:
         """Return the lost changes of a replica that these restarts reveal.
 
         Args:
-            known: the restarts that the replica knows; None if it does not tell.
+            known: the restarts that the replica knows; None if it does not say.
             seen: the changes that it knows.
             own: its log, whose numbers only it gives.
         """
@@ -138,8 +138,8 @@ class Restarts:
         return [*forks.values()]
 
     def mark_doubts(self, known: Restarts, there: ChangeVector) -> ChangeVector:
-        """Return marks for the restarts that a task does not know, although its destination has later numbers."""
-        unknown = (each for each in self.entries if each not in known.entries)
+        """Return markers for the restarts that a task does not know, although its destination has later numbers."""
+        unknown = (entry for entry in self.entries if entry not in known.entries)
         return ChangeVector({log + DOUBT: time_ms for log, time_ms, after in unknown if there[log] > after})
 
     def list_lost_logs(self, markers: ChangeVector) -> set[str]:
@@ -148,7 +148,7 @@ class Restarts:
             _name_lost_log(log, former_ms, time_ms)
             for log, time_ms, _ in self.entries
             if time_ms <= markers[log + DOUBT]
-            for former_ms in (0, *(each[1] for each in self.entries if each[0] == log))
+            for former_ms in (0, *(entry[1] for entry in self.entries if entry[0] == log))
         }
 
     def supersede(self, other: Restarts, *, own: str) -> Restarts:
@@ -170,11 +170,11 @@ class Restarts:
 
     def _has_missed(self, log: str, time_ms: int, after: int) -> bool:
         """Return whether a restart came after all of these. Its time may be wrong, so its number counts, too."""
-        later = [number for each, at_ms, number in self.entries if each == log and at_ms >= time_ms]
+        later = [number for entry_log, at_ms, number in self.entries if entry_log == log and at_ms >= time_ms]
         return len(later) < RESTARTS_MAX and all(after < number for number in later)
 
     def _last_ms(self, log: str) -> int:
-        return max((time_ms for each, time_ms, _ in self.entries if each == log), default=0)
+        return max((time_ms for entry_log, time_ms, _ in self.entries if entry_log == log), default=0)
 
     def __str__(self) -> str:
         return " ".join("/".join(map(str, entry)) for entry in self.entries)
@@ -194,5 +194,5 @@ def remove_markers(position: ChangeVector) -> ChangeVector:
 
 
 def select_markers(position: ChangeVector) -> ChangeVector:
-    """Return only the marks of a position."""
+    """Return only the markers of a position."""
     return position.only(log for log, _ in position if log.endswith(MARKER_SUFFIX))

@@ -65,11 +65,13 @@ def merge(mine: Versions, theirs: Versions, my_seen: ChangeVector, their_seen: C
     if my_names == their_names:
         return Merge(mine, is_change=False, is_news=False)
     both = newest(
-        [each for each in theirs if str(each.vector) in my_names or not my_seen.covers(each.vector)]
-        + [each for each in mine if str(each.vector) in their_names or not their_seen.covers(each.vector)]
+        [version for version in theirs if str(version.vector) in my_names or not my_seen.covers(version.vector)]
+        + [version for version in mine if str(version.vector) in their_names or not their_seen.covers(version.vector)]
     )
-    # Nothing that stays builds on this version of theirs, so only a message from here can tell them that it is gone.
-    is_gone = bool(both) and any(not any(retained.vector.covers(each.vector) for retained in both) for each in theirs)
+    # Nothing that stays builds on this version of theirs, so only a message from here can notify them that it is gone.
+    is_gone = bool(both) and any(
+        not any(retained.vector.covers(version.vector) for retained in both) for version in theirs
+    )
     names = _names(both)
     return Merge(both, is_change=names != my_names or is_gone, is_news=names != their_names or is_gone)
 

@@ -15,7 +15,7 @@ class DatabaseNodes:
     Args:
         name: the name of this node.
         members: returns the nodes of the cluster, this one among them; None without a cluster.
-        inactive: returns the nodes that do not answer now.
+        inactive: returns the nodes that do not respond now.
         lacking: returns the nodes that cannot have databases, because of their release or their starters.
         tag: returns the tag of a node, which change vectors show.
         databases_max: the number of databases that a node may have.
@@ -48,7 +48,7 @@ class DatabaseNodes:
         return [node for node in self.members() if node not in lacking]
 
     def others(self) -> list[str]:
-        """Return the other nodes that answer."""
+        """Return the other nodes that respond."""
         silent = self.inactive()
         return [node for node in self.members() if node != self.name and node not in silent]
 

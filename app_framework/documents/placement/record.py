@@ -119,11 +119,11 @@ class DatabaseRecord:
 
         Args:
             node: the node.
-            inactive: the nodes that do not answer now.
+            inactive: the nodes that do not respond now.
 
         Raises:
             NotAReplicaError: the node has none.
-            DatabaseChangeError: no other replica is complete, or none of those answers.
+            DatabaseChangeError: no other replica is complete, or none of those responds.
         """
         if self.member(node) is None:
             raise NotAReplicaError(self.name, node, tuple(member.node for member in self.members))
@@ -134,7 +134,7 @@ class DatabaseRecord:
                 f"node {node!r} has the only complete copy of database {self.name!r}; add another node first, and wait "
                 "until it is a member"
             )
-        if all(each in inactive for each in complete):
+        if all(other in inactive for other in complete):
             raise DatabaseChangeError(
                 f"no other node with a complete copy of database {self.name!r} answers now; wait for "
                 f"{' or '.join(complete)}, or add another node first"
@@ -143,7 +143,7 @@ class DatabaseRecord:
 
     def change(self, node: str, **changes: Any) -> DatabaseRecord:
         """Return the record with changes of one replica, which keeps its place."""
-        members = tuple(replace(each, **changes) if each.node == node else each for each in self.members)
+        members = tuple(replace(member, **changes) if member.node == node else member for member in self.members)
         return replace(self, members=members)
 
     def move_last(self, node: str, **changes: Any) -> DatabaseRecord:
@@ -183,7 +183,11 @@ class DatabaseRecord:
         Nothing changes if the record does not name the former file any more, or no other replica is complete.
         """
         member = self.member(node)
-        if member is None or member.log != former or not any(each.exists and each != member for each in self.members):
+        if (
+            member is None
+            or member.log != former
+            or not any(other.exists and other != member for other in self.members)
+        ):
             return self
         return self.change(node, log=log, exists=False, state="promotable", reason=reason)
 
@@ -195,7 +199,7 @@ class DatabaseRecord:
         member = self.member(node)
         if member is None or member.log != former:
             return self
-        if not any(each.exists and each != member for each in self.members):
+        if not any(other.exists and other != member for other in self.members):
             return self.change(node, log=log)
         return self.change(node, log=log, state="rehab", reason=reason)
 

@@ -61,5 +61,7 @@ def _stored(records: Iterable[DatabaseRecord]) -> list[dict[str, Any]]:
 
 
 def _records(stored: Iterable[Mapping[str, Any]]) -> dict[str, DatabaseRecord]:
-    records = [DatabaseRecord.from_bytes(json.dumps(each["record"]).encode(), each["revision"]) for each in stored]
+    records = [
+        DatabaseRecord.from_bytes(json.dumps(document["record"]).encode(), document["revision"]) for document in stored
+    ]
     return {record.name: record for record in records}

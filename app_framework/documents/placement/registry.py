@@ -115,7 +115,7 @@ class DatabaseRegistry:
 
     def _list_used(self) -> set[str]:
         records = (*self.records.values(), *self._known.conflicting.values())
-        return {*self.opened(), *(each.id for each in records if not each.is_deleted)}
+        return {*self.opened(), *(record.id for record in records if not record.is_deleted)}
 
     async def stop(self) -> None:
         """Follow no more records."""
@@ -153,18 +153,18 @@ class DatabaseRegistry:
         if self._known.conflicting:
             files = (
                 str(file)
-                for each in self._known.conflicting.values()
-                for file in (self._folder / each.folder).glob("*.db")
+                for record in self._known.conflicting.values()
+                for file in (self._folder / record.folder).glob("*.db")
             )
             found.append(
                 f"not in the cluster, which has others of these names: {', '.join(sorted(self.strangers))}. Their "
                 f"files are kept: {', '.join(files)}. Delete the others, or use 'af restore FILE --as NAME'"
             )
-        return [each for each in found if each]
+        return [description for description in found if description]
 
     @functools.cached_property
     def store(self) -> FollowedStore:
-        """The consensus store, for decisions on databases."""
+        """The consensus store, for the metadata of databases."""
         return self._make_store()
 
     def record(self, name: str) -> DatabaseRecord:
@@ -174,7 +174,7 @@ class DatabaseRegistry:
             UnknownDatabaseError: the cluster has no such database.
         """
         if not self.has(name):
-            known = [each.name for each in self.records.values() if not each.is_deleted]
+            known = [record.name for record in self.records.values() if not record.is_deleted]
             raise UnknownDatabaseError(name, near_matches(name, known))
         return self.records[name]
 
@@ -223,7 +223,7 @@ class DatabaseRegistry:
         """Read the record of an unknown database, which another node may just have created.
 
         Raises:
-            DatabaseUnavailableError: the consensus store does not answer, so there may be such a database.
+            DatabaseUnavailableError: the consensus store does not respond, so there may be such a database.
         """
         await self.require_files()
         if self.has(name) or not self._is_open or not NAME.match(name):
@@ -455,7 +455,7 @@ class DatabaseRegistry:
             await self.age.compared.wait()
             self._check_cluster()
             if self.age.is_ahead:  # it gives out revisions again
-                self._known.records = {name: replace(each, revision=0) for name, each in self.records.items()}
+                self._known.records = {name: replace(record, revision=0) for name, record in self.records.items()}
             listed = set[str]()
             with suppress(ServiceUnavailableError):  # then each one is looked up
                 listed = {entry.key for entry in await self.store.entries(PREFIX)}
@@ -464,11 +464,11 @@ class DatabaseRegistry:
                     await self._forget_if_deleted(record)
         while True:
             self._check_cluster()
-            for name in [name for name, each in self._known.conflicting.items() if self._only_here(each) is None]:
+            for name in [name for name, record in self._known.conflicting.items() if self._only_here(record) is None]:
                 del self._known.conflicting[name]  # an operator has deleted its file
                 self._unsaved.set()
-            free = [each for each in self._known.conflicting.values() if not self.has(each.name)]
-            for record in [*(each for each in self.records.values() if not each.revision), *free]:
+            free = [record for record in self._known.conflicting.values() if not self.has(record.name)]
+            for record in [*(record for record in self.records.values() if not record.revision), *free]:
                 try:
                     await self._bring(record)
                 except ServiceUnavailableError as error:

@@ -36,7 +36,7 @@ async def request_report(messenger: Messenger, node: str) -> dict[str, ReplicaRe
     """Return the present replicas of a node by the id of their database.
 
     Raises:
-        MessengerError: the node does not answer.
+        MessengerError: the node does not respond.
         RemoteError: it failed.
     """
     reply = await messenger.request(subject_of(node, "report"), timeout_s=TIMEOUT_S)
@@ -49,6 +49,6 @@ async def request_report(messenger: Messenger, node: str) -> dict[str, ReplicaRe
 def report_bytes(replicas: Mapping[str, ReplicaReport]) -> bytes:
     """Return the report of a node as bytes."""
     return json.dumps({
-        id_: [each.log, str(each.known), each.is_indexed, each.failure, each.failing_s]
-        for id_, each in replicas.items()
+        id_: [replica.log, str(replica.known), replica.is_indexed, replica.failure, replica.failing_s]
+        for id_, replica in replicas.items()
     }).encode()  # fmt: skip

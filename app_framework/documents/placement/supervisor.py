@@ -27,13 +27,9 @@ class ReplicaRules:
     """Times after which the replicas of a database change."""
 
     report_s: float = defaults.REPORT_INTERVAL_S  # the time between two reports of a node
-    preferred_s: float = (
-        defaults.PREFERRED_AFTER_S
-    )  # the time without an answer after which the preferred node moves to the end
-    rehab_s: float = defaults.REHAB_AFTER_S  # the time without an answer after which a replica is not a member any more
-    replace_s: float = (
-        defaults.REPLACE_AFTER_S
-    )  # the time without an answer after which another node gets a replica instead
+    preferred_s: float = defaults.PREFERRED_AFTER_S  # the silence after which the preferred node moves to the end
+    rehab_s: float = defaults.REHAB_AFTER_S  # the silence after which a replica is no longer a member
+    replace_s: float = defaults.REPLACE_AFTER_S  # the silence after which another node gets a replica instead
 
     @property
     def fresh_s(self) -> float:
@@ -156,7 +152,7 @@ class _View:
     # -- changes -------------------------------------------------------------------------------------------------------
 
     def _found(self) -> ReplicaProposal | None:
-        """Let another node create the first file when the one that should do it does not answer."""
+        """Let another node create the first file when the one that should do it does not respond."""
         first = self._record.members[0]
         others = [member for member in self._record.members[1:] if not self._is_gone(member, self._rules.preferred_s)]
         if not others or not self._is_gone(first, self._rules.preferred_s):
@@ -177,7 +173,7 @@ class _View:
         return self._proposal(changed, best, "promote", "is a member", reason)
 
     def _rotate(self) -> ReplicaProposal | None:
-        """Move the preferred node to the end when it does not answer."""
+        """Move the preferred node to the end when it does not respond."""
         first = self._members[0]
         if first in self._healthy or not self._is_gone(first, self._rules.preferred_s):
             return None
@@ -185,7 +181,7 @@ class _View:
         return self._proposal(changed, first, "prefer", "is no longer the preferred node", self._silence(first))
 
     def _demote(self) -> ReplicaProposal | None:
-        """Take a replica out of service when its node does not answer, or its disk is full."""
+        """Take a replica out of service when its node does not respond, or its disk is full."""
         for member in self._members:
             report = self._report(member)
             if self._is_gone(member, self._rules.rehab_s):
@@ -201,7 +197,7 @@ class _View:
     def _remove_surplus(self) -> ReplicaProposal | None:
         """Remove a replica that others have replaced, or whose node has left the cluster."""
         is_full = self._record.is_dynamic and len(self._healthy) >= self._record.replication_factor
-        surplus = [each for each in self._record.members if each not in self._healthy] if is_full else []
+        surplus = [other for other in self._record.members if other not in self._healthy] if is_full else []
         if is_full and not surplus and len(self._healthy) > self._record.replication_factor:
             surplus = self._healthy[-1:]
         left = [member for member in self._others if not self._is_here(member)]
@@ -209,7 +205,7 @@ class _View:
             return None
         member = (left or surplus)[-1]
         reason = self._silence(member) if left else "there are enough others"
-        changed = replace(self._record, members=tuple(each for each in self._record.members if each != member))
+        changed = replace(self._record, members=tuple(other for other in self._record.members if other != member))
         return self._proposal(changed, member, "remove", "no longer has a copy", reason)
 
     def _promote(self) -> ReplicaProposal | None:

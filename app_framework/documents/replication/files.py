@@ -106,7 +106,7 @@ class ReplicaFiles:
         self._damage[file.path] = file.soundness.damage
 
     async def quarantine_damaged(self, path: Path) -> None:
-        """Set a closed file aside, and delete its mark and its indexes."""
+        """Quarantine a closed file, and delete its sentinel file and its indexes."""
         moved_to = await asyncio.to_thread(quarantine, path, self._folder)
         await asyncio.to_thread(delete_replica, path, Evidence("copied", path.stem))
         self._damage.pop(path, None)
@@ -151,7 +151,7 @@ class ReplicaFiles:
         """
         log = self._new_log()
         record = await self._change(record.name, lambda newest: newest)  # that of an earlier folder is an earlier one
-        is_alone = not any(each.exists for each in record.members if each != member)
+        is_alone = not any(other.exists for other in record.members if other != member)
         path = await asyncio.to_thread(_renamed_copy, former, log, is_durable=self._is_durable, is_alone=is_alone)
         reason = "an older copy of its file was restored; it catches up"
         record = await self._change(record.name, lambda newest: newest.rename_file(self._node, member.log, log, reason))
@@ -162,7 +162,7 @@ class ReplicaFiles:
 
     async def _report_lost(self, record: DatabaseRecord, path: Path, damage: str) -> DatabaseUnavailableError:
         """Begin a new copy instead of a lost file, if another node has the documents."""
-        if not any(each.exists and each.node != self._node for each in record.members):
+        if not any(member.exists and member.node != self._node for member in record.members):
             return LostDatabaseError(
                 record.name,
                 f"its only file {path} {damage}. Save what is left of it, and delete the database with "
@@ -179,7 +179,7 @@ class ReplicaFiles:
 
     async def _copy(self, record: DatabaseRecord, member: DatabaseReplica, path: Path) -> DatabaseFile:
         """Copy the file of another replica."""
-        others = [each.node for each in record.members if each.node != self._node and each.exists]
+        others = [other.node for other in record.members if other.node != self._node and other.exists]
         if self._messenger is None or not others:
             raise DatabaseUnavailableError(record.name, "the node that has the first copy has not made it yet")
         path.parent.mkdir(parents=True, exist_ok=True)
@@ -212,8 +212,8 @@ class ReplicaFiles:
 
 def delete_replica(path: Path, evidence: Evidence) -> None:
     """Delete the file of a replica and everything that belongs to it, and its folder if it is empty then."""
-    for each in path.parent.glob(f"{path.stem}*"):
-        delete_data(each, evidence)
+    for file in path.parent.glob(f"{path.stem}*"):
+        delete_data(file, evidence)
     with suppress(OSError):  # another replica of this node is there already
         path.parent.rmdir()
 

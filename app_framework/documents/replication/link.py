@@ -33,9 +33,9 @@ IDLE_S = 10.0
 MEMORY_BYTES = 8 << 20
 """A larger page waits in a temporary file until it is complete."""
 RETRY_S = (0.1, 5.0)
-"""The shortest and the longest pause after a failure."""
+"""The shortest and the longest backoff after a failure."""
 LOGGED_FROM_S = 1.0
-"""A failure is logged once the pause has grown to this. A replica that is being created does not answer at first."""
+"""A failure is logged once the backoff has grown to this. A replica that is being created does not respond at first."""
 
 
 @dataclass(slots=True)
@@ -125,7 +125,7 @@ class Link:
                 await self._back_off(RETRY_S[1])
 
     async def _back_off(self, seconds: float) -> None:
-        """Wait before the next attempt. News of the other replica ends the pause, because it is there again."""
+        """Wait before the next attempt. News of the other replica ends the backoff, because it is there again."""
         await wait_briefly(self._wake, seconds * (0.5 + random.random()))  # noqa: S311 (spreads the attempts)
         self._wake.set()
 

@@ -84,13 +84,13 @@ class LocalReplicas:
         self.links: dict[str, dict[str, Link]] = {}
         """The links of each replica, by the node that they follow."""
         self.lost: dict[str, str] = {}
-        """The databases whose only file is missing or damaged, each with the finding and the cure."""
+        """The databases whose only file is missing or damaged, each with the finding and a hint."""
         self._node = nodes.name
         self._is_in_cluster = nodes.is_in_cluster
         self._folder = folder
         self._registry = registry
         registry.changed = self._apply_record
-        registry.opened = lambda: [*self._maintained.values(), *(each.record.id for each in self.all.values())]
+        registry.opened = lambda: [*self._maintained.values(), *(database.record.id for database in self.all.values())]
         self._maintained: dict[str, str] = {}  # the ids of the databases whose files are being worked on, by name
         self._versions = versions
         self._messenger = messenger
@@ -134,7 +134,7 @@ class LocalReplicas:
         if name in self.served or name in self._failures or not self._registry.has(name):
             return False
         first, *others = self._registry.records[name].members
-        return first.node == self._node and not any(each.exists for each in others)
+        return first.node == self._node and not any(member.exists for member in others)
 
     def explain_absence(self, name: str) -> str:
         """Return why this node does not serve its replica of a database."""
@@ -259,7 +259,7 @@ class LocalReplicas:
         self._registry.progress.set()
         self._notify(database)
         if self._is_listed(record) and not self._registry.records[record.name].is_made(self._node, member.log):
-            # The cluster was recovered from an older copy of its decisions. Without this, nobody would hand over to it.
+            # The cluster was recovered from an older copy of its metadata. Without this, nobody would hand over to it.
             await self._record_file(record, database.file)
 
     async def _make_replica(self, record: DatabaseRecord, member: DatabaseReplica) -> DocumentDatabase:
@@ -335,7 +335,7 @@ class LocalReplicas:
         for link in self.links.pop(record.name, {}).values():
             await link.close()
         everything = await database.leave()
-        others = [each.node for each in record.members if each.node != self._node and each.exists]
+        others = [member.node for member in record.members if member.node != self._node and member.exists]
         request = json.dumps({"id": record.id, "node": self._node, "log": database.file.log}).encode()
         failure: object = "none of them has confirmed them"
         is_refused = False
@@ -374,7 +374,7 @@ class LocalReplicas:
                 except Exception:
                     if self.all.get(name) is database:  # otherwise, it was closed meanwhile
                         _logger.exception("database %r cannot be cleaned up, and it is tried again", name)
-            for record in [each for each in self._registry.records.values() if each.is_deleted]:
+            for record in [record for record in self._registry.records.values() if record.is_deleted]:
                 if record.name not in self.all:
                     with suppress(ServiceUnavailableError, ConflictError):  # the next time
                         await self._registry.confirm_deletion(record)
@@ -415,10 +415,14 @@ class LocalReplicas:
 
     async def _publish(self, databases: Sequence[DocumentDatabase], **more: object) -> None:
         if self._messenger is not None and (databases or any(more.values())):
-            logs = {each.record.id: [each.file.log, each.file.end] for each in databases}
-            gaps = {each.record.id: each.file.gaps.newest(GAPS_ANNOUNCED) for each in databases if each.file.gaps.ends}
+            logs = {database.record.id: [database.file.log, database.file.end] for database in databases}
+            gaps = {
+                database.record.id: database.file.gaps.newest(GAPS_ANNOUNCED)
+                for database in databases
+                if database.file.gaps.ends
+            }
             document = {"node": self._node, "logs": logs, "gaps": gaps, **more}
-            with suppress(MessengerError):  # the next announcement tells it again
+            with suppress(MessengerError):  # the next announcement reports it again
                 await self._messenger.publish(POSITIONS, json.dumps(document).encode())
 
     def _compare_versions(self) -> None:

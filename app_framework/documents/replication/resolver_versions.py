@@ -34,21 +34,23 @@ class ResolverVersions:
     """
 
     def __init__(self, node: str, resolvers: Sequence[ConflictResolver], nodes: Callable[[], Sequence[str]]) -> None:
-        self.resolvers = {each.name: replace(each, function=functools.partial(self._call, each)) for each in resolvers}
+        self.resolvers = {
+            resolver.name: replace(resolver, function=functools.partial(self._call, resolver)) for resolver in resolvers
+        }
         """The functions by name, for the settings of databases."""
         self.differences: Mapping[str, Mapping[str, str]] = {}
         """The version on each node, for each function whose versions differ."""
         self._node = node
         self._nodes = nodes
         self._known: dict[str, Mapping[str, str]] = {
-            node: {each.name: each.version or code_version(each.function) for each in resolvers}
+            node: {resolver.name: resolver.version or code_version(resolver.function) for resolver in resolvers}
         }
 
     def settings_of(self, settings: Mapping[str, Any], *, is_stored: bool = False) -> DocumentDatabaseSettings:
         """Return settings with the functions of this node; see `DocumentDatabaseSettings.of`.
 
         Raises:
-            DatabaseSettingsError: a setting has a mistake.
+            DatabaseSettingsError: a setting is invalid.
         """
         return DocumentDatabaseSettings.of(settings, self.resolvers, is_stored=is_stored)
 
@@ -94,24 +96,24 @@ def code_version(function: Callable[..., Any]) -> str:
     seen: set[int] = set()
     waiting: list[Any] = [function]
     while waiting:
-        each = waiting.pop()
-        if id(each) in seen:
+        current = waiting.pop()
+        if id(current) in seen:
             continue
-        seen.add(id(each))
-        if isinstance(each, functools.partial):
+        seen.add(id(current))
+        if isinstance(current, functools.partial):
             constants |= {
-                *_constants_in({**{str(place): value for place, value in enumerate(each.args)}, **each.keywords})
+                *_constants_in({**{str(place): value for place, value in enumerate(current.args)}, **current.keywords})
             }
-        each = inspect.unwrap(getattr(each, "func", getattr(each, "__func__", each)))
-        if not (inspect.isfunction(each) or inspect.isclass(each)):
-            each = type(each).__call__  # an object that is called like a function
+        current = inspect.unwrap(getattr(current, "func", getattr(current, "__func__", current)))
+        if not (inspect.isfunction(current) or inspect.isclass(current)):
+            current = type(current).__call__  # an object that is called like a function
         try:
-            texts.add(inspect.getsource(each))
+            texts.add(inspect.getsource(current))
         except (OSError, TypeError):
             if not texts:
                 return ""
             continue  # it was made by a program
-        parts = vars(each).values() if inspect.isclass(each) else [each]
+        parts = vars(current).values() if inspect.isclass(current) else [current]
         for part in parts:
             if inspect.isfunction(part):
                 package = part.__module__.partition(".")[0]
@@ -126,7 +128,7 @@ def _named_by(function: Any) -> dict[str, Any]:
     """Return what a function names: variables of its module, of other modules of the application, and around it."""
     names = {name for name in _names_in(function.__code__) if not name.startswith("__")}
     found = {name: function.__globals__[name] for name in names if name in function.__globals__}
-    for module in [each for each in found.values() if isinstance(each, ModuleType)]:
+    for module in [value for value in found.values() if isinstance(value, ModuleType)]:
         if _is_own(module.__name__, function.__module__.partition(".")[0]):
             found |= {f"{module.__name__}.{name}": getattr(module, name) for name in names if hasattr(module, name)}
     around = zip(function.__code__.co_freevars, function.__closure__ or (), strict=False)

@@ -1,4 +1,4 @@
-"""Answers of a node to the other replicas of its databases, and to the supervisor."""
+"""Handlers for the requests of other replicas and of the supervisor."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ class ReplicaService:
         self._services: list[Service] = []
 
     async def open(self) -> None:
-        """Answer requests from now on."""
+        """Serve requests from now on."""
         serve = self._messenger.serve
         node = self._node
         self._services = [
@@ -60,7 +60,7 @@ class ReplicaService:
         ]
 
     async def close(self) -> None:
-        """Answer no more requests."""
+        """Stop serving requests."""
         for service in self._services:
             await service.stop()
             await service.unsubscribe()

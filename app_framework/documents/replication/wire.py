@@ -77,7 +77,7 @@ def _items(lines: Iterator[bytes]) -> Iterator[Item]:
             return
         count += 1
         if kind == "d":
-            yield ChangedDocument(parts[0], tuple(_version(each) for each in parts[1]))
+            yield ChangedDocument(parts[0], tuple(_version(encoded) for encoded in parts[1]))
         else:
             yield Revision(parts[0], _version(parts[1]), ChangeVector.parse(parts[2]), parts[3])
     raise BrokenPageError(f"a page of changes ends after {count:,} items")
@@ -86,7 +86,7 @@ def _items(lines: Iterator[bytes]) -> Iterator[Item]:
 def _item_list(item: Item) -> list[Any]:
     if isinstance(item, Revision):
         return ["r", item.key, _version_list(item.version), str(item.origin), item.reason]
-    return ["d", item.key, [_version_list(each) for each in item.versions]]
+    return ["d", item.key, [_version_list(version) for version in item.versions]]
 
 
 def _version_list(version: Version) -> list[Any]:

@@ -1,4 +1,4 @@
-"""Answers queries over documents, and maintains their indexes.
+"""Runs queries over documents, and maintains their indexes.
 
 Start reading at `plan.py`.
 """

@@ -2,7 +2,7 @@
 
 A thread fills them from the change log, so writes do not wait for them. An index only says which documents a query has
 to look at: the documents themselves are compared again, and those that have changed since are looked at in any case.
-So an answer is exact although its index is behind. Only full text needs a complete index.
+So a result is exact although its index is behind. Only full text needs a complete index.
 
 >>> from pathlib import Path
 >>> from tempfile import TemporaryDirectory
@@ -138,14 +138,14 @@ class DocumentIndexes:
         Args:
             fields: the fields by collection; an empty name stands for all documents.
         """
-        self._declared = frozenset((collection, field) for collection, each in fields.items() for field in each)
+        self._declared = frozenset((collection, field) for collection, names in fields.items() for field in names)
         if self._is_needed():
             self._wanted()
 
     def request(self, collection: str | None, fields: Iterable[str]) -> None:
         """Create indexes because a query needs them, as long as there are fewer than `AUTOMATIC_MAX`."""
         keys = {(collection or "", field) for field in fields}
-        if not keys <= {(each.collection, each.field) for each in self._indexes} | self._requested:
+        if not keys <= {(index.collection, index.field) for index in self._indexes} | self._requested:
             self._requested = self._requested | keys
             self._wanted()
 
@@ -159,7 +159,7 @@ class DocumentIndexes:
         """Whether an index is missing or incomplete, or lacks many changes."""
         if self._file.changes_after(0) <= LARGE and not self._declared and not self._requested and not self._indexes:
             return False
-        complete = {(each.collection, each.field) for each in self._indexes if each.is_complete}
+        complete = {(index.collection, index.field) for index in self._indexes if index.is_complete}
         is_missing = self._writer is None or not self._declared | self._requested <= complete
         return is_missing or len(complete) < len(self._indexes) or self._file.changes_after(self._position) > BEHIND_MAX
 
@@ -207,7 +207,7 @@ class DocumentIndexes:
             if isinstance(error, sqlite3.OperationalError):  # the disk is full, for instance
                 raise
             if is_corruption(error):
-                self._file.soundness.scrub()  # the error does not tell which of the two files is damaged
+                self._file.soundness.scrub()  # the error does not show which of the two files is damaged
             self._begin_again()
             return True
         return is_more
@@ -261,7 +261,7 @@ class DocumentIndexes:
         used, self._used = self._used, set()
         for number in used:
             connection.execute("UPDATE indexes SET used=? WHERE number=?", (now_ms, number))
-        existing = {(each.collection, each.field): each for each in self._read(connection)}
+        existing = {(index.collection, index.field): index for index in self._read(connection)}
         for key, index in existing.items():
             is_declared = key in self._declared
             is_unused = index.used_ms < now_ms - UNUSED_MS and index.field != IDS
@@ -277,7 +277,7 @@ class DocumentIndexes:
             ).fetchone()[0]
             needed |= {("", IDS)} if count > LARGE else set()
         requested, self._requested = self._requested, set()
-        automatic = sum(not each.is_declared for each in existing.values())
+        automatic = sum(not index.is_declared for index in existing.values())
         needed |= set(sorted(requested)[: max(0, AUTOMATIC_MAX - automatic)])
         for key in sorted(needed - existing.keys()):
             self._create(connection, key, now_ms)
@@ -310,7 +310,7 @@ class DocumentIndexes:
         if last is None:
             return False
         indexes = self._read(connection)
-        if any(each.scanned for each in indexes):
+        if any(index.scanned for index in indexes):
             connection.execute("CREATE TEMP TABLE IF NOT EXISTS changed(id INTEGER PRIMARY KEY)")
             connection.execute("DELETE FROM temp.changed")
             connection.execute(
@@ -370,7 +370,7 @@ class DocumentIndexes:
             indexes = self._read(connection)
             yield (
                 connection,
-                IndexView(position, _by_name(each for each in indexes if each.is_complete or each.field == TEXT)),
+                IndexView(position, _by_name(index for index in indexes if index.is_complete or index.field == TEXT)),
             )
             connection.execute("COMMIT")
         except BaseException as error:
@@ -436,7 +436,7 @@ class DocumentIndexes:
 
 
 def _by_name(indexes: Iterable[Index]) -> dict[tuple[str, str], Index]:
-    return {(each.collection, each.field): each for each in indexes}
+    return {(index.collection, index.field): index for index in indexes}
 
 
 def _remove_changed(connection: sqlite3.Connection, index: Index) -> None:

@@ -19,7 +19,7 @@ _logger = logging.getLogger("app_framework.documents.index_updates")
 THREADS = ThreadPoolExecutor(2, thread_name_prefix="document-indexes")
 """The threads for the indexes of a node. They are few, so that queries and writes keep a processor."""
 DELAY_S = 0.05
-"""The pause between two updates, in which changes gather."""
+"""The delay between two updates, in which changes gather."""
 RETRY_S = 5.0
 
 

@@ -102,16 +102,16 @@ def full_text_query(text: str) -> str:
         DocumentQueryError: there are no words that must occur, or words of other systems that combine them.
     """
     words: dict[str, list[str]] = {"": [], "-": []}
-    for each in _WORDS.finditer(text):
-        word = each["phrase"] if each["phrase"] is not None else each["word"]
-        if each["word"] in ("OR", "NOT", "|", "||") and not text.isupper():
+    for match in _WORDS.finditer(text):
+        word = match["phrase"] if match["phrase"] is not None else match["word"]
+        if match["word"] in ("OR", "NOT", "|", "||") and not text.isupper():
             raise DocumentQueryError(
                 "search",
                 f"{word!r} does not combine words: all must occur, and none after a hyphen, such as -diesel. For "
                 "alternatives, send several queries. To find the word itself, write it in quotes",
             )
         if any(letter.isalnum() for letter in word):
-            words[each["sign"]].append(f'"{word}"{each["star"]}')
+            words[match["sign"]].append(f'"{word}"{match["star"]}')
     if not words[""] or sum(map(len, words.values())) > WORDS_MAX:
         raise DocumentQueryError(
             "search",
@@ -126,7 +126,7 @@ _WORDS = re.compile(r'(?P<sign>(?<!\S)-(?=["\w])|)(?:"(?P<phrase>[^"]*)"|(?P<wor
 
 def fields_to_index(query: DocumentQuery) -> list[str]:
     """Return the fields for which indexes would make a query faster."""
-    fields = [each.field for each in query.where if not isinstance(each.test, NoneOf)]
+    fields = [condition.field for condition in query.where if not isinstance(condition.test, NoneOf)]
     if len(query.order) == 1:
         fields.append(query.order[0].field)
     return [field.name for field in fields if field.text != ID]
@@ -139,7 +139,7 @@ def _statement(
     sources: Sequence[_DocumentSource],
     parameters: Parameters,
 ) -> DocumentQueryPlan:
-    directions = [each.is_descending for each in query.order] or ([False] if query.search else [])
+    directions = [term.is_descending for term in query.order] or ([False] if query.search else [])
     conditions = ["d.body IS NOT NULL", all_of(query.where, parameters)]
     if query.collection is not None:
         conditions.append(f"d.collection = {parameters.bind(query.collection)}")
@@ -150,7 +150,7 @@ def _statement(
     if after:
         sort = [(name, is_descending) for pair, is_descending in zip(names, directions, strict=True) for name in pair]
         conditions.append(_is_after(sort, after, parameters))
-    own_order = [order_terms(each.field, parameters) for each in query.order]
+    own_order = [order_terms(term.field, parameters) for term in query.order]
     selects = []
     for source in sources:
         terms = zip(names, source.order or own_order, strict=True)
@@ -170,14 +170,14 @@ def _statement(
 
 def _id_ranges(query: DocumentQuery, parameters: Parameters, column: str) -> list[str]:
     """Return conditions on a column with ids, so that SQLite finds them quickly. The exact ones stand beside them."""
-    return [_id_range(each.test, parameters, column) for each in query.where if each.field.text == ID]
+    return [_id_range(condition.test, parameters, column) for condition in query.where if condition.field.text == ID]
 
 
 def _id_range(test: Test, parameters: Parameters, column: str) -> str:
     bind = parameters.bind
     if isinstance(test, HasPrefix) and (after := _after_prefix(test.prefix)):
         return f"{column} >= {bind(test.prefix)} AND {column} < {bind(after)}"
-    if isinstance(test, OneOf) and all(isinstance(each, str) for each in test.members):
+    if isinstance(test, OneOf) and all(isinstance(member, str) for member in test.members):
         return f"{column} IN (SELECT value FROM json_each({bind(write(test.members))}))"
     if isinstance(test, InRange) and isinstance(test.low, str):
         return f"{column} >= {bind(test.low)}"
@@ -307,17 +307,17 @@ _AFTER_TEXTS = "x''"
 
 def _members(members: Sequence[object], parameters: Parameters) -> Iterable[str]:
     bind = parameters.bind
-    texts = [each for each in members if isinstance(each, str)]
-    numbers = [each for each in members if isinstance(each, int | Decimal) and not isinstance(each, bool)]
+    texts = [member for member in members if isinstance(member, str)]
+    numbers = [member for member in members if isinstance(member, int | Decimal) and not isinstance(member, bool)]
     if texts:
         yield f"value IN (SELECT value FROM json_each({bind(write(texts))}))"
-    ranges = [around(each) for each in numbers]
+    ranges = [around(number) for number in numbers]
     if len(ranges) > NUMBERS_MAX:
         ranges = [(min(low for low, _ in ranges), max(high for _, high in ranges))]
     for low, high in ranges:
         yield f"value BETWEEN {bind(low)} AND {bind(high)}"
     for truth in (True, False):
-        if any(each is truth for each in members):
+        if any(member is truth for member in members):
             yield f"value = {float(truth)}"
     if None in members:
         yield "value IS NULL"

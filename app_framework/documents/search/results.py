@@ -1,4 +1,4 @@
-"""Answers to queries over documents: they are read from one snapshot of the file while they are sent.
+"""Results of queries over documents: they are read from one snapshot of the file while they are sent.
 
 A query runs in two steps. The first statement finds documents and their order. It sorts only ids and the values of the
 order, so that its memory does not depend on the size of the documents. The second one reads each document.
@@ -44,7 +44,7 @@ STEPS_BETWEEN_CHECKS = 2_000
 
 
 class DocumentAnswer:
-    """The answer to a query. Close it at the end, because it holds a snapshot of the file.
+    """The result of a query. Close it at the end, because it holds a snapshot of the file.
 
     Args:
         file: the documents.
@@ -117,7 +117,7 @@ class DocumentAnswer:
         self.close()
 
     def pieces(self) -> Iterator[bytes]:
-        """Yield the answer as JSON. A piece ends after about `PIECE_CHARS`.
+        """Yield the result as JSON. A piece ends after about `PIECE_CHARS`.
 
         Raises:
             DocumentQueryTimeoutError: the query takes too long. What was sent before has no end, so clients notice it.

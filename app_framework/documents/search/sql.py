@@ -183,10 +183,10 @@ class Elements:
         return cls(", ".join(tables), " AND ".join(conditions), value, " || '.' || ".join(numbers))
 
 
-def _element(each: str) -> Value:
+def _element(alias: str) -> Value:
     """Return the expressions for an element of a list that is the value itself."""
-    text = f"iif(typeof({each}.atom) = 'integer', CAST({each}.atom AS TEXT), {each}.json -> {each}.fullkey)"
-    return Value(f"{each}.value", f"{each}.type", text)
+    text = f"iif(typeof({alias}.atom) = 'integer', CAST({alias}.atom AS TEXT), {alias}.json -> {alias}.fullkey)"
+    return Value(f"{alias}.value", f"{alias}.type", text)
 
 
 def _test(value: Value, test: Test, parameters: Parameters) -> str:
@@ -204,7 +204,7 @@ def _compare(value: Value, sign: str, bound: Scalar, parameters: Parameters) -> 
     if isinstance(bound, str):
         return f"{value.kind} = 'text' AND {value.content} {sign} {parameters.bind(bound)}"
     assert bound is not None
-    low, high = (parameters.bind(each) for each in around(bound))
+    low, high = (parameters.bind(limit) for limit in around(bound))
     if_lower, if_higher = (0, 1) if sign == ">=" else (1, 0)
     exact = f"compare_numbers({value.text}, {parameters.bind(str(bound))}) {sign} 0"
     return (
@@ -217,7 +217,7 @@ def _compare(value: Value, sign: str, bound: Scalar, parameters: Parameters) -> 
 def _members(value: Value, members: Sequence[Scalar], parameters: Parameters) -> Iterable[str]:
     """Yield alternatives, one of which holds if a value is one of some members."""
     texts = [member for member in members if isinstance(member, str)]
-    numbers = [each for each in members if isinstance(each, int | Decimal) and not isinstance(each, bool)]
+    numbers = [member for member in members if isinstance(member, int | Decimal) and not isinstance(member, bool)]
     # The range comes first, because `int` would write out all zeros of a number such as 1E+1000000.
     integers = [int(number) for number in numbers if -(2**63) <= number < 2**63 and number == int(number)]
     if texts:
@@ -226,12 +226,12 @@ def _members(value: Value, members: Sequence[Scalar], parameters: Parameters) ->
         is_integer = f"{value.kind} = 'integer' AND typeof({value.content}) = 'integer'"
         yield f"{is_integer} AND {value.content} {_is_in(integers, parameters)}"
     if numbers:
-        low, high = (parameters.bind(each) for each in (around(min(numbers))[0], around(max(numbers))[1]))
+        low, high = (parameters.bind(limit) for limit in (around(min(numbers))[0], around(max(numbers))[1]))
         is_number = f"{value.kind} IN ('integer', 'real') AND typeof({value.content}) = 'real'"
         all_numbers = parameters.bind(" ".join(map(str, numbers)))
         yield f"{is_number} AND {value.content} BETWEEN {low} AND {high} AND is_one_of({value.text}, {all_numbers})"
     for member, kind in ((True, "true"), (False, "false")):
-        if any(each is member for each in members):
+        if any(candidate is member for candidate in members):
             yield f"{value.kind} = '{kind}'"
     if None in members:
         yield f"{value.content} IS NULL"

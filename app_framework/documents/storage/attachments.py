@@ -1,7 +1,7 @@
 """Attachments: files that belong to a document.
 
 Their content is stored once by its hash, in parts, so that memory does not depend on its size. `@metadata` of the
-document lists them, so they are a part of its version: they are replicated, kept in revisions, and in conflict with it.
+document lists them, so they are part of its version, in replication, in revisions and in conflicts.
 
 >>> text = with_attachments("", {"photo.jpg": Attachment("photo.jpg", "ab12", "image/jpeg", 3)})
 >>> attachments_of(text)["photo.jpg"].size, with_attachments(text, {})
@@ -71,7 +71,7 @@ def attachments_of(metadata: str) -> Mapping[str, Attachment]:
     if f'"{FIELD}":' not in metadata:
         return {}
     found: list[dict[str, Any]] = parse(metadata).get(FIELD, [])
-    return {each["name"]: Attachment(**each) for each in found}
+    return {fields["name"]: Attachment(**fields) for fields in found}
 
 
 def with_attachments(metadata: str, attachments: Mapping[str, Attachment]) -> str:

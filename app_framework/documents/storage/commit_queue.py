@@ -117,7 +117,7 @@ class CommitQueue:
             self.failure = None
         except Exception as error:
             self.failure = error if isinstance(error, DatabaseWriteError) else None
-            earlier = [each if isinstance(each, Exception) else error for each in outcomes]
+            earlier = [outcome if isinstance(outcome, Exception) else error for outcome in outcomes]
             return earlier + [error] * (len(jobs) - len(earlier))
         return outcomes
 
@@ -126,7 +126,9 @@ class CommitQueue:
         found = self._run_one(lambda: self._file.write_each(changes, now_ms=self._now_ms()))
         if not isinstance(found, Exception):
             return found  # type: ignore[no-any-return]
-        return [found] if len(changes) == 1 else [each for change in changes for each in self._write_each([change])]
+        return (
+            [found] if len(changes) == 1 else [outcome for change in changes for outcome in self._write_each([change])]
+        )
 
     def _run_one(self, work: Callable[[], Any]) -> Any:
         """Return the result of a function, or the exception that has taken back its changes."""

@@ -21,7 +21,7 @@ _MISSING: Any = object()
 
 
 def common_ancestor(versions: Versions, revisions: Iterable[Revision]) -> Version | None:
-    """Return the last revision on which all versions build; None if none was kept.
+    """Return the last revision on which all versions build; None if none was retained.
 
     Args:
         versions: the versions of the conflict.
@@ -29,7 +29,7 @@ def common_ancestor(versions: Versions, revisions: Iterable[Revision]) -> Versio
     """
     for revision in revisions:
         version = revision.version
-        if version.body is not None and all(each.vector.covers(version.vector) for each in versions):
+        if version.body is not None and all(other.vector.covers(version.vector) for other in versions):
             return version
     return None
 
@@ -72,7 +72,7 @@ def merged(first: Any, second: Any, base: Any = _MISSING) -> Any:
 def _merged_fields(first: Mapping[str, Any], second: Mapping[str, Any], base: Mapping[str, Any]) -> dict[str, Any]:
     result = {}
     for name in {**first, **second}:
-        one, other, before = (each.get(name, _MISSING) for each in (first, second, base))
+        one, other, before = (fields.get(name, _MISSING) for fields in (first, second, base))
         if one is not _MISSING and other is not _MISSING:
             result[name] = merged(one, other, before)
         else:
@@ -83,13 +83,15 @@ def _merged_fields(first: Mapping[str, Any], second: Mapping[str, Any], base: Ma
 
 
 def _merged_lists(first: list[Any], second: list[Any], base: list[Any]) -> list[Any]:
-    ours, theirs, before = ({write(each, sort_fields=True) for each in elements} for elements in (first, second, base))
+    ours, theirs, before = (
+        {write(element, sort_fields=True) for element in elements} for elements in (first, second, base)
+    )
     removed = before - (ours & theirs)
-    texts = ((write(each, sort_fields=True), each) for each in second)
-    added = [each for text, each in texts if text not in ours]
-    return [each for each in [*first, *added] if write(each, sort_fields=True) not in removed]
+    texts = ((write(element, sort_fields=True), element) for element in second)
+    added = [element for text, element in texts if text not in ours]
+    return [element for element in [*first, *added] if write(element, sort_fields=True) not in removed]
 
 
 def author(version: Version, versions: Versions) -> str:
-    """Return the log in which a version of a conflict was written; empty if that cannot be told."""
+    """Return the log in which a version of a conflict was written; empty if that cannot be determined."""
     return next(iter(own_logs(version, versions)), "")

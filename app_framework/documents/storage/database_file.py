@@ -446,18 +446,18 @@ class DatabaseFile:
         if is_skipping:
             self._must_skip = False
         if is_marking:
-            with suppress(OSError):  # everything is written already; the next transaction renews the mark again
+            with suppress(OSError):  # everything is written already; the next transaction renews the sentinel again
                 self._mark.write([self._meta["mark"]])
                 self._must_mark = False
 
     def _begin_new_mark(self) -> None:
-        """Store a new mark. Until the commit, the old one is accepted too, because either may survive a crash."""
+        """Store a new sentinel. Until the commit, the old one is accepted too, because either may survive a crash."""
         text = new_text()
         self._mark.write([self._meta["mark"], text])
         self._set_meta("mark", text)
 
     def renew_mark(self) -> None:
-        """Change the mark with the next transaction, so that copies which were made before count as older ones."""
+        """Change the sentinel with the next transaction, so that copies which were made before count as older ones."""
         self._must_mark = True
 
     def is_outdated_by(self, seen: ChangeVector) -> bool:

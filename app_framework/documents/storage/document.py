@@ -39,7 +39,7 @@ def change_of(
 
     Args:
         id_: the id of the document.
-        text: its JSON object. The fields of `@metadata` that do not begin with ``@`` are kept.
+        text: its JSON object. The fields of `@metadata` that do not begin with ``@`` are preserved.
         size_max: the largest number of bytes.
         expected: see `Change`.
         is_new: see `Change`.
@@ -88,7 +88,11 @@ def change_of_object(
         raise InvalidDocumentError(f"{METADATA} of document {check_id(id_)!r} is not a JSON object")
     collection, own = _metadata_of(check_id(id_), metadata)
     try:
-        body = write({name: each for name, each in value.items() if name != METADATA} if METADATA in value else value)
+        body = write(
+            {name: field_value for name, field_value in value.items() if name != METADATA}
+            if METADATA in value
+            else value
+        )
     except ValueError as error:  # it is nested too deep
         raise InvalidDocumentError(f"document {id_!r} cannot be stored: {error}") from None
     if len(body) > size_max // 4 and len(body.encode()) > size_max:

@@ -20,7 +20,7 @@ DOCUMENTS_MAX = 500
 class RefusedDocument:
     """A document that was refused."""
 
-    reason: str  # the answer of the receiver
+    reason: str  # the response of the receiver
     time: str  # the time of the last attempt in ISO 8601
     again: bool = False  # whether it is to be sent again
 
@@ -48,15 +48,15 @@ class Undelivered:
 
     def remove(self, ids: Collection[str]) -> Undelivered:
         """Return the list without some documents."""
-        return replace(self, documents={id_: each for id_, each in self.documents.items() if id_ not in ids})
+        return replace(self, documents={id_: refused for id_, refused in self.documents.items() if id_ not in ids})
 
     def send_again(self, ids: Collection[str]) -> Undelivered:
         """Return the list with a request to send some documents again; all without any id."""
         return replace(
             self,
             documents={
-                id_: replace(each, again=True) if not ids or id_ in ids else each
-                for id_, each in self.documents.items()
+                id_: replace(refused, again=True) if not ids or id_ in ids else refused
+                for id_, refused in self.documents.items()
             },
         )
 

@@ -23,7 +23,7 @@ from app_framework.errors import near_matches
 TaskKind = Literal["replication", "etl"]
 
 HIDDEN = "***"
-"""Stands for a secret in answers. In a request, it keeps the present one."""
+"""Stands for a secret in responses. In a request, it keeps the present one."""
 QUERY_KEYS = ("collection", "where", "any")
 SECRETS = ("token", "password")
 CHARS_MAX = 32_768
@@ -44,7 +44,7 @@ _OWN_HEADERS = frozenset({"content-type", "content-length", "host", "idempotency
 class ReplicationTarget:
     """A database of another cluster, or another one of the same cluster."""
 
-    urls: tuple[str, ...]  # nodes of that cluster; the next one is used when one does not answer
+    urls: tuple[str, ...]  # nodes of that cluster; the next one is used when one does not respond
     database: str
     token: str = field(default="", repr=False)  # a bearer token with the role of a writer
     user: str = ""  # user and password, instead of a token
@@ -63,7 +63,7 @@ class WebhookTarget:
     urls: tuple[str, ...]  # the address
     headers: Mapping[str, str] = field(default_factory=dict, repr=False)  # further headers, such as Authorization
     size: int = SIZE  # the largest number of documents in a request
-    attempts: int = ATTEMPTS  # the number of errors of the receiver after which documents are set aside
+    attempts: int = ATTEMPTS  # the number of errors of the receiver after which documents are quarantined
 
     @property
     def place(self) -> object:
@@ -116,8 +116,8 @@ class TaskDefinition:
         """Return the definition that a user wrote.
 
         Raises:
-            TaskChangeError: it has a mistake.
-            DocumentQueryError: the query has a mistake.
+            TaskChangeError: it is invalid.
+            DocumentQueryError: the query is invalid.
         """
         parsers: dict[str, Callable[[Mapping[str, Any]], Target]] = {
             "replicate": _replication,

@@ -31,7 +31,7 @@ NEEDS_NEW_DESTINATION = (
     "nodes with earlier disks have used the numbers of changes that the destination already has, "
     "so it would skip the new ones; replicate into a new database"
 )
-"""The trouble of a task that has stopped for good. Other nodes recognise it by this text."""
+"""The error of a task that has stopped for good. Other nodes recognise it by this text."""
 DOCUMENTS_MAX = 5_000
 CHARS_MAX = 8 << 20
 """The number and the size of the documents in one request."""
@@ -55,7 +55,7 @@ class ReplicationBatch:
 class DestinationState:
     """The state that the replica at the destination reports."""
 
-    url: str  # the node that answered
+    url: str  # the node that responded
     replica: str  # the log id of the replica
     known: ChangeVector  # every change that it knows
 
@@ -87,7 +87,7 @@ class ReplicationSender:
             DeliveryError: no node of the destination takes them.
         """
         position = self._position or await self._find()
-        self._position = None  # after a failure, another node may answer
+        self._position = None  # after a failure, another node may respond
         await database.admit(Pull("", "", {}, position.known))  # notices that this file is an older copy of itself
         progress, former, self._next = self._continued(record, position), self._next, None
         if former is None or (former.file, former.progress, former.replica) != (
@@ -116,13 +116,15 @@ class ReplicationSender:
         if batch.documents or not position.known.covers(known):
             response = await self._store(database, position, batch.content)
             position = DestinationState(position.url, position.replica, ChangeVector.parse(str(response["known"])))
-        # While there is more, its answer is the newest position. Later, others may have sent the same documents.
+        # While there is more, its response is the newest position. Later, others may have sent the same documents.
         self._position = None if batch.is_last else position
         # A replica that has been away may not know all restarts yet.
         markers = markers.only(key for key, _ in markers if AFTER not in key).merge(
             restarts.merge(batch.restarts).as_markers()
         )
-        progress = batch.progress.map_known(lambda each: batch.restarts.mark(each).merge(markers) if each else each)
+        progress = batch.progress.map_known(
+            lambda known_vector: batch.restarts.mark(known_vector).merge(markers) if known_vector else known_vector
+        )
         return record.sent(progress, batch.documents, now, replica=position.replica), batch.is_last
 
     def _read(self, file: DatabaseFile, progress: ReadDocuments, position: DestinationState) -> NextBatch:
@@ -147,7 +149,7 @@ class ReplicationSender:
         return ReadDocuments.begin(known.common(position.known))
 
     async def _find(self) -> DestinationState:
-        """Return the position of the first node that answers."""
+        """Return the position of the first node that responds."""
         reasons = []
         for url in self.target.urls:
             try:
@@ -163,7 +165,7 @@ class ReplicationSender:
         path = f"?replica={quote(position.replica, safe='')}"
         response = _accepted(position.url, await self._request("POST", position.url, path, content))
         sent: set[str] = set()
-        while missing := set(map(str, response.get("missing", ()))) - sent:  # one answer names only some of them
+        while missing := set(map(str, response.get("missing", ()))) - sent:  # one response names only some of them
             for digest in missing:
                 place = f"/attachments/{quote(digest, safe='')}"
                 late = DeliveryError("the content of an attachment has not arrived on this node yet")
@@ -189,7 +191,7 @@ class ReplicationSender:
 
 
 def _accepted(url: str, response: HttpResponse) -> Mapping[str, Any]:
-    """Return the content of an answer.
+    """Return the content of a response.
 
     Raises:
         DeliveryError: the other side refuses.
@@ -224,7 +226,7 @@ def read_for_replica(
         for id_, versions in file.versions_in(connection, rows):
             count += 1
             items.append(ChangedDocument(id_, versions))
-            chars += sum(len(each.body or "") for each in versions)
+            chars += sum(len(version.body or "") for version in versions)
             if has_revisions:
                 for revision in file.revisions(id_, limit=REVISIONS_MAX, chars_max=CHARS_MAX, connection=connection):
                     if not progress.covers(id_, revision.origin) and not known_there.covers(revision.origin):

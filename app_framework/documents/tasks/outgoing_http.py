@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 CONNECT_S = 5.0
 TIMEOUT_S = 60.0
-"""The time in which a request must be answered. While its content is sent in parts, it begins again with each part."""
+"""The timeout for a response. While the content of a request is sent in parts, it restarts with each part."""
 RESPONSE_BYTES_MAX = 1 << 20
 SHOWN_CHARS_MAX = 300
 """The length of a message of another system that a task shows."""
@@ -26,7 +26,7 @@ SHOWN_CHARS_MAX = 300
 
 @dataclass(frozen=True, slots=True)
 class HttpResponse:
-    """An answer of another system."""
+    """A response of another system."""
 
     status: int
     content: bytes
@@ -37,7 +37,7 @@ class HttpResponse:
         return 200 <= self.status < 300
 
     def json(self) -> Mapping[str, Any]:
-        """Return the object in the answer; an empty one if it has none."""
+        """Return the object in the response; an empty one if it has none."""
         try:
             found = parse(self.content)
         except ValueError:
@@ -47,7 +47,7 @@ class HttpResponse:
     def __str__(self) -> str:
         detail = self.json().get("detail")
         text = str(detail) if detail else self.content[: 4 * SHOWN_CHARS_MAX].decode(errors="replace")
-        shown = " ".join("".join(each if each.isprintable() else " " for each in text).split())
+        shown = " ".join("".join(char if char.isprintable() else " " for char in text).split())
         return f"it answers {self.status}{': ' if shown else ''}{shown[:SHOWN_CHARS_MAX]}"
 
 
@@ -77,10 +77,10 @@ class OutgoingHttp:
         headers: Mapping[str, str] | None = None,
         auth: tuple[str, str] | None = None,
     ) -> HttpResponse:
-        """Send a request, and return the answer up to its largest size.
+        """Send a request, and return the response up to its largest size.
 
         Raises:
-            DeliveryError: there is no answer.
+            DeliveryError: there is no response.
         """
         import httpx
 

@@ -17,7 +17,7 @@ from app_framework.documents.tasks.subscription import ProgressRecord, ReadDocum
 PREFIX = "documents.tasks"
 """The prefix of the keys of all records. The id of the database and the name of the task follow."""
 PAUSED = "it is paused since its database was restored. To resume it, send its definition again with PUT"
-"""The trouble of a restored task. Otherwise, a drill would send documents to the receivers of production."""
+"""The error of a restored task. Otherwise, a drill would send documents to the receivers of production."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,7 +91,7 @@ def choose_node(key: str, record: TaskRecord, members: Sequence[str], silent: Co
         key: the key of the task.
         record: the task.
         members: the nodes that have a complete copy of the database.
-        silent: the nodes that do not answer.
+        silent: the nodes that do not respond.
     """
     if record.trouble == PAUSED:
         return "", PAUSED

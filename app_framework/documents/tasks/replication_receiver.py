@@ -18,12 +18,12 @@ from app_framework.documents.storage.document import check_id
 from app_framework.documents.tasks.errors import OtherReplicaError, ReplicationPageError
 
 MISSING_MAX = 1_000
-"""The number of missing attachments in one answer, which has a limited size."""
+"""The number of missing attachments in one response, which has a limited size."""
 
 
 @dataclass(frozen=True, slots=True)
 class PageReceipt:
-    """The answer to a page."""
+    """The response to a page."""
 
     known: ChangeVector  # every change that this replica knows now
     documents: int = 0  # the number of documents that have changed here

@@ -1,7 +1,7 @@
 """Tasks that send the documents of a database to other systems: to another database, or to a webhook.
 
 One node of the database does each task. The consensus store has its progress, so that another node continues when this
-one is gone, and the task pauses while no decisions are possible.
+one is gone, and the task pauses while the cluster metadata cannot be changed.
 
 async def copy(tasks: DatabaseTasks) -> None:
     target = {"to": "https://node1.other.example", "database": "Shop", "token": "…"}
@@ -61,11 +61,11 @@ TASKS_MAX = 100
 ASSIGN_EVERY_S = 1.0
 """The time after which a node checks again which tasks it has to do."""
 CHECK_S = 30.0
-"""The time after which an idle task checks that its destination answers."""
+"""The time after which an idle task checks that its destination responds."""
 SAVE_S = 2.0
 """The time after which progress is saved that has come without any document to send."""
 RETRY_S = (0.5, 60.0)
-"""The shortest and the longest pause after a failure."""
+"""The shortest and the longest backoff after a failure."""
 
 
 Sender = ReplicationSender | WebhookSender
@@ -77,7 +77,7 @@ class TaskNumbers:
 
     lag: int  # the number of changes of the database that it has not looked at
     documents: int  # the number of documents that it has sent
-    refused: int  # the number of documents that are set aside
+    refused: int  # the number of documents that are quarantined
 
 
 @dataclass(eq=False, slots=True)
@@ -92,7 +92,7 @@ class TaskRun:
     sender: Sender | None = None
     document: Mapping[str, Any] = field(default_factory=dict)  # the definition of the sender
     failure: str = ""  # why it does not get further; empty if it does
-    is_stuck: bool = False  # whether it has failed so often that the pauses between attempts no longer grow
+    is_stuck: bool = False  # whether it has failed so often that the delays between attempts no longer grow
     saved_s: float = 0.0  # the time when its progress was last written
     progress: ReadDocuments = field(default_factory=ReadDocuments.begin)
     is_saved: bool = True  # whether the newest progress is written
@@ -134,8 +134,8 @@ class DatabaseTasks(TaskSource, WaitingStorage):
             document: the definition, see `TaskDefinition`.
 
         Raises:
-            TaskChangeError: the definition has a mistake, or there are too many tasks.
-            DocumentQueryError: the query has a mistake.
+            TaskChangeError: the definition is invalid, or there are too many tasks.
+            DocumentQueryError: the query is invalid.
             NoQuorumError: the cluster cannot decide now.
         """
         if not NAME.match(name):
@@ -151,7 +151,7 @@ class DatabaseTasks(TaskSource, WaitingStorage):
         if before is None:
             if len(await self._databases.store.entries(self._records.key(database))) >= TASKS_MAX:
                 raise TaskChangeError("name", f"a database has at most {TASKS_MAX} tasks")
-            # A deletion whose answer was lost may have left the refused documents of a former task of this name.
+            # A deletion whose response was lost may have left the refused documents of a former task of this name.
             await self._edit_list(database, name, lambda _: Undelivered())
         return await self._records.change(database, name, put)
 
@@ -241,7 +241,7 @@ class DatabaseTasks(TaskSource, WaitingStorage):
             for record in self.records(database)
             if record.trouble == NEEDS_NEW_DESTINATION
         ]
-        failing = [  # their trouble may name an address, which not every reader of health may see
+        failing = [  # their error may name an address, which not every reader of health may see
             f"replication {run.name!r} of database {run.database!r} keeps failing, see /databases/{run.database}/tasks"
             for run in self._runs.values()
             if run.is_stuck
@@ -274,7 +274,7 @@ class DatabaseTasks(TaskSource, WaitingStorage):
         return {record.name for record in self.records(database)}
 
     def refused(self, database: str, name: str) -> int:
-        """Return the number of documents of a task that are set aside, as far as this node knows."""
+        """Return the number of documents of a task that are quarantined, as far as this node knows."""
         found = self._lists.find(self._lists.key(database, name))
         return len(found.documents) if found is not None else 0
 
@@ -321,7 +321,7 @@ class DatabaseTasks(TaskSource, WaitingStorage):
                         self._tasks.start(self._follow(prefix, changed), f"following {prefix}")
                 try:
                     self._assign()
-                except Exception:  # not even a mistake in this program ends the tasks that run already
+                except Exception:  # not even a bug in this program ends the tasks that run already
                     _logger.exception("the tasks of databases cannot be assigned, and it is tried again")
                 await wait_briefly(self._assignment_due, ASSIGN_EVERY_S)
                 self._assignment_due.clear()
@@ -466,7 +466,7 @@ class DatabaseTasks(TaskSource, WaitingStorage):
                 await self._edit_list(database.name, record.name, edit)
 
     async def _report(self, run: TaskRun, failure: str) -> None:
-        """Tell all nodes why a task does not get further. Without a majority, only this node knows it."""
+        """Report to all nodes why a task makes no progress. Without a majority, only this node knows it."""
         if run.failure != failure:
             run.failure = failure
             _logger.info(

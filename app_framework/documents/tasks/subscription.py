@@ -68,7 +68,7 @@ class ReadDocuments:
 
     def covers(self, id_: str, vector: ChangeVector) -> bool:
         """Return whether a version of a document is processed."""
-        span = next(each for each in self.spans if each.last is None or id_ <= each.last)
+        span = next(candidate for candidate in self.spans if candidate.last is None or id_ <= candidate.last)
         return span.known.covers(vector)
 
     def after(self, last: str | None, known: ChangeVector) -> ReadDocuments:
@@ -124,7 +124,7 @@ class ProgressRecord:
 
     def to_bytes(self) -> bytes:
         """Return the value for the consensus store."""
-        stored = {each.name: getattr(self, each.name) for each in fields(self) if each.name != "revision"}  # type: ignore[arg-type]
+        stored = {attr.name: getattr(self, attr.name) for attr in fields(self) if attr.name != "revision"}  # type: ignore[arg-type]
         return write({"format": FORMAT, **stored, "progress": stored["progress"].as_json()}).encode()
 
     @classmethod

@@ -1,7 +1,7 @@
 """Subscriptions: they deliver the documents of a query to one worker at a time, each new version once.
 
 The consensus store has the progress of each subscription, so it continues on any node of its database, and pauses while
-no decisions are possible. A worker requests a batch, processes it, and acknowledges it with its next request.
+the store has no majority. A worker requests a batch, processes it, and acknowledges it with its next request.
 
 async def bill(subscriptions: Subscriptions) -> None:
     await subscriptions.create("Shop", "billing", {"collection": "Orders"})
@@ -68,7 +68,7 @@ State = Literal["working", "waiting"]
 
 @dataclass(frozen=True, slots=True)
 class DeliveredBatch:
-    """The answer to a worker."""
+    """The response to a worker."""
 
     documents: tuple[str, ...] = ()  # the documents as JSON texts; none if there is nothing new
     token: str = ""  # acknowledges the batch; empty without documents
@@ -116,7 +116,7 @@ class Subscriptions(TaskSource):
         Raises:
             SubscriptionExistsError: there is one of this name.
             SubscriptionChangeError: an argument is invalid, or there are too many subscriptions.
-            DocumentQueryError: the query has a mistake.
+            DocumentQueryError: the query is invalid.
             NoQuorumError: the cluster cannot decide now.
         """
         if not NAME.match(name):
@@ -294,7 +294,7 @@ class Subscriptions(TaskSource):
         return record
 
     def _is_gone(self, database: str, record: SubscriptionState) -> bool:
-        """Return whether the worker has not answered for its whole time, on the clock of this node."""
+        """Return whether the worker has not responded for its whole time, on the clock of this node."""
         key = self._records.key(database, record.name)
         now_s = loop_time_s()
         asked, since_s = self._asked.get(key, ("", 0.0))
@@ -333,14 +333,14 @@ class Subscriptions(TaskSource):
         return await self._records.change(database, name, lambda record: edit(record or self._refuse(database, name)))
 
     def _refuse(self, database: str, name: str) -> NoReturn:
-        known = [each.name for each in self._records.known(database)]
+        known = [record.name for record in self._records.known(database)]
         raise UnknownSubscriptionError(name, near_matches(name, known))
 
 
 async def serve_worker(
     subscriptions: Subscriptions, database: str, name: str, operation: str, request: Mapping[str, Any] | None
 ) -> Mapping[str, Any]:
-    """Return the answer to a request of a client inside the cluster, as the routes of subscriptions do over HTTP."""
+    """Return the response to a request of a client inside the cluster, as the routes of subscriptions do over HTTP."""
     if request is None:
         return (await subscriptions.get(database, name)).as_answer()
     if operation == "batch":
@@ -364,7 +364,7 @@ def _check_query(query: Mapping[str, Any]) -> None:
 
     Raises:
         SubscriptionChangeError: it has a part that only ordinary queries have, or is too long.
-        DocumentQueryError: it has a mistake.
+        DocumentQueryError: it is invalid.
     """
     DocumentQuery.parse(query)
     for name in query:

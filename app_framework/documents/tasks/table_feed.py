@@ -35,7 +35,7 @@ from app_framework.messaging.errors import MessengerError, RemoteError
 PIECE = 20_000
 """The number of documents in one commit of the first copy."""
 CHECK_S = 5.0
-"""The time after which the feed looks for changes without being told of any."""
+"""The time after which the feed looks for changes without being notified of any."""
 COUNTED = "counted"
 """A field of positions since release 0.6. Earlier ones have not recorded what they left out, so all is copied again."""
 DOCUMENT = "document."
@@ -61,7 +61,7 @@ class FieldTableFeed(TableFeed):
         table: the name of the table.
         followed: what the table follows, for messages.
         name: the name of the feed, under which the database keeps its position.
-        id_column: the column that tells which row comes from which document or entry.
+        id_column: the column that identifies the document or entry from which a row comes.
         database: the analytic database.
     """
 
@@ -124,8 +124,8 @@ class FieldTableFeed(TableFeed):
 
         def record_rejects(rejected: Sequence[RejectedRow], version: int) -> list[Receipt]:
             nonlocal after
-            ids = (str(rows[each.row - 1][self._id_column]) for each in rejected)
-            readable = [*database.versions, *(each.base for each in database.branches.values())]
+            ids = (str(rows[rejected_row.row - 1][self._id_column]) for rejected_row in rejected)
+            readable = [*database.versions, *(branch.base for branch in database.branches.values())]
             after = before.update(replaced, ids).count_at(version, self.followed, len(conflicts), readable)
             self.state.left_out = after.history  # before anybody can read the version
             return after.list_receipts(before)
@@ -265,12 +265,12 @@ class DocumentTableFeed(FieldTableFeed):
         )
 
     async def _compare_with_replicas(self) -> None:
-        """Report when the table has the changes of all replicas that answer. That of this node may have missed some."""
+        """Report when the table has the changes of all replicas that respond. The local one may have missed some."""
         record = self._databases.record(self.source.database)
         nodes = [member.node for member in record.members if member.exists]
         known = await asyncio.gather(*(self._databases._known_on(node, record) for node in nodes))
         self._awaited = {
-            n: self._awaited.get(n, each) for n, each in zip(nodes, known, strict=True) if each is not None
+            n: self._awaited.get(n, vector) for n, vector in zip(nodes, known, strict=True) if vector is not None
         }
         if all(map(self._seen.covers, self._awaited.values())):
             self.state.is_caught_up = True

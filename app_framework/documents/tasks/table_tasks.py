@@ -83,7 +83,7 @@ class TableTasks(TaskSource):
     @property
     def feeds(self) -> Sequence[TableFeed]:
         """The feeds of the tables that tasks fill on this node."""
-        return [each.feed for each in self._followed.values()]
+        return [followed.feed for followed in self._followed.values()]
 
     async def open(self) -> None:
         """Refuse reads of the tables that tasks fill, and begin to fill them if the tasks can be read already."""
@@ -103,10 +103,10 @@ class TableTasks(TaskSource):
         with suppress(TimeoutError, ServiceUnavailableError):
             async with asyncio.timeout(FIRST_COPY_S):
                 await self._follow(await self._databases.store.entries(PREFIX))
-                await asyncio.gather(*(each.feed.wait(FIRST_COPY_S) for each in self._followed.values()))
+                await asyncio.gather(*(followed.feed.wait(FIRST_COPY_S) for followed in self._followed.values()))
 
     async def run(self) -> None:
-        """Fill the tables of this node, and answer the requests of other nodes, until cancelled."""
+        """Fill the tables of this node, and serve the requests of other nodes, until cancelled."""
         services = []
         node = self._databases.node
         is_current = False
@@ -131,7 +131,7 @@ class TableTasks(TaskSource):
             for service in services:
                 await service.stop()
                 await service.unsubscribe()
-            await asyncio.gather(*(each.feed.stop() for each in self._followed.values()))
+            await asyncio.gather(*(followed.feed.stop() for followed in self._followed.values()))
 
     async def _follow(self, entries: Sequence[Entry]) -> bool:
         """Begin to fill the tables that have a task, and end it for the others.
@@ -174,7 +174,7 @@ class TableTasks(TaskSource):
         """Write down the tables that tasks fill. The others can be read."""
         if self._file is None or self._database is None:
             return
-        tables = sorted(each.feed.table for each in self._followed.values())
+        tables = sorted(followed.feed.table for followed in self._followed.values())
         for table in self._refused - set(tables):
             self._database.allow_reads(table)
         self._refused = set()
@@ -182,14 +182,14 @@ class TableTasks(TaskSource):
             await asyncio.to_thread(replace_file, self._file, json.dumps(tables).encode())
 
     def _read_tables(self) -> list[str]:
-        """Return the tables that were written down. If the file is lost, the tasks themselves tell them."""
+        """Return the tables that were written down. If the file is lost, the tasks themselves name them."""
         with suppress(FileNotFoundError, ValueError):
             return list(json.loads(self._file.read_bytes())) if self._file else []
         return []
 
     def _tables(self) -> dict[str, str]:
         """Return what each table of this node follows."""
-        return {**self._others, **{each.feed.table: each.feed.followed for each in self._followed.values()}}
+        return {**self._others, **{followed.feed.table: followed.feed.followed for followed in self._followed.values()}}
 
     # -- definitions ---------------------------------------------------------------------------------------------------
 
@@ -251,7 +251,7 @@ class TableTasks(TaskSource):
     # -- reports -------------------------------------------------------------------------------------------------------
 
     async def tasks_of(self, database: str) -> list[OngoingTask]:
-        """Return a task for each table and node. Nodes that do not answer are left out."""
+        """Return a task for each table and node. Nodes that do not respond are left out."""
         nodes = self._databases.other_nodes()
         replies = await asyncio.gather(*(self._request(node, "tables", database.encode()) for node in nodes))
         found = self._own(database)
@@ -265,7 +265,7 @@ class TableTasks(TaskSource):
 
     def _own(self, database: str) -> list[OngoingTask]:
         every = [*self._configured, *self._followed.values()]
-        return [self._as_task(each) for each in every if each.feed.source.database == database]
+        return [self._as_task(followed) for followed in every if followed.feed.source.database == database]
 
     def _as_task(self, followed: FollowedTable) -> OngoingTask:
         state = followed.feed.state
@@ -287,7 +287,7 @@ class TableTasks(TaskSource):
         )
 
     async def _request(self, node: str, service: Operation, data: bytes) -> bytes | None:
-        """Return the answer of another node; None if it has no such tables, or does not answer."""
+        """Return the response of another node; None if it has no such tables, or does not respond."""
         if self._messenger is None:
             return None
         try:

@@ -1,7 +1,7 @@
 """Webhooks: send the documents of a query to an address by POST, in batches of JSON.
 
-An address that does not answer, or that refuses every request, keeps the task waiting. A single document that the
-receiver refuses is set aside, so that the others arrive.
+An address that does not respond, or that refuses every request, keeps the task waiting. A single document that the
+receiver refuses is quarantined, so that the others arrive.
 """
 
 from __future__ import annotations
@@ -26,13 +26,13 @@ from app_framework.documents.tasks.record import TaskRecord
 from app_framework.documents.tasks.subscription_reader import DELETED, read_batch
 
 CHARS_MAX = 4 << 20
-"""The size of its documents after which a request ends. It always has one document."""
+"""The total size of documents at which a request is full. A request always has at least one document."""
 READING_S = 2.0
 KEY_CHARS_MIN = 10
 _BUSY = frozenset({408, 425, 429, 502, 503, 504})
-"""Answers of a receiver that is away or overloaded. They say nothing about the documents."""
+"""Status codes of a receiver that is unavailable or overloaded. They say nothing about the documents."""
 _OF_THE_ADDRESS = frozenset({401, 402, 403, 404, 405, 407, 410, 421, 426, 451, 511})
-"""Answers that every request to the address gets."""
+"""Status codes that every request to the address would get, whatever its documents."""
 REASON_CHARS_MAX = 200
 
 
@@ -42,7 +42,7 @@ class WebhookStep:
 
     record: TaskRecord  # the record after it
     is_last: bool  # whether there are no further documents
-    refused: tuple[str, RefusedDocument] | None = None  # the document that is set aside, and why
+    refused: tuple[str, RefusedDocument] | None = None  # the document that is quarantined, and why
 
 
 @dataclass(eq=False, repr=False)
@@ -59,7 +59,7 @@ class WebhookSender:
         """Send the next documents.
 
         Raises:
-            DeliveryError: the receiver takes no documents now.
+            DeliveryError: the receiver accepts no documents now.
         """
         size = 1 if self._singles else self.target.size
         await database._confirm_new_changes()
@@ -93,10 +93,10 @@ class WebhookSender:
     async def send_again(
         self, database: DocumentDatabase, record: TaskRecord, id_: str, now: str
     ) -> RefusedDocument | None:
-        """Send the present version of a document that was set aside. Returns why it is refused; None if it is not.
+        """Send the present version of a document that was quarantined. Return why it is refused; None if it is not.
 
         Raises:
-            DeliveryError: the receiver takes no documents now.
+            DeliveryError: the receiver accepts no documents now.
         """
         try:
             text = _text_of(database, id_)
@@ -110,20 +110,20 @@ class WebhookSender:
         return _refusal(response, now)
 
     def _check(self, response: HttpResponse) -> None:
-        """Decide whether the documents are to blame for an answer.
+        """Decide whether the documents are the cause of an error response.
 
         Raises:
             DeliveryError: they are not, or the receiver gets another attempt.
         """
-        is_of_the_address = response.status in _BUSY | _OF_THE_ADDRESS or response.status < 400
-        if not is_of_the_address and response.status >= 500:
+        is_endpoint_error = response.status in _BUSY | _OF_THE_ADDRESS or response.status < 400
+        if not is_endpoint_error and response.status >= 500:
             self._failures += 1
-            is_of_the_address = self._failures < self.target.attempts
-        if is_of_the_address:
+            is_endpoint_error = self._failures < self.target.attempts
+        if is_endpoint_error:
             raise DeliveryError(f"{self.target.shown_url}: {response}")
 
     async def _post(self, database: str, task: str, documents: Sequence[str]) -> HttpResponse:
-        """Send documents. The same documents have the same key, from which a receiver sees that they come again."""
+        """Send documents. The same documents have the same key, by which a receiver recognises a retry."""
         content = (
             f'{{"database":{quoted(database)},"task":{quoted(task)},"documents":[{",".join(documents)}]}}'.encode()
         )
@@ -138,13 +138,13 @@ class WebhookSender:
 
 
 def _hide_address(content: bytes, url: str) -> bytes:
-    """Remove what may be a key from an error page. Such pages often repeat the address, and readers see them."""
+    """Remove possible secrets from an error page. Such pages often repeat the address, and readers see them."""
     parts = urlsplit(url)
-    pieces = [*parts.path.split("/"), *(each.split("=", 1)[-1] for each in parts.query.split("&"))]
+    pieces = [*parts.path.split("/"), *(parameter.split("=", 1)[-1] for parameter in parts.query.split("&"))]
     for piece in sorted({*pieces, *map(unquote, pieces)} - {""}, key=len, reverse=True):
         # A short piece may be an ordinary word, so it counts only within an address.
-        before = b"" if len(piece) >= KEY_CHARS_MIN else b"(?<=[/?=])"
-        content = re.sub(before + re.escape(piece.encode()), HIDDEN.encode(), content)
+        lookbehind = b"" if len(piece) >= KEY_CHARS_MIN else b"(?<=[/?=])"
+        content = re.sub(lookbehind + re.escape(piece.encode()), HIDDEN.encode(), content)
     return content
 
 

@@ -191,8 +191,8 @@ class ClusterTransactions:
         buckets = {number: bucket.after(log.last, number) for number, bucket in stored.items()}
         await self._apply(database, log)
         if (done := log.operations.get(operation)) is not None:
-            documents = next((each.documents for each in log.transactions if each.number == done), ())
-            return CommitResult(done, tuple(ChangeVector.parse(each.vector) for each in documents))
+            documents = next((counted.documents for counted in log.transactions if counted.number == done), ())
+            return CommitResult(done, tuple(ChangeVector.parse(document.vector) for document in documents))
         check_exchanges(exchanges, buckets)
         if changes and await self._replace_lost(database, log):
             return None
@@ -216,7 +216,7 @@ class ClusterTransactions:
         with suppress(ServiceUnavailableError):  # the transaction counts, and `run` tries again to write its documents
             await self._apply(database, new)
         return CommitResult(
-            transaction.number, tuple(ChangeVector.parse(each.vector) for each in transaction.documents)
+            transaction.number, tuple(ChangeVector.parse(document.vector) for document in transaction.documents)
         )
 
     # -- deciding ------------------------------------------------------------------------------------------------------
@@ -250,8 +250,8 @@ class ClusterTransactions:
         entry, *stored = await self._databases.store.read(keys)
         log = TransactionLog.from_bytes(entry.value, entry.revision) if entry else TransactionLog()
         buckets = {
-            number: ValueBucket.from_bytes(each.value, each.revision) if each else ValueBucket()
-            for number, each in zip(ordered, stored, strict=True)
+            number: ValueBucket.from_bytes(bucket_entry.value, bucket_entry.revision) if bucket_entry else ValueBucket()
+            for number, bucket_entry in zip(ordered, stored, strict=True)
         }
         return log, buckets
 
@@ -291,8 +291,8 @@ class ClusterTransactions:
             "",
             0,
             int(self._clock.now().timestamp() * 1000),
-            {each.key: each.value for each in written if not each.is_deleted},
-            tuple(each.key for each in written if each.is_deleted),
+            {exchange.key: exchange.value for exchange in written if not exchange.is_deleted},
+            tuple(exchange.key for exchange in written if exchange.is_deleted),
         )
         if not changes:
             return transaction
@@ -305,11 +305,13 @@ class ClusterTransactions:
 
     def _unconfirmed(self, database: DocumentDatabase, log: TransactionLog) -> list[CountedTransaction]:
         """Return the transactions whose documents this node or a member may lack. They stay in the consensus store."""
-        members = {each.node: each.log for each in database.record.members if each.state == "member"}
-        others = [database.seen_by.get(each, EMPTY) for each in members.items() if each[0] != database.node]
+        members = {member.node: member.log for member in database.record.members if member.state == "member"}
+        others = [database.seen_by.get(replica, EMPTY) for replica in members.items() if replica[0] != database.node]
         seen = [database.file.known, *others]
         return [
-            each for each in log.transactions if each.documents and any(one[each.log] < each.number for one in seen)
+            transaction
+            for transaction in log.transactions
+            if transaction.documents and any(one[transaction.log] < transaction.number for one in seen)
         ]
 
     async def _replace_lost(self, database: DocumentDatabase, log: TransactionLog) -> bool:
@@ -349,13 +351,13 @@ class ClusterTransactions:
         Returns:
             False if it lacks earlier ones, which it gets from the other replicas.
         """
-        for each in log.transactions:
-            known = database.file.known[each.log] if each.documents else each.number
-            if known >= each.number:
+        for transaction in log.transactions:
+            known = database.file.known[transaction.log] if transaction.documents else transaction.number
+            if known >= transaction.number:
                 continue
-            if known < each.former:
+            if known < transaction.former:
                 return False
-            await database.apply(_page(each, database))
+            await database.apply(_page(transaction, database))
         return True
 
     async def run(self) -> None:
@@ -442,7 +444,9 @@ def _written(database: DocumentDatabase, change: Change, log: str, number: int) 
     metadata = change.metadata
     if found and change.body is not None:  # a document keeps its attachments when its fields change
         ordered = sorted(found.versions, key=lambda version: version.modified_ms)
-        attachments = {name: each for version in ordered for name, each in attachments_of(version.metadata).items()}
+        attachments = {
+            name: attachment for version in ordered for name, attachment in attachments_of(version.metadata).items()
+        }
         metadata = with_attachments(metadata, attachments) if attachments else metadata
     return WrittenDocument(change.key, str(vector), collection, change.body, metadata)
 
@@ -451,11 +455,15 @@ def _page(transaction: CountedTransaction, database: DocumentDatabase) -> Page:
     """Return a transaction as a page of changes, as if another replica had sent it."""
     origin = EMPTY.advance(transaction.log, transaction.number)
     items: list[Item] = []
-    for each in transaction.documents:
+    for document in transaction.documents:
         version = Version(
-            ChangeVector.parse(each.vector), each.body, transaction.time_ms, each.collection, each.metadata
+            ChangeVector.parse(document.vector),
+            document.body,
+            transaction.time_ms,
+            document.collection,
+            document.metadata,
         )
-        if database.file.retained_revisions(each.collection):
-            items.append(Revision(each.id, version, origin, "written"))
-        items.append(ChangedDocument(each.id, (version,)))
+        if database.file.retained_revisions(document.collection):
+            items.append(Revision(document.id, version, origin, "written"))
+        items.append(ChangedDocument(document.id, (version,)))
     return Page(transaction.log, transaction.number, origin, items)

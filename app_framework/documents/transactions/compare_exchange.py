@@ -145,7 +145,9 @@ class TransactionLog:
     @property
     def required(self) -> dict[str, int]:
         """The last transaction of each log that a replica must have before it can write the documents from here."""
-        return dict([self.chain]) | {each.log: each.former for each in reversed(self.transactions) if each.documents}
+        return dict([self.chain]) | {
+            transaction.log: transaction.former for transaction in reversed(self.transactions) if transaction.documents
+        }
 
     def renamed(self, former: str, log: str, *, after: int) -> TransactionLog:
         """Return the same transactions with a new log for those of a former one, whose beginning is lost.
@@ -157,23 +159,23 @@ class TransactionLog:
         """
         transactions = []
         last = 0
-        for each in self.transactions:
-            vectors = [ChangeVector.parse(document.vector) for document in each.documents]
+        for transaction in self.transactions:
+            vectors = [ChangeVector.parse(document.vector) for document in transaction.documents]
             documents = tuple(
                 replace(document, vector=str(vector.renamed(former, log, after=after)))
-                for document, vector in zip(each.documents, vectors, strict=True)
+                for document, vector in zip(transaction.documents, vectors, strict=True)
             )
-            if each.log == former:
-                transactions.append(replace(each, documents=documents, log=log, former=last))
-                last = each.number
+            if transaction.log == former:
+                transactions.append(replace(transaction, documents=documents, log=log, former=last))
+                last = transaction.number
             else:
-                transactions.append(replace(each, documents=documents))
+                transactions.append(replace(transaction, documents=documents))
         chain = (log, last) if self.chain[0] == former else self.chain
         return replace(self, transactions=tuple(transactions), chain=chain)
 
     def as_bytes(self) -> bytes:
         """Return the value for the consensus store."""
-        transactions = [each.as_json() for each in self.transactions]
+        transactions = [transaction.as_json() for transaction in self.transactions]
         floor = {"floor": self.floor} if self.floor else {}
         return _json({"transactions": transactions, "operations": self.operations, "chain": self.chain, **floor})
 
@@ -184,12 +186,12 @@ class TransactionLog:
         transactions = tuple(
             CountedTransaction(
                 **{
-                    **each,
-                    "deleted": tuple(each["deleted"]),
-                    "documents": tuple(WrittenDocument(**document) for document in each["documents"]),
+                    **fields,
+                    "deleted": tuple(fields["deleted"]),
+                    "documents": tuple(WrittenDocument(**document) for document in fields["documents"]),
                 }
             )
-            for each in stored["transactions"]
+            for fields in stored["transactions"]
         )
         log, number = stored["chain"]
         return cls(transactions, stored["operations"], (log, number), revision, stored.get("floor", 0))

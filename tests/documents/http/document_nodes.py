@@ -228,7 +228,7 @@ def _databases(
         def document_store_service(
             self, store: NodeDocumentStore, databases: DocumentDatabases
         ) -> DocumentStoreService:
-            """Answers the sessions of other nodes."""
+            """Serves the sessions of other nodes."""
             return DocumentStoreService(store, DocumentAccessService(databases, messenger))
 
     return DocumentsOfTestAutoConfiguration

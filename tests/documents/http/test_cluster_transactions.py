@@ -31,7 +31,7 @@ def client(tmp_path: Path) -> Iterator[httpx.Client]:
 
 
 def test_a_value_is_written_with_the_index_that_was_read(client: httpx.Client) -> None:
-    """R-compare-exchange: the second of two writers is refused, and told what is there."""
+    """R-compare-exchange: the second of two writers is refused, and gets the present value."""
     assert client.get(f"{VALUES}/names/ada").status_code == 404
     first = client.put(f"{VALUES}/names/ada", content=b'{"value": 1.10}')
     assert first.json() == {"key": "names/ada", "index": 1}

@@ -1,4 +1,4 @@
-"""Every node answers for every document database: what it does not have, another node answers."""
+"""Every node serves every document database: it forwards requests for those that it does not have."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def test_a_database_is_created_when_all_of_its_nodes_have_a_copy(
         await save()
 
     monkeypatch.setattr(registry, "save_now", save_slowly)
-    monkeypatch.setattr(local_replicas, "RETRY_S", DEADLINE_S)  # a refused request is not repeated in time
+    monkeypatch.setattr(local_replicas, "RETRY_S", DEADLINE_S)  # a refused request is not retried in time
     monkeypatch.setattr(document_databases, "COPIES_S", READY_TIMEOUT_S)
     assert nodes[asked].http.post("/databases", json={"name": name, "members": ["a", "b", "c"]}).status_code == 201
     assert [each.exists for each in nodes[asked].databases.record(name).members] == [True, True, True]
@@ -76,7 +76,7 @@ def test_the_api_description_names_forwarding_wherever_it_happens(nodes: Nodes) 
 
 
 def test_a_node_without_the_database_reads_and_writes_it(nodes: Nodes) -> None:
-    """Method, path, query, body, credentials and answer pass through."""
+    """Method, path, query, body, credentials and response pass through."""
     path = f"/databases/Spade/docs/{STRANGE_ID.replace('%', '%25').replace('?', '%3F').replace('+', '%2B')}"
     written = nodes["b"].http.put(path, content='{"price": 1.10}')
     assert written.status_code == 201
@@ -119,7 +119,7 @@ def test_a_large_body_is_sent_while_it_arrives(nodes: Nodes) -> None:
 
 
 def test_forwarding_can_be_refused(nodes: Nodes) -> None:
-    """Then the answer names the URLs."""
+    """Then the response names the URLs."""
     refused = nodes["b"].http.get("/databases/Spade/docs/users/1", headers={"X-No-Forward": "1"})
     assert (refused.status_code, refused.json()["code"]) == (421, "WRONG_NODE")
     assert refused.json()["members"] == {"a": {"url": nodes["a"].url}}
@@ -148,10 +148,10 @@ def test_a_database_that_was_just_created_is_found(nodes: DocumentCluster) -> No
 
 
 @pytest.mark.parametrize("address", ["/databases/New/docs/users/1", "/databases/New/topology", "/tables/new/entries/1"])
-def test_a_name_that_may_exist_is_not_missing_while_the_cluster_cannot_tell(
+def test_a_name_that_may_exist_is_not_missing_while_the_cluster_cannot_look_it_up(
     nodes: DocumentCluster, address: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A client that is told "not found" would give up, or write its data elsewhere."""
+    """A client that gets "not found" would give up, or write its data elsewhere."""
 
     async def read(_store: object, _keys: object) -> None:
         raise NoQuorumError("two of three nodes are away")
@@ -166,7 +166,7 @@ def test_a_name_that_may_exist_is_not_missing_while_the_cluster_cannot_tell(
 
 @pytest.mark.slow
 def test_the_reason_of_every_node_is_named(tmp_path: Path) -> None:
-    """When none of them answers (503)."""
+    """When none of them responds (503)."""
     with document_nodes(tmp_path, "a", "b") as nodes:
         nodes["a"].http.post("/databases", json={"name": "Spade", "members": ["a"]})
         until(lambda: "Spade" in nodes["b"].databases.records, "the record on b")
@@ -194,7 +194,7 @@ def test_a_certificate_that_is_refused_is_named(tmp_path: Path, listening: Conte
 
 @pytest.mark.slow
 def test_a_document_is_not_missing_because_its_node_lost_its_starter(tmp_path: Path) -> None:
-    """Such a node knows no databases, and would answer 404."""
+    """Such a node knows no databases, and would return 404."""
     with document_nodes(tmp_path, "a", "b") as nodes:
         nodes["a"].http.post("/databases", json={"name": "Spade", "members": ["a"]})
         until(lambda: "Spade" in nodes["b"].databases.records, "the record on b")
@@ -204,8 +204,8 @@ def test_a_document_is_not_missing_because_its_node_lost_its_starter(tmp_path: P
         assert "it cannot have databases: install the starter" in refused.json()["members"]["a"]["reason"]
 
 
-def test_a_copy_that_catches_up_lets_members_answer(nodes: DocumentCluster) -> None:
-    """Unless the client accepts an old answer, or no member answers."""
+def test_a_copy_that_catches_up_lets_members_respond(nodes: DocumentCluster) -> None:
+    """Unless the client accepts stale data, or no member responds."""
     nodes.create("Group", "a", "b")
     b, path = nodes["b"], "/studio/databases/Group?format=json"
     assert b.http.get(path).json()["node"] == "b"

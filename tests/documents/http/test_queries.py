@@ -113,7 +113,7 @@ def test_numbers_keep_their_digits(client: Client) -> None:
         ([], None, "a query is a JSON object"),
     ],
 )
-def test_mistakes_are_explained(client: Client, query: object, field: str | None, words: str) -> None:
+def test_errors_are_explained(client: Client, query: object, field: str | None, words: str) -> None:
     answer = client.post("/databases/Spade/query", json=query)
     (mistake,) = answer.json()["errors"]
     assert (answer.status_code, answer.json()["code"], mistake["field"]) == (400, "INVALID_QUERY", field)
@@ -146,7 +146,7 @@ def test_words_of_other_systems_get_our_word(client: Client, query: object, word
     assert (answer.status_code, words in answer.json()["detail"]) == (400, True), answer.text
 
 
-def test_fields_of_the_metadata_are_answered(client: Client) -> None:
+def test_fields_of_the_metadata_are_returned(client: Client) -> None:
     names = ["@id", "@collection", "@change-vector", "@last-modified"]
     for query in ({"where": {"@id": "users/1"}}, {"where": {"@collection": "Users"}, "order": ["@id"], "limit": 1}):
         (result,) = client.post("/databases/Spade/query", json={**query, "fields": ["Name", *names]}).json()["results"]

@@ -47,7 +47,7 @@ def test_an_upload_has_time_as_long_as_it_goes_on(nodes: DocumentCluster, node: 
     assert json.loads(loaded.text.splitlines()[-1]) == {"documents": 5, "done": True}
 
 
-def test_a_forwarded_answer_may_begin_as_late_as_any_other(nodes: DocumentCluster) -> None:
+def test_a_forwarded_response_may_begin_as_late_as_any_other(nodes: DocumentCluster) -> None:
     """The limit for pauses counts from its beginning."""
     http = nodes["b"].http
     http.post("/databases/Spade/subscriptions", json={"name": "late", "collection": "None"}).raise_for_status()

@@ -221,7 +221,7 @@ def test_each_request_to_a_webhook_has_all_its_attempts(nodes: DocumentCluster) 
 
 
 @pytest.mark.slow
-def test_a_refused_document_is_set_aside_and_can_be_sent_again(nodes: DocumentCluster) -> None:
+def test_a_refused_document_is_quarantined_and_can_be_sent_again(nodes: DocumentCluster) -> None:
     """The others arrive."""
     nodes.create("Shop", "a")
     a = nodes["a"]
@@ -259,7 +259,7 @@ def test_a_refused_document_is_set_aside_and_can_be_sent_again(nodes: DocumentCl
         ({"webhok": {}}, "webhok"),
     ],
 )
-def test_a_mistake_in_a_definition_is_refused_with_its_place(
+def test_an_error_in_a_definition_is_refused_with_its_place(
     nodes: DocumentCluster, definition: object, field: str
 ) -> None:
     nodes.create("Shop", "a")

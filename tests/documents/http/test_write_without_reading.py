@@ -1,4 +1,4 @@
-"""A rule for `GET` keeps a document, an entry or a value from those who may write it, and no other answer shows it."""
+"""A rule for `GET` hides a document, an entry or a value from those who may write it, in all other responses too."""
 
 from __future__ import annotations
 

@@ -42,7 +42,7 @@ async def test_a_change_vector_shows_the_tag_of_the_node_that_made_the_file(node
 
 @virtually
 async def test_a_file_that_a_recovered_cluster_does_not_know_is_recorded_again(nodes: Nodes) -> None:
-    """It was recovered from an older copy of its decisions."""
+    """It was recovered from an older copy of its metadata."""
     async with nodes.node("a") as a, nodes.node("b") as b:
         record = await a.create("Spade", nodes=["a", "b"])
         log = record.logs["b"]
@@ -223,7 +223,7 @@ async def test_the_last_changes_of_a_removed_replica_reach_the_others(nodes: Nod
 def test_an_older_copy_of_a_file_loses_and_hides_nothing(tmp_path: Path, is_whole: bool) -> None:
     """Its next changes would have numbers that the other node knows already.
 
-    A copy of the file alone is noticed at the start, and one with the mark beside it by the other node.
+    A copy of the file alone is noticed at the start, and one with the sentinel beside it by the other node.
     """
 
     async def restore(nodes: Nodes) -> None:
@@ -359,7 +359,7 @@ def restored(path: Path, log: str) -> dict[str, bytes]:
 def test_a_restore_without_a_clear_outcome_leaves_a_whole_database_or_none(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, is_written: bool
 ) -> None:
-    """The answer to its last decision is lost, and the decision may have been made or not."""
+    """The response to its last metadata change is lost, and the change may have been made or not."""
     create = LocalConsensusStore.create
 
     async def lose_answer(store: LocalConsensusStore, key: str, *arguments: Any, **options: Any) -> int:

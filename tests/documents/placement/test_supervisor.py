@@ -51,11 +51,11 @@ def all_reports(*nodes: str) -> dict[str, NodeReport]:
     return {node: report(node) for node in nodes}
 
 
-def test_nothing_changes_while_all_replicas_answer() -> None:
+def test_nothing_changes_while_all_replicas_respond() -> None:
     assert decide(record_of("a", "b", "c"), all_reports("a", "b", "c")) is None
 
 
-def test_a_preferred_node_that_does_not_answer_for_five_seconds_moves_to_the_end() -> None:
+def test_a_preferred_node_that_does_not_respond_for_five_seconds_moves_to_the_end() -> None:
     reports = {**all_reports("b", "c"), "a": report("a", silent_s=6)}
     proposal = decide(record_of("a", "b", "c"), reports)
     assert proposal is not None

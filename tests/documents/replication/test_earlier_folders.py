@@ -135,7 +135,7 @@ def test_the_newest_entries_win_although_the_consensus_store_is_older_too(
 def test_both_sides_keep_their_changes_if_the_first_of_two_nodes_has_an_earlier_disk(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, pause_s: float
 ) -> None:
-    """It has the consensus store, too, and goes on alone. What both have changed is kept in a file."""
+    """It has the consensus store, too, and goes on alone. What both have changed is retained in a file."""
     monkeypatch.setattr(partition, "TOMBSTONE_RETENTION_S", 15.0)
 
     async def main() -> None:
@@ -412,7 +412,7 @@ def test_a_partition_that_came_after_the_snapshot_is_refused_and_not_empty(tmp_p
     simulate(main)
 
 
-def test_entries_are_refused_until_the_consensus_store_has_told_the_age_of_the_folder(tmp_path: Path) -> None:
+def test_entries_are_refused_until_the_consensus_store_has_reported_the_age_of_the_folder(tmp_path: Path) -> None:
     """The only copy may have moved to another node since a snapshot."""
 
     async def main() -> None:

@@ -126,7 +126,7 @@ RULES = {
 
 
 def goes_wrong(rule: Rule, seed: int, folder: Path) -> bool:
-    """Return whether a run without the rule has a kind of mistake that the same run with the rule does not have."""
+    """Return whether a run without the rule has a kind of error that the same run with the rule does not have."""
     function = rule.broken(getattr(rule.place, rule.function))
     with mock.patch.object(rule.place, rule.function, function):
         without = run(rule, seed, folder / "without")

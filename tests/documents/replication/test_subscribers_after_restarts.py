@@ -69,7 +69,7 @@ async def prepare(folder, *, is_restored=True):
             await stop_all(nodes)
             if is_restored:
                 restore()
-                for entry in ages:  # the decisions of a majority return with its disks
+                for entry in ages:  # the metadata of a majority returns with its disks
                     await nodes.store.update(entry.key, entry.value, (await nodes.store.get(entry.key)).revision)
             if len(names) > 1:
                 await start(nodes, names)

@@ -1,4 +1,4 @@
-"""Conflicts: all versions are kept, and the strategy of the collection decides what readers see."""
+"""Conflicts: all versions are retained, and the strategy of the collection decides what readers see."""
 
 from __future__ import annotations
 

@@ -35,7 +35,7 @@ def write(file: DatabaseFile, *changes: Change) -> None:
         file.write(changes, now_ms=0)
 
 
-def test_a_written_transaction_counts_although_the_mark_beside_the_file_cannot_be_changed(
+def test_a_written_transaction_counts_although_the_sentinel_beside_the_file_cannot_be_changed(
     file: DatabaseFile, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Otherwise, the next change gets the number of the last one, and every further write fails."""
@@ -57,7 +57,7 @@ def test_a_written_transaction_counts_although_the_mark_beside_the_file_cannot_b
 
 
 def test_a_change_that_a_full_disk_refuses_makes_the_file_no_older_copy(file: DatabaseFile) -> None:
-    """Its mark stays readable. Otherwise, the next start would give the file a new log id, or copy it from others."""
+    """Its sentinel stays readable. Otherwise, the next start would give the file a new log id, or copy it again."""
     write(file, ADA)
     file.close()
     opened = DatabaseFile(file.path, is_durable=False)
@@ -146,7 +146,7 @@ def test_a_document_that_cannot_be_stored_fails_alone(file: DatabaseFile) -> Non
         (f'{{"Name": {"[" * 101}{"]" * 101}}}', "nested more than 100 deep"),
     ],
 )
-def test_a_document_with_texts_or_lists_that_no_answer_can_have_is_refused(text: str, reason: str) -> None:
+def test_a_document_with_texts_or_lists_that_no_response_can_have_is_refused(text: str, reason: str) -> None:
     with pytest.raises(InvalidDocumentError, match=reason):
         change_of("users/1", text)
     with pytest.raises(InvalidDocumentError, match="unpaired surrogate"):

@@ -140,8 +140,8 @@ async def test_a_task_pauses_while_the_cluster_cannot_decide(nodes: Nodes) -> No
 
 
 @virtually
-async def test_a_deleted_task_does_not_come_back_with_a_late_answer(nodes: Nodes) -> None:
-    """Another node deletes it after a change was written, and before the answer to that has arrived."""
+async def test_a_deleted_task_does_not_come_back_with_a_late_response(nodes: Nodes) -> None:
+    """Another node deletes it after a change was written, and before the response to that has arrived."""
     async with nodes.node("a") as a, nodes.node("b") as b:
         await a.create("Shop", nodes=["a", "b"])
         await until(lambda: "Shop" in b)
@@ -166,7 +166,7 @@ async def test_a_deleted_task_does_not_come_back_with_a_late_answer(nodes: Nodes
 
 @virtually
 async def test_a_new_task_has_no_refused_documents_of_a_deleted_one(nodes: Nodes) -> None:
-    """Not even if the answer to the deletion was lost."""
+    """Not even if the response to the deletion was lost."""
     receiver = Receiver()
     async with nodes.node("a") as a:
         await a.create("Shop", nodes=["a"])
@@ -193,7 +193,7 @@ async def test_a_new_task_has_no_refused_documents_of_a_deleted_one(nodes: Nodes
 @pytest.mark.slow
 @virtually
 async def test_deletions_stay_until_every_task_has_sent_them(nodes: Nodes) -> None:
-    """Also when the receiver is away longer than traces stay otherwise."""
+    """Also when the receiver is away longer than tombstones stay otherwise."""
     receiver = Receiver()
     async with nodes.node("a") as a:
         await a.create("Shop", nodes=["a"])

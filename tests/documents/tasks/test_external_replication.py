@@ -36,7 +36,7 @@ TARGET = ReplicationTarget(("http://there",), "Copy")
 
 
 class Destination:
-    """A database that loses requests and answers.
+    """A database that loses requests and responses.
 
     Args:
         database: the database.
@@ -49,7 +49,7 @@ class Destination:
         self._chance = chance
 
     async def answer(self, request: httpx.Request) -> httpx.Response:
-        """Answer like the route of a node."""
+        """Respond like the route of a node."""
         replica = self._database.file.log
         if request.method == "GET":
             return httpx.Response(200, json={"replica": replica, "known": str(self._database.file.known)})
@@ -114,7 +114,7 @@ async def replicate(nodes: Nodes, query: dict[str, Any], chance: random.Random) 
 
 @virtually
 async def test_any_number_of_attachments_arrives(nodes: Nodes) -> None:
-    """One answer has space for some of the missing ones only."""
+    """One response has space for some of the missing ones only."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(outgoing_http, "RESPONSE_BYTES_MAX", 500)
         patch.setattr(replication_receiver, "MISSING_MAX", 3, raising=False)

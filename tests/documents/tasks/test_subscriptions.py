@@ -45,7 +45,7 @@ def order(number: int, total: int = 0) -> Change:
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", sample(12, range(40)))
 def test_no_version_is_lost_or_acknowledged_twice_while_the_worker_moves(seed: int, tmp_path: Path) -> None:
-    """Three replicas with different changes, of which any answers the next request."""
+    """Three replicas with different changes, of which any serves the next request."""
     choose = random.Random(seed)
     nodes = Replicas(tmp_path, "ABC")
     replicas = nodes.databases
@@ -229,7 +229,7 @@ async def test_rare_documents_are_found_without_reading_everything_again(nodes: 
 
 
 @virtually
-async def test_mistakes_are_refused_by_name(nodes: Nodes) -> None:
+async def test_errors_are_refused_by_name(nodes: Nodes) -> None:
     """Before anything is stored."""
     async with nodes.node("a") as a:
         await a.create("Shop", nodes=["a"])

@@ -141,7 +141,7 @@ def test_a_document_that_no_longer_fits_leaves_no_old_row(tmp_path: Path) -> Non
     asyncio.run(main())
 
 
-def test_answers_say_how_many_documents_are_in_conflict(tmp_path: Path) -> None:
+def test_results_say_how_many_documents_are_in_conflict(tmp_path: Path) -> None:
     """An analyst sees that a number may be too small."""
 
     async def main() -> None:
@@ -174,7 +174,7 @@ def test_answers_say_how_many_documents_are_in_conflict(tmp_path: Path) -> None:
                     await spade.apply(page)
                     await until(lambda: following.lag == 0)
                     assert (await cube.query(query)).left_out == {"orders": 1}
-                    # No row changes with a document that arrives in conflict, but answers are cached for a version.
+                    # No row changes with a document that arrives in conflict, but results are cached for a version.
                     version = database.version
                     both = (
                         Version(ChangeVector.parse("B:3-x"), '{"amount": 2}', 3, "Orders"),

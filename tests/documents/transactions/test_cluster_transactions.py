@@ -107,8 +107,8 @@ async def test_values_share_the_whole_space_whatever_their_keys_are(nodes: Nodes
 
 
 @virtually
-async def test_a_transaction_whose_answer_is_lost_with_the_majority_may_count(nodes: Nodes) -> None:
-    """So it is not reported as refused. The same operation later tells its result, and is applied once."""
+async def test_a_transaction_whose_response_is_lost_with_the_majority_may_count(nodes: Nodes) -> None:
+    """So it is not reported as refused. The same operation later returns its result, and is applied once."""
     async with nodes.node("a") as a:
         await a.create("Spade")
         transactions, name = ClusterTransactions(a), CompareExchange("names/ada", 0, 1)
@@ -217,7 +217,7 @@ def test_a_transaction_counts_although_the_one_before_it_was_lost(tmp_path: Path
 
 @virtually
 async def test_a_node_that_lacks_transactions_decides_nothing(nodes: Nodes) -> None:
-    """Its copy catches up, and another node has the missing ones. That node does not answer now."""
+    """Its copy catches up, and another node has the missing ones. That node does not respond now."""
     async with nodes.node("a") as a, nodes.node("b") as b:
         await a.create("Spade", nodes=["a", "b"])
         await until(lambda: "Spade" in b)
