@@ -72,13 +72,15 @@ class KeyedTableService(StorageService):
         is_alone: bool = False,
         may_have_peers: bool = False,
     ) -> None:
-        creations = {name: functools.partial(tables.create, name, each.settings) for name, each in declared.items()}
+        creations = {
+            name: functools.partial(tables.create, name, declaration.settings) for name, declaration in declared.items()
+        }
         super().__init__(tables, creations, is_alone=is_alone, may_have_peers=may_have_peers)
         self._tables = tables
 
     @on_event
     async def leave(self, _: Stopping) -> None:
-        """Hand the partitions over while the node still answers requests."""
+        """Hand the partitions over while the node still serves requests."""
         await self._tables.leave()
 
 

@@ -86,14 +86,14 @@ class AvailableTables(ForwardingEngine):
         return self._given
 
     async def serve(self, messenger: Messenger) -> Service:
-        """Answer nodes without a copy of a table."""
+        """Serve nodes without a copy of a table."""
         return await messenger.serve(subject_of(self.nodes.name, "conflicts"), self._handle_call)
 
     async def create(self, name: str, id_: str, settings: TableSettings) -> str:
         """Create the database of a table.
 
         Raises:
-            DatabaseSettingsError: the strategy for its conflicts has a mistake.
+            DatabaseSettingsError: the strategy for its conflicts is invalid.
         """
         _check_strategy("conflicts", settings.conflicts)
         with suppress(DatabaseExistsError):
@@ -125,7 +125,7 @@ class AvailableTables(ForwardingEngine):
                 await self._databases.add_node(name, missing[0])
 
     def order_of(self, record: TableRecord, number: int) -> list[str]:
-        """Return the nodes with a complete copy that answer, beginning with another one for each partition."""
+        """Return the nodes with a complete copy that respond, beginning with another one for each partition."""
         copies: list[str] = []
         with suppress(UnknownDatabaseError):
             members = self._databases.record(database_of(record.name)).members
@@ -147,12 +147,12 @@ class AvailableTables(ForwardingEngine):
                 return "ok", read_result(_Rows(database.file, (), is_writing=False).get(operations[0]["key"]), now_ms)
 
         def work() -> tuple[Any, int]:
-            rows = _Rows(database.file, {each["key"] for each in operations if each["do"] == "put"})
+            rows = _Rows(database.file, {operation["key"] for operation in operations if operation["do"] == "put"})
             try:
                 run = work_of(operations, now_ms, request.id)
                 changed, result, _ = run(rows, database.file.end)  # type: ignore[arg-type]  # it only calls `get`
             except _OpenConflictError as conflict:
-                at = next(place for place, each in enumerate(operations) if each["key"] == conflict.key)
+                at = next(place for place, operation in enumerate(operations) if operation["key"] == conflict.key)
                 return {"code": "CONFLICT", "detail": str(conflict), "entry": None, "at": at}, 0
             if changed:
                 database.file.write([_change(row.key, row.value) for row in changed], now_ms=now_ms)
@@ -209,7 +209,7 @@ class AvailableTables(ForwardingEngine):
     async def _of_copy(
         self, record: TableRecord, what: str, arguments: Mapping[str, Any], *, timeout_s: float = TIMEOUT_S
     ) -> Any:
-        """Let a node with a copy of the table answer."""
+        """Let a node with a copy of the table respond."""
         copies = self.order_of(record, 0)
         messenger = self.nodes.messenger
         if self.nodes.name in copies or messenger is None:
@@ -257,7 +257,7 @@ class AvailableTables(ForwardingEngine):
         report: dict[str, Any] = {"restored": 0, "open": 0, "replaced": []}
         changes = []
         for key, versions in self._open_conflicts(database):
-            ordered = sorted((version for _, version in versions), key=lambda each: each.modified_ms)
+            ordered = sorted((version for _, version in versions), key=lambda version: version.modified_ms)
             written = [version for by, version in versions if by == node]
             chosen = merge(tuple(ordered)) if merge else written[-1] if written else None
             if chosen is None:
@@ -268,7 +268,7 @@ class AvailableTables(ForwardingEngine):
             report["replaced"].append({"key": key, "entry": chosen.body, "lost": lost})
         if changes:
             await database.write(changes)
-            await self._is_copied(record, database, database.file.end)  # other nodes answer for some of the keys
+            await self._is_copied(record, database, database.file.end)  # other nodes serve some of the keys
         report["restored"] = len(changes)
         return report
 
@@ -279,7 +279,7 @@ class AvailableTables(ForwardingEngine):
             found = database.file.read(key)
             if found is not None and found.resolution.version is None and not key.startswith(REQUEST_PREFIX):
                 logs = [own_logs(version, found.versions) for version in found.versions]
-                by = [next((nodes[log] for log in each if log in nodes), None) for each in logs]
+                by = [next((nodes[log] for log in version_logs if log in nodes), None) for version_logs in logs]
                 yield key, list(zip(by, found.versions, strict=True))
 
     # -- changes -------------------------------------------------------------------------------------------------------

@@ -1,6 +1,6 @@
 """Changes of a keyed table from all nodes, for feeds that keep something equal to the table.
 
-Each node answers for the partitions that it owns, and waits for a while if nothing has changed. Only changes that every
+Each node serves the partitions that it owns, and waits for a while if nothing has changed. Only changes that every
 active replica has are sent, so a feed never has a value that a failure takes back.
 """
 
@@ -22,13 +22,13 @@ from app_framework.tables.record import TableRecord
 from app_framework.tables.replicas import TableReplicas
 
 WAIT_S = 1.0
-"""The time that a node waits for changes before it answers that there are none."""
+"""The time that a node waits for changes before it responds that there are none."""
 SILENT_S = 5.0
-"""The time after which an owner without an answer is reported."""
+"""The time after which an owner without a response is reported."""
 TIMEOUT_S = 30.0
 RETRY_S = 0.5
 REFUSED_S = 0.05
-"""The pause before partitions are read again that have refused it."""
+"""The backoff before partitions are read again that have refused it."""
 RESPONSE_BYTES_MAX = 8 << 20
 PARTITIONS_AT_ONCE = 16
 CHUNK_BYTES = 256 << 10
@@ -38,7 +38,7 @@ Changes = dict[int, PartitionChanges]
 
 
 class SilentOwners(Changes):
-    """No changes, but the news that the changes of these nodes are not known. Without nodes, all answer again."""
+    """No changes, but the news that the changes of these nodes are not known. Without nodes, all respond again."""
 
     def __init__(self, nodes: Iterable[str]) -> None:
         self.nodes = sorted(nodes)
@@ -73,7 +73,7 @@ class TableChanges:
         self._messenger = messenger
 
     async def serve(self, messenger: Messenger) -> Service:
-        """Answer the requests of other nodes."""
+        """Serve the requests of other nodes."""
         return await messenger.serve(subject_of(self._node, "changes"), self._handle_call, direct=True)
 
     async def read_all(self, table: str, positions: Mapping[int, FeedPosition]) -> AsyncGenerator[Changes, None]:
@@ -84,7 +84,7 @@ class TableChanges:
             positions: the position by partition; none for all entries.
 
         Raises:
-            PartitionUnavailableError: no node answers for a partition.
+            PartitionUnavailableError: no node serves a partition.
         """
         reached = {
             number: positions.get(number, FeedPosition()) for number in range(len(self._record(table).partitions))
@@ -101,9 +101,9 @@ class TableChanges:
                     continue
                 progress_s = loop.time()
                 yield found
-                for number, each in found.items():
-                    reached[number] = each.position
-                    if each.is_whole:
+                for number, partition_changes in found.items():
+                    reached[number] = partition_changes.position
+                    if partition_changes.is_whole:
                         left.discard(number)
             if left and loop.time() > progress_s + TIMEOUT_S:
                 number = min(left)
@@ -134,19 +134,21 @@ class TableChanges:
                 began_s = loop.time()
                 await asyncio.wait(tasks, timeout=WAIT_S, return_when=asyncio.FIRST_COMPLETED)
                 passed_s = loop.time() - began_s
-                waited_s = {number: each + passed_s for number, each in waited_s.items()}
+                waited_s = {number: time_s + passed_s for number, time_s in waited_s.items()}
                 for node, (after, task) in tuple(open_.items()):
                     if not task.done():
                         continue
                     del open_[node]
                     if (found := task.result()) is None:
                         continue
-                    # A partition may have moved, and both owners have answered.
+                    # A partition may have moved, and both owners have responded.
                     if current := {
-                        n: each for n, each in found.items() if positions.get(n, FeedPosition()) == after[n]
+                        n: partition_changes
+                        for n, partition_changes in found.items()
+                        if positions.get(n, FeedPosition()) == after[n]
                     }:
                         yield current
-                    if node not in silent or all(each.is_whole for each in found.values()):
+                    if node not in silent or all(partition_changes.is_whole for partition_changes in found.values()):
                         waited_s |= dict.fromkeys(after, 0.0)
                 late = {node for node, after in owners.items() if any(waited_s[n] >= SILENT_S for n in after)}
                 if late != silent:
@@ -166,13 +168,13 @@ class TableChanges:
     async def _changes_of(
         self, node: str, table: str, after: Mapping[int, FeedPosition], *, all_: bool = False
     ) -> Changes | None:
-        """Return the changes of a node's partitions; None if the node does not answer for them.
+        """Return the changes of a node's partitions; None if the node does not serve them.
 
         Args:
             node: the node.
             table: the name of the table.
             after: the positions.
-            all_: whether it answers at once, also for partitions without changes.
+            all_: whether it responds at once, also for partitions without changes.
         """
         if node == self._node:
             with suppress(PartitionUnavailableError):
@@ -191,10 +193,10 @@ class TableChanges:
     async def _read(self, table: str, after: Mapping[int, FeedPosition], *, all_: bool = False) -> Changes:
         """Return the changes of partitions that this node owns. Wait for some time if there are none.
 
-        With `all_`, the answer also has partitions without changes, but not those that this node does not own.
+        With `all_`, the response also has partitions without changes, but not those that this node does not own.
 
         Raises:
-            PartitionUnavailableError: there are no changes, but this node cannot tell that for all partitions.
+            PartitionUnavailableError: there are no changes, but this node cannot confirm that for all partitions.
         """
         found: Changes = {}
         replicas = self._replicas.get(table)
@@ -205,7 +207,9 @@ class TableChanges:
             async with asyncio.timeout(WAIT_S):
                 while not found:
                     news.clear()
-                    changed = [number for number, each in after.items() if all_ or replicas.has_changes(number, each)]
+                    changed = [
+                        number for number, position in after.items() if all_ or replicas.has_changes(number, position)
+                    ]
                     for start in range(0, len(changed), PARTITIONS_AT_ONCE):
                         if size > RESPONSE_BYTES_MAX:
                             break
@@ -226,7 +230,7 @@ class TableChanges:
     async def _handle_call(self, call: Call) -> AsyncIterator[bytes]:
         request = json.loads(call.data)
         after = {number: FeedPosition(*numbers) for number, *numbers in request["after"]}
-        yield b" "  # tells a long read from a lost request; JSON may begin with a space
+        yield b" "  # distinguishes a long read from a lost request; JSON may begin with a space
         data = _encoded(await self._read(request["table"], after, all_=request.get("all", False)))
         for start in range(0, len(data), CHUNK_BYTES):
             yield data[start : start + CHUNK_BYTES]
@@ -240,12 +244,12 @@ def _encoded(changes: Changes) -> bytes:
     return json.dumps([
         (
             number,
-            each.begins_again,
-            _numbers(each.position),
-            each.is_whole,
-            [(row.key, row.sequence, row.value) for row in each.rows],
+            partition_changes.begins_again,
+            _numbers(partition_changes.position),
+            partition_changes.is_whole,
+            [(row.key, row.sequence, row.value) for row in partition_changes.rows],
         )
-        for number, each in changes.items()
+        for number, partition_changes in changes.items()
     ]).encode()  # fmt: skip
 
 

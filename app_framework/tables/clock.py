@@ -28,7 +28,7 @@ class TableClock:
     """The time of the cluster's keyed tables on one node.
 
     Args:
-        clock: the clock of the machine. A `ClusterClock` also tells whether the other machines agree with it.
+        clock: the clock of the machine. A `ClusterClock` also reports whether the other machines agree with it.
         path: the file for the difference between the two, for the next start.
     """
 
@@ -75,7 +75,7 @@ class TableClock:
         return machine_ms + self._ahead_ms
 
     def settle(self) -> None:
-        """Agree on a time with the nodes that have started, too, because no other node has told one."""
+        """Agree on a time with the nodes that have started, too, because no other node has announced one."""
         if not self.is_settled:
             self._is_provisional = not self._others_ms
             self._follow(self._ahead_ms + median_low([0, *self._others_ms.values()]))
@@ -129,5 +129,5 @@ class TableClock:
         self._settled.set()
         if abs(ahead_ms - self._stored_ms) >= STORED_FROM_MS:
             self._stored_ms = ahead_ms
-            with suppress(OSError):  # the disk is full; other nodes tell it after the next start
+            with suppress(OSError):  # the disk is full; other nodes announce it after the next start
                 self._path.write_text(str(ahead_ms), encoding="utf-8", newline="\n")

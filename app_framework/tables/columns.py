@@ -42,11 +42,11 @@ class TableColumns:
         """Return what is wrong with a value; empty if it fits. A missing field is null."""
         if not isinstance(value, Mapping):
             return f"the value is an object with the columns {', '.join(self.types)}"
-        for name, each in value.items():
+        for name, field_value in value.items():
             if name not in self._checks:
                 return f"there is no column {name!r}; there are {', '.join(self.types)}"
-            if each is not None and not self._checks[name](each):
-                return f"{name} is {str(each)[:SHOWN_CHARS]}, and not a {self.types[name]}"
+            if field_value is not None and not self._checks[name](field_value):
+                return f"{name} is {str(field_value)[:SHOWN_CHARS]}, and not a {self.types[name]}"
         return ""
 
 

@@ -104,7 +104,7 @@ class ConsensusTables(TableEngine):
 
         Raises:
             TableFullError: the partition has no space for the change.
-            UnclearOutcomeError: there was no answer in time. The change may have been made.
+            UnclearOutcomeError: there was no response in time. The change may have been made.
             NoQuorumError: this node does not reach a majority of the cluster.
         """
         key = _key(record, request.number)

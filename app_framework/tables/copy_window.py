@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 WINDOW_BYTES = 4 << 20
 LARGE_BYTES = 64 << 10
-"""The size from which a page counts. Smaller ones are simply sent again when a follower repeats its request."""
+"""The size from which a page counts. Smaller ones are simply sent again when a follower retries its request."""
 LOST_AFTER_S = 5.0
 
 
@@ -29,11 +29,11 @@ class CopyWindow:
     def admits(self, follower: Hashable, partition: Hashable, position: object, now_s: float) -> bool:
         """Return whether the page after a position may be sent now. A new position confirms the page before."""
         key = follower, partition
-        self._pages = {each: page for each, page in self._pages.items() if now_s - page.sent_s < LOST_AFTER_S}
+        self._pages = {page_key: page for page_key, page in self._pages.items() if now_s - page.sent_s < LOST_AFTER_S}
         if key in self._pages and self._pages[key].position == position:
             return False
         self._pages.pop(key, None)
-        return sum(page.size for (each, _), page in self._pages.items() if each == follower) < WINDOW_BYTES
+        return sum(page.size for (receiver, _), page in self._pages.items() if receiver == follower) < WINDOW_BYTES
 
     def add(self, follower: Hashable, partition: Hashable, position: object, size: int, now_s: float) -> None:
         """Count a page that is being sent."""

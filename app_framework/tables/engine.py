@@ -25,7 +25,7 @@ from app_framework.tables.replicas import Outcome
 from app_framework.tables.requests import TableRequest
 
 EndCheck = Callable[[Mapping[int, FeedPosition]], bool]
-"""Tells whether a feed with these positions has all changes up to some moment."""
+"""Reports whether a feed with these positions has all changes up to some moment."""
 
 PURGES_AT_ONCE = 8
 """The number of partitions that are purged at the same time."""
@@ -104,11 +104,11 @@ class TableEngine:
         raise LookupError(key)
 
     async def read_copy(self, record: TableRecord, key: str) -> Any:
-        """Return the result of ``get``, which may be outdated if nobody else can answer."""
+        """Return the result of ``get``, which may be outdated if nobody else can respond."""
         raise NotImplementedError
 
     async def keys(self, record: TableRecord, wanted: Mapping[str, Any], *, everywhere: bool) -> tuple[Keys, list[str]]:
-        """Return keys and the nodes that did not answer. `wanted` has the ``prefix``, ``tag`` and ``limit``."""
+        """Return keys and the nodes that did not respond. `wanted` has the ``prefix``, ``tag`` and ``limit``."""
         return await self.scan(record, **wanted), []
 
     async def scan(self, record: TableRecord, *, prefix: str, tag: str, limit: int) -> Any:
@@ -168,16 +168,24 @@ class TableEngine:
         Args:
             record: the table.
             positions: the present positions of the feed.
-            needs_all: whether every copy that accepts writes of its own must answer.
+            needs_all: whether every copy that accepts writes of its own must respond.
         """
         ends: dict[int, FeedPosition] = {}
         void: dict[int, FeedPosition | None] = {}  # the positions that their partitions do not know
         async with aclosing(self.read_all(record, positions)) as changes:
             async for found in changes:
-                ends |= {number: each.position for number, each in found.items() if each.rows}
-                void |= {number: positions.get(number) for number, each in found.items() if each.begins_again}
+                ends |= {
+                    number: partition_changes.position
+                    for number, partition_changes in found.items()
+                    if partition_changes.rows
+                }
+                void |= {
+                    number: positions.get(number)
+                    for number, partition_changes in found.items()
+                    if partition_changes.begins_again
+                }
         return lambda now: (
-            all(now.get(number) != each for number, each in void.items())
+            all(now.get(number) != position for number, position in void.items())
             and all(now.get(number, FeedPosition()).sequence >= end.sequence for number, end in ends.items())
         )
 

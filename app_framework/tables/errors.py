@@ -46,16 +46,16 @@ class EntryValueError(UserError):
 
 @dataclass(eq=False)
 class InvalidOperationError(UserError):
-    """Raised when an operation on an entry has a mistake. Nothing was done."""
+    """Raised when an operation on an entry is invalid. Nothing was done."""
 
     reason: str
     field: str = ""  # the place in the request
     near: Sequence[str] = ()  # the names that were probably meant
-    problems: Sequence[InvalidOperationError] = ()  # every mistake, if there are several
+    problems: Sequence[InvalidOperationError] = ()  # every error, if there are several
 
     @classmethod
     def of(cls, errors: Sequence[InvalidOperationError]) -> InvalidOperationError:
-        """Return one error for some mistakes."""
+        """Combine several errors into one."""
         return cls("; ".join(map(str, errors)), problems=errors) if len(errors) > 1 else errors[0]
 
     def __str__(self) -> str:
@@ -176,7 +176,7 @@ class UnstableTableError(ServiceUnavailableError):
 
 @dataclass(eq=False)
 class UnfinishedPurgeError(ServiceUnavailableError):
-    """Raised when a node stopped answering while a table was purged."""
+    """Raised when a node stopped responding while a table was purged."""
 
     code = "TIMEOUT"
     table: str  # the name of the table
@@ -187,7 +187,7 @@ class UnfinishedPurgeError(ServiceUnavailableError):
 
 @dataclass(eq=False)
 class UnclearOutcomeError(ServiceUnavailableError):
-    """Raised when there was no answer in time. The change may have been made."""
+    """Raised when there was no response in time. The change may have been made."""
 
     code = "TIMEOUT"
     retryable = False

@@ -105,13 +105,13 @@ class KeyedTableFeed(FieldTableFeed):
         quiet = asyncio.get_running_loop().call_later(2 * SILENT_S, self._report, "")
         try:
             async with aclosing(self._tables.changes(self.source.table, self._read, self._table_id)) as changes:
-                async for each in changes:
+                async for batch in changes:
                     quiet.cancel()
-                    if isinstance(each, SilentOwners):
-                        obstacle = f"no answer from {', '.join(each.nodes)}" if each.nodes else ""
+                    if isinstance(batch, SilentOwners):
+                        obstacle = f"no answer from {', '.join(batch.nodes)}" if batch.nodes else ""
                     else:
                         with self._reading():
-                            await self._take(each)
+                            await self._take(batch)
                     self._report(obstacle)
         finally:
             quiet.cancel()
@@ -135,7 +135,7 @@ class KeyedTableFeed(FieldTableFeed):
     async def _take(self, changes: Mapping[int, PartitionChanges]) -> None:
         """Commit the changes of some partitions."""
         record = self._tables.record(self.source.table)
-        if record.id != self._table_id or any(each.begins_again for each in changes.values()):
+        if record.id != self._table_id or any(partition_changes.begins_again for partition_changes in changes.values()):
             is_first = not self._table_id
             self._begin_again(record.id, record.settings.followed_partitions)
             if not is_first:
@@ -143,15 +143,15 @@ class KeyedTableFeed(FieldTableFeed):
         rows: list[Row] = []
         committed = dict(self._committed)
         copying = set(self._copying)
-        for number, each in changes.items():
-            self._read[number] = each.position
-            if each.is_whole or number in copying:
-                rows += [*self._pending.pop(number, ()), *each.rows]
-                committed[number] = each.position
-                if each.is_whole:
+        for number, partition_changes in changes.items():
+            self._read[number] = partition_changes.position
+            if partition_changes.is_whole or number in copying:
+                rows += [*self._pending.pop(number, ()), *partition_changes.rows]
+                committed[number] = partition_changes.position
+                if partition_changes.is_whole:
                     copying.discard(number)
             else:
-                self._pending.setdefault(number, []).extend(each.rows)
+                self._pending.setdefault(number, []).extend(partition_changes.rows)
         if rows or copying != self._copying:
             latest = {row.key: row for row in rows}
             conflicts = {key for key, row in latest.items() if isinstance(row, ConflictedRow)}

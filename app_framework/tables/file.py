@@ -109,7 +109,7 @@ class TableFile:
             self.renew_mark(meta.get("mark", ""))
 
     def renew_mark(self, former: str) -> None:
-        """Give the file and its mark a new text, so that copies which were made before are recognised."""
+        """Give the file and its sentinel a new text, so that copies which were made before are recognised."""
         text = new_text()
         self._mark.write([former, text])
         self._writer.execute("INSERT OR REPLACE INTO meta VALUES('mark', ?)", (text,))
@@ -199,7 +199,7 @@ class TableFile:
     def save(self, number: int, state: PartitionState) -> None:
         """Store the state of a replica, if it has changed. Call it inside a transaction.
 
-        Most transactions only add rows, and then the last row of the log tells how far the partition is.
+        Most transactions only add rows, and then the last row of the log shows how far the partition is.
         """
         end = None if state.end == self.log.last(number) else state.end
         saved = self._saved.get(number)

@@ -24,7 +24,7 @@ TIMEOUT_S = 5.0
 HEARTBEAT_S = 0.6
 """The time that a node without a majority waits before it refuses, in case that the network has just been repaired."""
 COPY_AFTER_S = 1.0
-"""The time after which a copy answers for an owner that cannot be reached, if the request permits it."""
+"""The time after which a copy responds instead of an owner that cannot be reached, if the request permits it."""
 READS = ("get", PURGE)
 """Operations that may be sent again after an unclear outcome."""
 
@@ -54,7 +54,7 @@ class ForwardingEngine(TableEngine):
         began_s = loop.time()
         node = self.nodes.name
         end_s = began_s + (TIMEOUT_S if timeout_s is None else max(timeout_s, RETRY_S))
-        kinds = {each["do"] for each in request.operations}
+        kinds = {operation["do"] for operation in request.operations}
         # With an id, the owner knows whether it has done the request.
         can_retry = bool(request.id) or kinds.issubset(self.retryable)
         is_unclear = is_retry = False
@@ -124,7 +124,7 @@ class ForwardingEngine(TableEngine):
             return "unknown", None
 
     async def _call(self, node: str, request: TableRequest, timeout_s: float, *, can_retry: bool) -> Outcome:
-        """Let another node run operations. If they can be repeated, stop waiting when the owner changes."""
+        """Let another node run operations. If they can be retried, stop waiting when the owner changes."""
         if (messenger := self.nodes.messenger) is None:
             return "refused", None
         limit = asyncio.timeout(None)
@@ -153,7 +153,7 @@ class ForwardingEngine(TableEngine):
                 limit.reschedule(asyncio.get_running_loop().time())
 
     async def scan_on(self, node: str, record: TableRecord, wanted: Mapping[str, Any]) -> Any:
-        """Return the answer of a node to `scan`; None if it does not answer."""
+        """Return the response of a node to `scan`; None if it does not respond."""
         if node == self.nodes.name:
             return await self.scan(record, **wanted)
         assert self.nodes.messenger is not None

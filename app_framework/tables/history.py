@@ -31,7 +31,7 @@ class Restart(NamedTuple):
 
 def restarts_after(known: int, restarts: Sequence[Restart]) -> Sequence[Restart]:
     """Return the restarts after the last one that a follower knows. It has made its own changes since that one."""
-    ids = [each.id for each in restarts]
+    ids = [restart.id for restart in restarts]
     return restarts[ids.index(known) + 1 :] if known and known in ids else restarts
 
 
@@ -48,7 +48,7 @@ def fate_after(same: int, epochs: Epochs, restarts: Iterable[Restart], acknowled
         acknowledged: the number up to which the follower knows that its changes were acknowledged.
     """
     fork = min((start for _, start in epochs if start >= same), default=same)
-    there = [each for each in restarts if each.after == fork]
-    if acknowledged > same or any(each.is_older for each in there):
+    there = [restart for restart in restarts if restart.after == fork]
+    if acknowledged > same or any(restart.is_older for restart in there):
         return "merge"
     return "save" if there else "drop"

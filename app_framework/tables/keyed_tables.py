@@ -138,7 +138,7 @@ class KeyedTables(WaitingStorage):
         self._refusing_since_s: float | None = None
         self._clock = TableClock(clock or SystemClock(), folder / CLOCK_FILE)
         self._nodes = TableNodes(node, self._clock, messenger, nodes, lacking, leads, is_starting, links)
-        self._registry = TableRegistry(self._nodes, folder, store, cluster, lambda each: self._engines[each.engine])
+        self._registry = TableRegistry(self._nodes, folder, store, cluster, lambda record: self._engines[record.engine])
         self._owned = OwnedTables(
             self._nodes, self._registry, folder, threads or ThreadPoolExecutor(4, thread_name_prefix="tables")
         )
@@ -191,7 +191,7 @@ class KeyedTables(WaitingStorage):
             await self.open()
 
     async def _serve(self, messenger: Messenger) -> None:
-        """Answer other nodes, and follow their messages."""
+        """Serve other nodes, and follow their messages."""
         self._services = [
             await messenger.serve(
                 subject_of(self.node, "execute"), self._handle_execute, concurrency_max=REQUESTS_AT_ONCE
@@ -228,7 +228,7 @@ class KeyedTables(WaitingStorage):
     @property
     def _is_idle(self) -> bool:
         """Whether all tables are quiescent. Those without owners never are."""
-        return self._owned.is_quiescent and all(self._owned.is_open(each) for each in self.records.values())
+        return self._owned.is_quiescent and all(self._owned.is_open(record) for record in self.records.values())
 
     async def _announce(self) -> None:
         await self._nodes.announce(self._owned.files(), is_idle=self._is_idle)
@@ -239,8 +239,8 @@ class KeyedTables(WaitingStorage):
         began_s = loop.time()
         while True:
             await self._nodes.measure(self._owned.measure)
-            partitions = (each for table in self.records.values() for each in table.partitions)
-            self._nodes.report_missing(node for each in partitions for node, _ in each.active)
+            partitions = (partition for table in self.records.values() for partition in table.partitions)
+            self._nodes.report_missing(node for partition in partitions for node, _ in partition.active)
             self._report_refusals(loop.time())
             if not self._nodes.leads():
                 began_s = loop.time()
@@ -255,7 +255,7 @@ class KeyedTables(WaitingStorage):
             await asyncio.sleep(IDLE_BEACON_S if self._is_idle else BEACON_S)
 
     def _report_refusals(self, now_s: float) -> None:
-        """Tell when the network keeps keys from this node for long, and when that is over."""
+        """Report when the network keeps keys from this node for long, and when that is over."""
         links = self._nodes.links()
         checked_records = self.records.values() if links.broken or links.majority else ()
         refusals = (
@@ -332,7 +332,7 @@ class KeyedTables(WaitingStorage):
         Raises:
             ServiceUnavailableError: this node does not know its cluster yet.
         """
-        return [each for each in await self._list_with_logs() if not is_log(each.name)]
+        return [record for record in await self._list_with_logs() if not is_log(record.name)]
 
     async def _list_with_logs(self) -> list[TableRecord]:
         await self._require_files()
@@ -412,13 +412,13 @@ class KeyedTables(WaitingStorage):
                 ``policy: consensus`` waits 20 s by default, because its voters may have to choose a leader.
 
         Raises:
-            InvalidOperationError: an operation has a mistake, or a field that would have no effect.
+            InvalidOperationError: an operation is invalid, or has a field that would have no effect.
             SeveralPartitionsError: the keys belong to several partitions.
             EntryTooLargeError, EntryValueError: a value does not fit.
             PartitionUnavailableError: the node with the keys cannot be reached. Nothing was done.
-            UnclearOutcomeError: there was no answer in time. A change may have been made.
+            UnclearOutcomeError: there was no response in time. A change may have been made.
         """
-        prepared = [prepare_operation(each) for each in operations]
+        prepared = [prepare_operation(operation) for operation in operations]
         found = await self.run(table, prepared, request_id=request_id, timeout_s=timeout_s)
         return shown(found)  # type: ignore[no-any-return]
 
@@ -448,7 +448,7 @@ class KeyedTables(WaitingStorage):
         check_prepared(operations)
         record = self._find_known(table) or await self._look_up(table)
         number = record.partition_of(operations[0]["key"])
-        if len(operations) > 1 and any(record.partition_of(each["key"]) != number for each in operations):
+        if len(operations) > 1 and any(record.partition_of(operation["key"]) != number for operation in operations):
             raise SeveralPartitionsError(table, [operation["key"] for operation in operations])
         for operation in operations:
             if "value" in operation and (record.settings.columns or len(operation["value"]) > ENTRY_BYTES_MAX // 4):
@@ -458,7 +458,7 @@ class KeyedTables(WaitingStorage):
         return await self._engine_of(record).run(record, TableRequest(table, number, operations, request_id), timeout_s)
 
     async def read_copy(self, table: str, key: str) -> Any:
-        """Return the result of ``get``, from a copy of this node if nobody else can answer. It may be outdated.
+        """Return the result of ``get``, from a copy of this node if nobody else can respond. It may be outdated.
 
         Raises:
             PartitionUnavailableError: this node has no complete copy of the partition either.
@@ -505,7 +505,7 @@ class KeyedTables(WaitingStorage):
     async def keys(
         self, table: str, *, prefix: str = "", tag: str = "", limit: int | None = None, everywhere: bool | None = None
     ) -> tuple[Keys, list[str]]:
-        """Return keys and versions by key, and the nodes that did not answer.
+        """Return keys and versions by key, and the nodes that did not respond.
 
         Args:
             table: the name of the table.
@@ -567,7 +567,7 @@ class KeyedTables(WaitingStorage):
         return await self._engine_of(record).conflicts(record)
 
     async def restore(self, table: str, *, node: str = "", strategy: object = None) -> dict[str, Any]:
-        """Resolve all conflicts, and return what was replaced. Replaced values are kept as revisions.
+        """Resolve all conflicts, and return what was replaced. Replaced values are retained as revisions.
 
         Args:
             table: the name of the table.
@@ -603,17 +603,17 @@ class KeyedTables(WaitingStorage):
         if table_id not in ("", record.id):
             yield {0: PartitionChanges(True, FeedPosition(), False, ())}
         async with aclosing(self._engine_of(record).follow(record, positions)) as changes:
-            async for each in changes:
+            async for batch in changes:
                 if self.record(table).id != record.id:
                     return  # the changes of another table with this name have other positions
-                yield each
+                yield batch
 
     async def read_all(self, table: str, positions: Mapping[int, FeedPosition]) -> AsyncGenerator[Changes, None]:
         """Yield the changes of a table on all nodes after some positions, up to now; see `TableChanges.read_all`."""
         record = self.record(table)
         async with aclosing(self._engine_of(record).read_all(record, positions)) as changes:
-            async for each in changes:
-                yield each
+            async for batch in changes:
+                yield batch
 
     def ends(self, table: str) -> Mapping[int, int]:
         """Return the number of the last change of each partition that this node owns."""

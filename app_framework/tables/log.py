@@ -172,7 +172,7 @@ class ChangeLog:
             "ORDER BY partition, sequence LIMIT 1 OFFSET ?",
             (*began, ROWS_AT_ONCE - 1),
         ).fetchone()
-        # The last change of a partition stays, because it tells how far the partition is.
+        # The last change of a partition stays, because it shows how far the partition is.
         self._connection.execute(
             "DELETE FROM log WHERE (partition, sequence)>(?, ?) AND (partition, sequence)<=(?, ?) AND NOT EXISTS "
             "(SELECT 1 FROM rows r WHERE r.partition=log.partition AND r.key=log.key AND r.sequence=log.sequence) "

@@ -42,7 +42,7 @@ class KeyedLogStore(LogStore):
         restoring, *found = await self._run(table, [{"do": "get", "key": key} for key in (RESTORING, *keys)])
         if restoring["entry"] is not None:
             raise ServiceUnavailableError("its log is being restored")
-        return [each["entry"] and json.loads(each["entry"])["value"] for each in found]
+        return [outcome["entry"] and json.loads(outcome["entry"])["value"] for outcome in found]
 
     @override
     async def change(self, table: str, operations: Sequence[Mapping[str, Any]]) -> bool:

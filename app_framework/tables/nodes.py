@@ -1,4 +1,4 @@
-"""The nodes with keyed tables: which ones answer, what each of them has, and the time that they share."""
+"""The nodes with keyed tables: which ones respond, what each of them has, and the time that they share."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ class TableNodes:
         self.sizes: dict[str, Sizes] = {}
         """For each node, the entries and bytes that it has of each table, copies included."""
         self.missing: tuple[str, ...] = ()
-        """The nodes with entries that have not answered since this one started."""
+        """The nodes with entries that have not responded since this one started."""
         self.starting: set[str] = set()
         """The nodes whose application is starting."""
         self._are_all_announced = False
@@ -150,7 +150,7 @@ class TableNodes:
                 self.sizes[self.name] = await asyncio.to_thread(measure)
 
     async def announce(self, files: Collection[str], *, is_idle: bool) -> None:
-        """Tell the other nodes what this one has, and its time.
+        """Announce to the other nodes what this one has, and its time.
 
         Args:
             files: the ids of the files of this node.

@@ -262,7 +262,7 @@ def work_of(operations: Sequence[Mapping[str, Any]], now_ms: int, request_id: st
                 depends_on = max(depends_on, row.sequence)  # a refusal must not wait for numbers that it never writes
             entry = EntryRow.of(row)
             if entry is not None and entry.expires_ms is not None and entry.expires_ms <= now_ms:
-                # The removal is stored before anybody is told of it, so another clock cannot bring the entry back.
+                # The removal is stored before anybody is notified of it, so another clock cannot bring the entry back.
                 end += 1
                 row = changed[key] = Row(key, end, None)
                 entry = None
@@ -373,7 +373,10 @@ def matching(rows: Sequence[Row], prefix: str, tag: str, now_ms: int) -> list[tu
 def shown(result: Any) -> Any:
     """Return a result with parsed entries: ``{"value", "expires", "tags"}``, and ``encoding`` for bytes."""
     if isinstance(result, list):
-        return [{**each, "entry": show_entry(each["entry"]), "before": show_entry(each["before"])} for each in result]
+        return [
+            {**outcome, "entry": show_entry(outcome["entry"]), "before": show_entry(outcome["before"])}
+            for outcome in result
+        ]
     return {**result, "entry": show_entry(result["entry"])}
 
 

@@ -72,7 +72,7 @@ class OwnedTables(ForwardingEngine):
         self._age = FolderAge(nodes.name, folder, "tables", "*.mark", lambda: registry.store)
         self._tasks = BackgroundTasks("keyed tables with owners")
         self._is_leaving = False
-        self._damage: dict[Path, str] = {}  # the findings about files that have yet to be set aside
+        self._damage: dict[Path, str] = {}  # the findings about files that have yet to be quarantined
         self._well_placed: dict[str, tuple[TableRecord, object]] = {}
         """The last record of each table that needed no change, with the situation of the nodes at that time."""
 
@@ -92,13 +92,13 @@ class OwnedTables(ForwardingEngine):
                     await replicas.file.soundness.watch()
 
     def describe_loss(self, name: str) -> str:
-        """Return that a lost file of this node had the only copy of partitions, with the cure; empty if it had not."""
+        """Describe a lost file of this node that had the only copy of partitions, with a hint; empty if none."""
         replicas = self._replicas.get(name)
         record = self.registry.records.get(name)
         if replicas is None or record is None:
             return ""
-        owners = (each.owner for each in record.partitions if len(each.active) == 1)
-        if not (count := sum(each[0] == self.nodes.name and each != replicas.id for each in owners)):
+        owners = (partition.owner for partition in record.partitions if len(partition.active) == 1)
+        if not (count := sum(owner[0] == self.nodes.name and owner != replicas.id for owner in owners)):
             return ""
         return (
             f"table {name!r} has lost the only copy of {count} of its {len(record.partitions)} partitions, because "
@@ -110,10 +110,10 @@ class OwnedTables(ForwardingEngine):
     def describe_position(self, name: str) -> str:
         """Return the file of a table on this node with the last change of each partition; empty without a file."""
         replicas = self._replicas.get(name)
-        return f"{replicas.file.id} {[each.state.end for each in replicas.partitions]}" if replicas else ""
+        return f"{replicas.file.id} {[partition.state.end for partition in replicas.partitions]}" if replicas else ""
 
     async def serve(self, messenger: Messenger) -> Service:
-        """Answer feeds on other nodes."""
+        """Serve feeds on other nodes."""
         return await self._changes.serve(messenger)
 
     async def leave(self) -> None:
@@ -131,8 +131,9 @@ class OwnedTables(ForwardingEngine):
         """Return whether an active copy is here, although another node could go on without it, now or soon."""
         others = self.nodes.with_files() - {self.nodes.name}
         return any(
-            self.nodes.name in dict(each.active) and not others.isdisjoint((*each.nodes, *dict(each.active)))
-            for each in self.registry.record(table).partitions
+            self.nodes.name in dict(partition.active)
+            and not others.isdisjoint((*partition.nodes, *dict(partition.active)))
+            for partition in self.registry.record(table).partitions
         )
 
     async def stop(self) -> None:
@@ -145,12 +146,12 @@ class OwnedTables(ForwardingEngine):
         """Return the ids of the files of this node that accept changes; none if it leaves."""
         if self.nodes.links().has_diverged:  # it would not learn of the partitions that it gets
             return []
-        return [each.file.id for each in self._replicas.values() if not (self._is_leaving or each.is_full)]
+        return [replica.file.id for replica in self._replicas.values() if not (self._is_leaving or replica.is_full)]
 
     @property
     def is_quiescent(self) -> bool:
         """Whether all partitions on this node are quiescent."""
-        return all(each.is_quiescent for each in self._replicas.values())
+        return all(replica.is_quiescent for replica in self._replicas.values())
 
     def measure(self) -> Sizes:
         """Return the entries and bytes that this node has of each table."""
@@ -158,7 +159,7 @@ class OwnedTables(ForwardingEngine):
 
     def _last_changes(self) -> list[int]:
         """Return the number of the last change of each partition."""
-        return [each.state.end for replicas in self._replicas.values() for each in replicas.partitions]
+        return [partition.state.end for replicas in self._replicas.values() for partition in replicas.partitions]
 
     async def create(self, name: str, id_: str, settings: TableSettings) -> str:
         """Create the file of this node, which is the first copy of all partitions."""
@@ -181,12 +182,12 @@ class OwnedTables(ForwardingEngine):
         return record.name in self._replicas
 
     def is_serving(self, record: TableRecord) -> bool:
-        """Return whether this node answers for all partitions that it owns."""
-        owned = [number for number, each in enumerate(record.partitions) if each.owner[0] == self.nodes.name]
+        """Return whether this node serves all partitions that it owns."""
+        owned = [number for number, partition in enumerate(record.partitions) if partition.owner[0] == self.nodes.name]
         return self.is_open(record) and all(map(self._replicas[record.name].accepts, owned))
 
     async def open(self, record: TableRecord) -> None:
-        """Open the file of this node, and tell its replicas who owns the partitions."""
+        """Open the file of this node, and notify its replicas of the owners of the partitions."""
         if record.name not in self._replicas:
             if self.nodes.is_in_cluster:
                 await self._age.compared.wait()
@@ -206,7 +207,11 @@ class OwnedTables(ForwardingEngine):
         partitions = self.registry.records[record.name].partitions
         replicas.receive_records(partitions)
         # A consensus store with an earlier state may name a former file of this node, which nobody has any more.
-        owners = (each.owner for each, here in zip(partitions, replicas.partitions, strict=True) if here.state.is_whole)
+        owners = (
+            partition.owner
+            for partition, here in zip(partitions, replicas.partitions, strict=True)
+            if here.state.is_whole
+        )
         if any(node == self.nodes.name and file != replicas.file.id for node, file in owners):
             self._tasks.start(self._open_again(record.name, replicas.file), "former file")
         self.cancel_calls_to_former_owners(record)
@@ -296,7 +301,9 @@ class OwnedTables(ForwardingEngine):
         newest = await self.registry.edit(record.name, edit)
         if newest is None or newest.id != record.id or newest.is_deleted:
             raise UnknownTableError(record.name)  # its record comes again
-        retained = {number: each for number, each in enumerate(newest.partitions) if each.owner == (node, id_)}
+        retained = {
+            number: partition for number, partition in enumerate(newest.partitions) if partition.owner == (node, id_)
+        }
         _logger.warning(
             "table %r has an older copy of its file here; %s",
             record.name,
@@ -323,8 +330,12 @@ class OwnedTables(ForwardingEngine):
         document = json.loads(await unpack(self.nodes.messenger, message.data))
         messages = read_messages(document["messages"])
         if cut := self.nodes.links().unreachable_from(self.nodes.name):
-            # A follower that gets no answers has to count as silent, or every write would wait for it.
-            messages = [(n, each) for n, each in messages if not isinstance(each, Pull) or each.follower[0] not in cut]
+            # A follower that gets no responses has to count as silent, or every write would wait for it.
+            messages = [
+                (n, received)
+                for n, received in messages
+                if not isinstance(received, Pull) or received.follower[0] not in cut
+            ]
         for name, replicas in self._replicas.items():
             if self.registry.records[name].id == document["table"]:
                 replicas.receive(messages)
@@ -345,7 +356,7 @@ class OwnedTables(ForwardingEngine):
         possible = self.nodes.possible()
         excluded = self.nodes.excluded()
         handed_over = 0
-        if not excluded or any(node not in possible for each in table.partitions for node in each.nodes):
+        if not excluded or any(node not in possible for partition in table.partitions for node in partition.nodes):
             table = table.placed(possible)  # this also removes the copies that `_moved_off` has added
         # After a restart, this disk and the consensus store may be earlier ones that have used the next epochs.
         leaps = table.name not in self._replicas or self._replicas[table.name].file.numbers_after > 0
@@ -366,7 +377,7 @@ class OwnedTables(ForwardingEngine):
         nodes = self.nodes
         owner = partition.owner[0]
         better = next_record(
-            partition, lambda each: each[0] not in excluded and nodes.may_be_alive(each), nodes.was_announced
+            partition, lambda replica: replica[0] not in excluded and nodes.may_be_alive(replica), nodes.was_announced
         )
         if better is not None or owner not in excluded:
             return better
@@ -380,7 +391,7 @@ class OwnedTables(ForwardingEngine):
         for replica in partition.active[1:]:
             is_free = self.nodes.is_steady(replica[0]) and self.nodes.is_alive(replica)
             if replica[0] == partition.nodes[0] and is_free:
-                rest = tuple(each for each in partition.active if each != replica)
+                rest = tuple(active for active in partition.active if active != replica)
                 return partition.change(epoch=partition.epoch + 1, active=(replica, *rest))
         return None
 
@@ -440,7 +451,7 @@ class OwnedTables(ForwardingEngine):
         return replicas.read(record.partition_of(key), key)
 
     async def read_copy(self, record: TableRecord, key: str) -> Any:
-        """Return the result of ``get``, from the copy of this node if the owner does not answer."""
+        """Return the result of ``get``, from the copy of this node if the owner does not respond."""
         try:
             return await super().read_copy(record, key)
         except PartitionUnavailableError:
@@ -453,7 +464,7 @@ class OwnedTables(ForwardingEngine):
     async def keys(self, record: TableRecord, wanted: Mapping[str, Any], *, everywhere: bool) -> tuple[Keys, list[str]]:
         """Return the keys of this node or, with `everywhere`, those of all partitions.
 
-        Each owner says for which partitions it answers. So the list is complete, or known not to be, while they move.
+        Each owner says for which partitions it serves. So the list is complete, or known not to be, while they move.
         """
         if not everywhere or self.nodes.messenger is None:
             return await super().keys(record, wanted, everywhere=everywhere)
@@ -487,7 +498,7 @@ class OwnedTables(ForwardingEngine):
         if (replicas := self._replicas.get(record.name)) is None:
             return [] if partitions is None else ([], [])  # its file is being opened, and it owns nothing yet
         if partitions is None:
-            numbers = [number for number, each in enumerate(record.partitions) if each.owner == replicas.id]
+            numbers = [number for number, partition in enumerate(record.partitions) if partition.owner == replicas.id]
         else:
             await replicas.renew_leases(partitions)
             numbers = [number for number in partitions if replicas.serves(number)]
@@ -509,7 +520,7 @@ class OwnedTables(ForwardingEngine):
     async def purge(self, record: TableRecord) -> int:
         """Remove all entries, if every copy is there."""
         silent = self.nodes.silent()
-        if record.moving or any(node in silent for each in record.partitions for node, _ in each.active):
+        if record.moving or any(node in silent for partition in record.partitions for node, _ in partition.active):
             raise UnstableTableError(record.name)
         return await super().purge(record)
 

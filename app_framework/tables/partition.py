@@ -750,7 +750,7 @@ class PartitionReplica:
         return self._admit_follower(record, now_s)
 
     def _admit_follower(self, record: PartitionRecord, now_s: float) -> list[Effect]:
-        """Propose a follower that has caught up as an active replica, or repeat that proposal."""
+        """Propose a follower that has caught up as an active replica, or retry that proposal."""
         state = self.state
         if not state.admitted:
             follower = self._find_caught_up(record, now_s)

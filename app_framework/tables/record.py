@@ -116,9 +116,12 @@ class TableRecord:
             founder: the node with its file, which has all entries.
             nodes: the nodes of the cluster.
         """
-        if any([file for _, file in each.active] != [founder[1]] for each in self.partitions):
+        if any([file for _, file in partition.active] != [founder[1]] for partition in self.partitions):
             return None
-        alone = [each.change(epoch=each.epoch + 1, active=(founder,), nodes=(founder[0],)) for each in self.partitions]
+        alone = [
+            partition.change(epoch=partition.epoch + 1, active=(founder,), nodes=(founder[0],))
+            for partition in self.partitions
+        ]
         return replace(self, name=name, partitions=tuple(alone), revision=0).placed(nodes)
 
     @property
@@ -129,11 +132,11 @@ class TableRecord:
     @property
     def moving(self) -> int:
         """The number of partitions that are still being copied to the nodes that should have them."""
-        return sum({node for node, _ in each.active} != {*each.nodes} for each in self.partitions)
+        return sum({node for node, _ in partition.active} != {*partition.nodes} for partition in self.partitions)
 
     def deleted(self, nodes: Iterable[str]) -> TableRecord:
         """Return the record after the deletion of the table, which these nodes have to see."""
-        unaware = {*nodes, *(node for each in self.partitions for node in each.nodes)}
+        unaware = {*nodes, *(node for partition in self.partitions for node in partition.nodes)}
         return replace(self, is_deleted=True, partitions=(), unaware=tuple(sorted(unaware)))
 
     def partition_of(self, key: str) -> int:
@@ -159,13 +162,13 @@ class TableRecord:
         if not self.partitions:
             return self
         copies = min(self.settings.copies, len(nodes))
-        holders = [[node for node in each.nodes if node in nodes][:copies] for each in self.partitions]
+        holders = [[node for node in partition.nodes if node in nodes][:copies] for partition in self.partitions]
         load = Counter(dict.fromkeys(nodes, 0))
-        load.update(node for each in holders for node in each)
-        for each in holders:
-            while len(each) < copies:
-                node = min((node for node in nodes if node not in each), key=lambda node: (load[node], node))
-                each.append(node)
+        load.update(node for partition_nodes in holders for node in partition_nodes)
+        for partition_nodes in holders:
+            while len(partition_nodes) < copies:
+                node = min((node for node in nodes if node not in partition_nodes), key=lambda node: (load[node], node))
+                partition_nodes.append(node)
                 load[node] += 1
         _even_out(holders, load)
         _share_ownership(holders, nodes)
@@ -182,7 +185,7 @@ class TableRecord:
             "name": self.name,
             "id": self.id,
             "settings": asdict(self.settings),
-            "partitions": [each.as_json() for each in self.partitions],
+            "partitions": [partition.as_json() for partition in self.partitions],
         }
         if self.is_deleted:
             document |= {"is_deleted": True, "unaware": self.unaware}
@@ -200,7 +203,7 @@ class TableRecord:
             raise DatabaseChangeError(
                 f"table {document.get('name')!r} was changed by a newer version of app-framework; update this node"
             )
-        partitions = tuple(PartitionRecord.from_json(each) for each in document["partitions"])
+        partitions = tuple(PartitionRecord.from_json(partition) for partition in document["partitions"])
         settings = TableSettings(**document["settings"])
         is_deleted = document.get("is_deleted", False)
         unaware = tuple(document.get("unaware", ()))
@@ -214,11 +217,15 @@ def _even_out(holders: list[list[str]], load: Counter[str]) -> None:
         emptiest = min(load, key=lambda node: (load[node], node))
         if load[fullest] - load[emptiest] <= 1:
             return
-        movable = [each for each in holders if fullest in each and emptiest not in each]
+        movable = [
+            partition_nodes
+            for partition_nodes in holders
+            if fullest in partition_nodes and emptiest not in partition_nodes
+        ]
         if not movable:
             return
         # A copy that is not the owner's is cheaper to move.
-        chosen = max(movable, key=lambda each: each.index(fullest))
+        chosen = max(movable, key=lambda partition_nodes: partition_nodes.index(fullest))
         chosen[chosen.index(fullest)] = emptiest
         load[fullest] -= 1
         load[emptiest] += 1
@@ -227,16 +234,16 @@ def _even_out(holders: list[list[str]], load: Counter[str]) -> None:
 def _share_ownership(holders: list[list[str]], nodes: Sequence[str]) -> None:
     """Let each node be the first of about the same number of partitions."""
     owned = Counter(dict.fromkeys(nodes, 0))
-    owned.update(each[0] for each in holders)
+    owned.update(partition_nodes[0] for partition_nodes in holders)
     for _ in range(len(holders)):
         moved = False
-        for each in holders:
-            best = min(each, key=lambda node: owned[node])
-            if owned[each[0]] - owned[best] > 1:
-                owned[each[0]] -= 1
+        for partition_nodes in holders:
+            best = min(partition_nodes, key=lambda node: owned[node])
+            if owned[partition_nodes[0]] - owned[best] > 1:
+                owned[partition_nodes[0]] -= 1
                 owned[best] += 1
-                each.remove(best)
-                each.insert(0, best)
+                partition_nodes.remove(best)
+                partition_nodes.insert(0, best)
                 moved = True
         if not moved:
             return

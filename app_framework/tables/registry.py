@@ -45,9 +45,9 @@ RECORDS_FILE = "tables.json"
 PROPOSALS_WAIT_S = 0.02
 """The time in which proposals of several partitions are collected for one write."""
 CONFIRMED_S = 2.0
-"""The pause before a node confirms a deletion. A list that was being read may have made a deleted file again."""
+"""The delay before a node confirms a deletion. A list that was being read may have made a deleted file again."""
 FAILED_S = 5.0
-"""The additional pause after an unexpected failure, so that the log stays readable."""
+"""The additional backoff after an unexpected failure, so that the log stays readable."""
 REFRESH_EVERY_S = 1.0
 
 
@@ -75,7 +75,7 @@ class TableRegistry:
         self.changing = asyncio.Lock()
         """Held while tables are opened and closed."""
         self.unused = UnusedFiles(
-            folder, PREFIX, lambda: self.store, lambda: {each.id for each in self.records.values()}, ["rows"]
+            folder, PREFIX, lambda: self.store, lambda: {record.id for record in self.records.values()}, ["rows"]
         )
         self._nodes = nodes
         self._folder = folder
@@ -101,7 +101,7 @@ class TableRegistry:
         """Open the tables that this node had before, and follow the records."""
         if not self._nodes.is_in_cluster:
             await self._open_stored()
-        else:  # partitions are unavailable until the consensus store tells whether these are the newest files
+        else:  # partitions are unavailable until the consensus store reports whether these are the newest files
             self.records.update((record.name, record) for record in self._stored_records())
         self._tasks.start(self._follow(), "records")
         self._tasks.start(self.unused.run(), "unused files")
@@ -123,7 +123,7 @@ class TableRegistry:
         """
         record = self.records.get(name)
         if record is None:
-            others = [each for each in (DEFAULT, *self.records) if each != name and not is_log(each)]
+            others = [table for table in (DEFAULT, *self.records) if table != name and not is_log(table)]
             raise UnknownTableError(name, near_matches(name, others))
         return record
 
@@ -247,7 +247,9 @@ class TableRegistry:
         if known.revision > record.revision:
             self.records[record.name] = replace(known, revision=record.revision)  # later revisions count again
         pairs = zip(record.partitions, known.partitions, strict=True)
-        newest = (each if each.order >= former.order else each.leap_over(former) for each, former in pairs)
+        newest = (
+            partition if partition.order >= former.order else partition.leap_over(former) for partition, former in pairs
+        )
         return replace(record, partitions=tuple(newest))
 
     # -- following the records -----------------------------------------------------------------------------------------
@@ -302,7 +304,7 @@ class TableRegistry:
         await engine.open(record)
 
     async def _receive_deletion(self, record: TableRecord) -> None:
-        """Close a deleted table, and tell the other nodes."""
+        """Close a deleted table, and notify the other nodes."""
         self.unused.note_deletion(record.id)
         known = self.records.get(record.name)
         if not self._is_brought and known is not None and known.id != record.id:
@@ -417,8 +419,10 @@ class TableRegistry:
             _logger.warning("%s cannot be read; the tables are opened when the consensus store responds", path)
             return []
         if self._nodes.is_in_cluster:
-            self._known_cluster = next((each.get("cluster", "") for each in stored), "")
-        return [TableRecord.from_bytes(json.dumps(each["record"]).encode(), each["revision"]) for each in stored]
+            self._known_cluster = next((document.get("cluster", "") for document in stored), "")
+        return [
+            TableRecord.from_bytes(json.dumps(document["record"]).encode(), document["revision"]) for document in stored
+        ]
 
     def _save(self) -> None:
         stored = [

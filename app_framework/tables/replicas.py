@@ -52,7 +52,7 @@ Event = tuple[int, str, tuple[Any, ...]]
 
 
 class Serving(NamedTuple):
-    """The reads that an owner may answer without asking the other replicas.
+    """The reads that an owner may serve without asking the other replicas.
 
     Args:
         from_s: the time from which it may.
@@ -84,7 +84,7 @@ class StoredPartitions:
         self.partitions = self._replicas(partitions, now_s, **options)
         self._lasting_options = {name: value for name, value in options.items() if name == "announced_s"}
         self._serving: dict[int, Serving] = {}
-        """For each partition that this node owns, which reads it may answer at once."""
+        """For each partition that this node owns, which reads it may serve at once."""
 
     def _replicas(self, partitions: int, now_s: float, **options: Any) -> list[PartitionReplica]:
         """Return replicas with the state that the file has."""
@@ -159,14 +159,14 @@ class StoredPartitions:
         self.partitions[number].used_s = now_s
         row = self.file.read(number, key)
         if row is not None and row.sequence > serving.committed:
-            raise LookupError(number)  # another replica may lack it, and would answer differently after a failure
+            raise LookupError(number)  # another replica may lack it, and would respond differently after a failure
         return row
 
     def recover(self, now_s: float) -> None:
         """Begin again from what the file has, because the replicas in memory are ahead of it."""
         former = self.partitions
         # No other node can take over a partition without further active replicas, so its reads go on.
-        self._serving = {number: each for number, each in self._serving.items() if each.until_s == math.inf}
+        self._serving = {number: serving for number, serving in self._serving.items() if serving.until_s == math.inf}
         self.partitions = self._replicas(len(former), now_s, **self._lasting_options)
         for replica, before in zip(self.partitions, former, strict=True):
             replica.met = before.met
@@ -249,7 +249,7 @@ class TableReplicas(StoredPartitions):
     async def renew_leases(self, numbers: Sequence[int]) -> None:
         """Wait a moment for leases of partitions that this node owns, unless they have ones that last a while."""
         soon_s = self._loop.time() + LEASE_S / 3
-        ending = [each for each in numbers if (serving := self._serving.get(each)) and serving.until_s < soon_s]
+        ending = [number for number in numbers if (serving := self._serving.get(number)) and serving.until_s < soon_s]
         if renewals := [self._request(number, "renew_lease") for number in ending[: WAITING_MAX - len(self._waiting)]]:
             await asyncio.wait([asyncio.gather(*renewals, return_exceptions=True)], timeout=LEASE_WAIT_S)
 
@@ -266,7 +266,7 @@ class TableReplicas(StoredPartitions):
         return self._request(number, "read_changes", after)
 
     def has_changes(self, number: int, after: FeedPosition) -> bool:
-        """Return whether this node may answer for a partition that may have changed since a position."""
+        """Return whether this node may serve a partition that may have changed since a position."""
         serving = self._serving.get(number)
         if serving is None or self._loop.time() < serving.from_s:
             return False
@@ -320,7 +320,7 @@ class TableReplicas(StoredPartitions):
     def receive_records(self, records: Sequence[PartitionRecord]) -> None:
         """Take over the records of all partitions."""
         self._records = records
-        self._peers = {replica for each in records for replica in each.active} - {self.id}
+        self._peers = {replica for partition in records for replica in partition.active} - {self.id}
         for number, record in enumerate(records):
             known = self.partitions[number].state.record
             if known is None or record.order > known.order:
@@ -349,19 +349,26 @@ class TableReplicas(StoredPartitions):
                 await asyncio.sleep(TICK_S)
             else:
                 await self._quiesce(
-                    min((each.quiescent_until_s for each in self.partitions if each.state.record), default=now_s)
+                    min(
+                        (partition.quiescent_until_s for partition in self.partitions if partition.state.record),
+                        default=now_s,
+                    )
                 )
 
     def _due_partitions(self, now_s: float) -> list[int]:
         """Return the partitions that are not quiescent. One transaction is also due while the file has work left."""
         if self._are_announced(now_s) and not self.is_full:
-            due = [n for n, each in enumerate(self.partitions) if each.quiescent_until_s <= now_s and each.state.record]
+            due = [
+                n
+                for n, partition in enumerate(self.partitions)
+                if partition.quiescent_until_s <= now_s and partition.state.record
+            ]
         else:
-            due = [number for number, each in enumerate(self.partitions) if not each.is_quiescent(now_s)]
+            due = [number for number, partition in enumerate(self.partitions) if not partition.is_quiescent(now_s)]
         return due or [0] * self.file.is_untidy
 
     def _are_announced(self, now_s: float) -> bool:
-        return all(now_s - self._announced_s(each) <= ANNOUNCED_S for each in self._peers)
+        return all(now_s - self._announced_s(peer) <= ANNOUNCED_S for peer in self._peers)
 
     async def _quiesce(self, until_s: float) -> None:
         """Wait until a time, an event, or the silence of another node."""
@@ -418,7 +425,7 @@ class TableReplicas(StoredPartitions):
             self._follow(running.result())
 
     def _follow(self, effects: Sequence[tuple[int, Effect]]) -> None:
-        """Send the answers and messages that follow from events, and begin with the next events."""
+        """Send the responses and messages that follow from events, and begin with the next events."""
         messages: defaultdict[str, list[Addressed]] = defaultdict(list)
         for number, effect in effects:
             if isinstance(effect, ClientReply):
@@ -442,7 +449,7 @@ class TableReplicas(StoredPartitions):
         """Begin again from what the file has, because the replicas in memory are ahead of it."""
         with suppress(DamagedFileError):
             self.file.soundness.diagnose(error)
-        if self.file.soundness.damage:  # the file is about to be closed, which answers all requests
+        if self.file.soundness.damage:  # the file is about to be closed, which completes all requests
             self._serving.clear()
             return
         self.recover(self._loop.time())

@@ -1,6 +1,6 @@
 """Streams of a keyed table: tuples that update, read or delete entries by name, as messages.
 
-A request on the subject ``tables.entries.ReadStream`` with ``{"name": "ibm"}`` is answered with
+A request on the subject ``tables.entries.ReadStream`` with ``{"name": "ibm"}`` gets the response
 ``{"sourcenode": "node-a", "name": "ibm", "value": 1}``, by any node of the cluster.
 """
 
@@ -50,7 +50,7 @@ async def send(tables: KeyedTables, table: str, stream: str, given: object, requ
 
 
 async def serve(tables: KeyedTables, messenger: Messenger) -> Service:
-    """Answer requests on the subjects of the streams. Only one node gets each, the nearest one if possible."""
+    """Serve requests on the subjects of the streams. Only one node gets each, the nearest one if possible."""
 
     async def handle(call: Call) -> bytes:
         _, table, stream = call.subject.rsplit(".", 2)

@@ -13,8 +13,8 @@ async def summary_of(tables: KeyedTables, name: str) -> dict[str, Any]:
     record = await tables.find(name)
     if not record.settings.is_owned:
         return await _summary_of_copies(tables, name)
-    owners = Counter(each.owner[0] for each in record.partitions)
-    copies = Counter(node for each in record.partitions for node, _ in each.active)
+    owners = Counter(partition.owner[0] for partition in record.partitions)
+    copies = Counter(node for partition in record.partitions for node, _ in partition.active)
     return {
         "table": record.name,
         "state": "unstable" if record.moving else "stable",
@@ -28,11 +28,11 @@ async def summary_of(tables: KeyedTables, name: str) -> dict[str, Any]:
         "partitions": [
             {
                 "partition": number,
-                "owner": each.owner[0],
-                "copies": [node for node, _ in each.active],
-                "epoch": each.epoch,
+                "owner": partition.owner[0],
+                "copies": [node for node, _ in partition.active],
+                "epoch": partition.epoch,
             }
-            for number, each in enumerate(record.partitions)
+            for number, partition in enumerate(record.partitions)
         ],
     }
 

@@ -389,7 +389,7 @@ class Feed:
 
     def take(self, request: int, changes: PartitionChanges) -> None:
         if request != self.request:
-            return  # the answer to an earlier position
+            return  # the response to an earlier position
         self.request -= 1
         if changes.begins_again:
             self.rows.clear()
@@ -408,7 +408,7 @@ def files_of(stored: StoredPartitions) -> Mapping[Path, bytes]:
 
 
 def check(run: TableSimulation) -> Counter[str]:
-    """Compare what clients were told with the rows at the end. Return a number for each kind of mistake."""
+    """Compare the results that clients got with the rows at the end. Return a number for each kind of error."""
     wrong: Counter[str] = Counter()
     states = []
     for node, file in run.record.active:

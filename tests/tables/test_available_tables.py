@@ -22,12 +22,12 @@ async def has_healed(nodes: Hive, conflicts: int) -> None:
     """Wait until every node sees the same number of conflicts."""
     for node in nodes.nodes.values():
         async with asyncio.timeout(60):
-            while len(await node.conflicts("entries")) != conflicts:  # noqa: ASYNC110 - no event tells of them
+            while len(await node.conflicts("entries")) != conflicts:  # noqa: ASYNC110 - no event reports them
                 await asyncio.sleep(0.2)
 
 
 def test_both_sides_of_a_split_accept_a_change_and_one_node_wins_afterwards(tmp_path: Path) -> None:
-    """The values that lose are reported and kept."""
+    """The values that lose are reported and retained."""
 
     async def main() -> None:
         async with hive(tmp_path, "ab", **AVAILABLE) as nodes:
@@ -101,7 +101,7 @@ def test_a_consistent_table_refuses_on_the_side_without_a_majority_and_recovers(
             await do(a, "put", "k", value=1)
             await nodes.until(nodes.is_stable)
             nodes.network.split("ab", "c")
-            await asyncio.sleep(LEASE_S)  # until then, it may answer reads of its own partitions
+            await asyncio.sleep(LEASE_S)  # until then, it may serve reads of its own partitions
             began = asyncio.get_running_loop().time()
             with pytest.raises((PartitionUnavailableError, NoQuorumError)):
                 await do(c, "get", "k")

@@ -28,7 +28,7 @@ KINDS: tuple[Mapping[str, Any], ...] = (
 
 
 async def is_there(tables: KeyedTables, key: str, chance: random.Random) -> bool | None:
-    """Read an entry in one of the ways that clients have. Return None if the node cannot answer."""
+    """Read an entry in one of the ways that clients have. Return None if the node cannot respond."""
     try:
         match chance.randrange(3):
             case 0:

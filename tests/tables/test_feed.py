@@ -55,7 +55,7 @@ def test_a_table_follows_the_entries_of_all_nodes(tmp_path: Path) -> None:
             a, b, _ = nodes.nodes.values()
             for number in range(30):
                 put = {"do": "put", "key": f"k{number}", "value": number}
-                await a.execute("entries", [put], request_id=f"r{number}")  # what is kept of a request is no entry
+                await a.execute("entries", [put], request_id=f"r{number}")  # what is retained of a request is no entry
             await nodes.until(nodes.is_stable)
             with opened(tmp_path) as database:
                 async with feed(nodes, database, KeyedTableSource("entries")) as following:

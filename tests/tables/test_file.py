@@ -135,7 +135,7 @@ def test_a_node_with_an_older_copy_of_its_file_copies_the_entries_again(tmp_path
 
 
 def test_a_write_that_copies_lack_is_unclear_after_a_full_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """It is stored, so its client must not be told the contrary."""
+    """It is stored, so its client must not get a failure."""
 
     async def main() -> None:
         file = TableFile(tmp_path / "entries.db", is_durable=False)

@@ -90,7 +90,7 @@ class Table:
                 self.answers[effect.request] = effect.outcome
 
     def publish(self, to: str, **changes: Any) -> None:
-        """Tell some nodes of a new record."""
+        """Notify some nodes of a new record."""
         self.record = self.record.change(**changes) if changes else self.record
         for node in to:
             self.do(node, "receive_record", self.record)
@@ -203,7 +203,7 @@ def a_replica_that_left_and_returns_copies_again(folder: Path, kind: type[Partit
     table.ask("A", "x", value=1)
     table.settle()
     table.now += SILENCE_S / 2
-    table.do("B", "tick")  # tells that it has everything, and this is on its way while B removes its rows
+    table.do("B", "tick")  # reports that it has everything, and this is on its way while B removes its rows
     table.publish("B", active=(table.id("A"),), nodes=("A",))
     assert table.values("B") == {}
     table.publish("A", nodes=("A", "B"))
@@ -479,7 +479,7 @@ class MovesOften(TableSimulation):
     def __init__(self, seed: int, folder: Path, *, nodes: str, snapshots: bool) -> None:
         super().__init__(seed, folder, snapshots=snapshots)  # with two nodes, a partition never moves
         self.reports: dict[str, Pull] = {}
-        """The last message in which each node has told that it is whole."""
+        """The last message in which each node has reported that it is whole."""
 
     def schedule(self) -> None:
         super().schedule()
@@ -500,7 +500,7 @@ class MovesOften(TableSimulation):
         if self.now > QUIET_S - 14:
             return
         for node in sorted(self.reports.keys() & {*self.record.nodes} - {*former.nodes, owner}):
-            self.at(self.now, "cut", owner, node, self.now + 1)  # so it cannot copy, or tell that it is empty
+            self.at(self.now, "cut", owner, node, self.now + 1)  # so it cannot copy, or report that it is empty
             self.at(self.now + 0.3, "message", owner, self.reports[node])
         if {*self.record.active} - {*former.active} and self.random.random() < 0.5:
             self.at(self.now, "erase", owner, "", self.now + 7)

@@ -1,4 +1,4 @@
-"""Purges: all entries of a keyed table are removed, on every copy, or the caller is told that they may not be."""
+"""Purges: all entries of a keyed table are removed, on every copy, or the caller is notified that they may not be."""
 
 from __future__ import annotations
 
@@ -94,7 +94,7 @@ def test_a_purge_is_finished_by_another_one_after_a_node_has_died_in_the_middle(
 
 
 @pytest.mark.slow
-def test_cubes_see_a_purge_and_a_request_that_is_repeated_is_still_done_once(tmp_path: Path) -> None:
+def test_cubes_see_a_purge_and_a_request_that_is_retried_is_still_done_once(tmp_path: Path) -> None:
     async def main() -> None:
         async with hive(tmp_path, "a", partitions=1, purgeable=PURGEABLE) as nodes:
             a, columns = nodes.nodes["a"], {"key": "varchar", "value": "varchar"}

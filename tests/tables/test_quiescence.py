@@ -1,4 +1,4 @@
-"""Partitions without requests rest: they cost nothing, and still answer and notice failures as others do."""
+"""Partitions without requests are quiescent: they cost nothing, and still respond and notice failures as others do."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def messages_since(nodes: Hive, time_s: float) -> int:
     return sum(each.time_s > time_s and each.subject.endswith(".partitions") for each in nodes.network.transcript)
 
 
-def test_idle_partitions_send_nothing_and_answer_without_a_pause(tmp_path: Path) -> None:
+def test_idle_partitions_send_nothing_and_respond_without_a_delay(tmp_path: Path) -> None:
     async def main() -> None:
         async with hive(tmp_path) as nodes:
             keys, loop, b = await fill_and_rest(nodes), asyncio.get_running_loop(), nodes.nodes["b"]

@@ -24,7 +24,7 @@ async def ask(nodes: Hive, node: str, stream: str, **fields: object) -> object:
 
 
 def test_tuples_on_messenger_subjects_update_read_and_delete(tmp_path: Path) -> None:
-    """The answer names the node that took the tuple, for keys of either node."""
+    """The response names the node that took the tuple, for keys of either node."""
 
     async def main() -> None:
         async with hive(tmp_path, "ab") as nodes:
@@ -100,7 +100,7 @@ def test_a_million_entries_are_spread_evenly_over_three_nodes() -> None:
     assert all(abs(share / (1_000_000 / 3) - 1) < 0.1 for share in shares.values()), shares
 
 
-def test_a_node_that_dies_while_it_waits_for_an_answer_leaves_nothing_behind(tmp_path: Path) -> None:
+def test_a_node_that_dies_while_it_waits_for_a_response_leaves_nothing_behind(tmp_path: Path) -> None:
     async def main() -> None:
         async with hive(tmp_path, "ab", copies=1, partitions=2) as nodes:
             a, b = nodes.nodes.values()

@@ -156,7 +156,7 @@ def test_other_nodes_go_on_without_one_whose_disk_is_full(tmp_path: Path, monkey
 
 
 @pytest.mark.slow
-def test_operations_outlast_an_owner_that_does_not_answer(tmp_path: Path) -> None:
+def test_operations_outlast_an_owner_that_does_not_respond(tmp_path: Path) -> None:
     """They go to the next owner within their time limit, and a change with an id is made once."""
 
     async def main() -> None:
@@ -224,7 +224,7 @@ def test_operations_wait_for_an_owner_as_long_as_they_may(tmp_path: Path, timeou
     simulate(main)
 
 
-def test_a_node_that_is_cut_off_does_not_say_of_itself_that_it_does_not_answer(tmp_path: Path) -> None:
+def test_a_node_that_is_cut_off_does_not_say_of_itself_that_it_does_not_respond(tmp_path: Path) -> None:
     async def main() -> None:
         async with hive(tmp_path, copies=2, partitions=8) as nodes:
             a = nodes.nodes["a"]

@@ -188,7 +188,7 @@ def test_a_small_table_lives_in_the_consensus_store(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("settings", [{"policy": "consensus", "storage": "disk"}, {"copies": 3}])
-def test_a_node_that_is_cut_off_answers_from_its_copy_if_that_is_permitted(
+def test_a_node_that_is_cut_off_responds_from_its_copy_if_that_is_permitted(
     tmp_path: Path, settings: dict[str, Any]
 ) -> None:
     """Without permission it refuses, and a refused write is not there later."""
@@ -227,7 +227,7 @@ def test_a_node_that_is_cut_off_answers_from_its_copy_if_that_is_permitted(
         ({"do": "puut"}, "there is no operation 'puut'"),
     ],
 )
-def test_an_operation_with_a_mistake_fails_alone(tmp_path: Path, operation: dict[str, object], reason: str) -> None:
+def test_an_invalid_operation_fails_alone(tmp_path: Path, operation: dict[str, object], reason: str) -> None:
     async def main() -> None:
         async with hive(tmp_path, "a", copies=1, partitions=1) as nodes:
             a = nodes.nodes["a"]

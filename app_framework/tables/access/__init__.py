@@ -1,1 +1,1 @@
-"""The checks and the answers that keyed tables have for all callers, and the tables that components receive."""
+"""The checks and the results that keyed tables have for all callers, and the tables that components receive."""

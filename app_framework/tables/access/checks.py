@@ -77,7 +77,7 @@ def prepare_operation(operation: object, place: str = "") -> dict[str, Any]:
     {'do': 'put', 'key': 'a', 'value': '[1,null]', 'expires-in': 60.0}
 
     Raises:
-        InvalidOperationError: it has mistakes. Their fields begin with `place`.
+        InvalidOperationError: it has errors. Their fields begin with `place`.
     """
     if not isinstance(operation, Mapping):
         raise InvalidOperationError(
@@ -107,7 +107,7 @@ def prepare_operation(operation: object, place: str = "") -> dict[str, Any]:
                     InvalidOperationError(f"{name} is {_KINDS[name]}, and not {shorten(value)}", place + name)
                 )
     for name in ("key", *_NEEDS.get(do, ())):
-        if name not in operation and not any(name in each.near for each in errors):  # else it is only misspelled
+        if name not in operation and not any(name in earlier.near for earlier in errors):  # else it is only misspelled
             errors.append(InvalidOperationError(f"{name} is missing", place + name))
     if errors:
         raise InvalidOperationError.of(errors)

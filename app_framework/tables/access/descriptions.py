@@ -43,17 +43,17 @@ def describe_conflicts(conflicts: Sequence[Mapping[str, Any]]) -> list[dict[str,
     """Return conflicts with parsed entries and times."""
     return [
         {
-            "key": each["key"],
+            "key": conflict["key"],
             "versions": [
                 {
                     "node": version["node"],
                     "lastModified": datetime.fromtimestamp(version["lastModified"] / 1000, UTC),
                     "entry": show_entry(version["entry"]),
                 }
-                for version in each["versions"]
+                for version in conflict["versions"]
             ],
         }
-        for each in conflicts
+        for conflict in conflicts
     ]
 
 
@@ -61,10 +61,10 @@ def describe_restored(report: Mapping[str, Any]) -> dict[str, Any]:
     """Return the report of resolved conflicts with parsed entries."""
     replaced = [
         {
-            "key": each["key"],
-            "entry": show_entry(each["entry"]),
-            "lost": [{"node": by, "entry": show_entry(text)} for by, text in each["lost"]],
+            "key": replacement["key"],
+            "entry": show_entry(replacement["entry"]),
+            "lost": [{"node": by, "entry": show_entry(text)} for by, text in replacement["lost"]],
         }
-        for each in report["replaced"]
+        for replacement in report["replaced"]
     ]
     return {**report, "replaced": replaced}

@@ -50,7 +50,7 @@ class NodeTableAccess(TableAccess):
     @in_node
     async def list_tables(self, /) -> list[dict[str, Any]]:
         """Return every table with its settings."""
-        return [to_json_value(describe_table(each)) for each in await self._tables.list_records()]
+        return [to_json_value(describe_table(record)) for record in await self._tables.list_records()]
 
     @in_node
     async def create(self, settings: Mapping[str, Any], /) -> None:

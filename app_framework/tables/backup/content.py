@@ -65,10 +65,12 @@ async def write_entries(
         connection.execute("BEGIN")
         async with aclosing(tables.read_all(name, positions)) as changes:
             while (found := await asyncio.wait_for(anext(changes, None), stall_s)) is not None:
-                if is_incremental and any(each.begins_again for each in found.values()):
+                if is_incremental and any(partition_changes.begins_again for partition_changes in found.values()):
                     break  # the tombstones are gone
-                await asyncio.to_thread(_store, connection, [row for each in found.values() for row in each.rows])
-                positions |= {number: each.position for number, each in found.items()}
+                await asyncio.to_thread(
+                    _store, connection, [row for partition_changes in found.values() for row in partition_changes.rows]
+                )
+                positions |= {number: partition_changes.position for number, partition_changes in found.items()}
             else:
                 connection.execute("COMMIT")
                 (count,) = connection.execute("SELECT count(entry) FROM entries").fetchone()
@@ -117,7 +119,7 @@ async def read_entries(tables: KeyedTables, name: str, files: Sequence[Path], se
             by_partition: defaultdict[int, list[dict[str, Any]]] = defaultdict(list)
             for key, text in batch:
                 by_partition[record.partition_of(key)].append(_operation(do, key, EntryRow(text)))
-            await asyncio.gather(*(_write(tables, name, each) for each in by_partition.values()))
+            await asyncio.gather(*(_write(tables, name, operations) for operations in by_partition.values()))
     await tables.run(name, [{"do": "remove", "key": RESTORING}], timeout_s=WRITE_TIMEOUT_S)
 
 
@@ -135,7 +137,7 @@ async def is_free(tables: KeyedTables, name: str) -> bool:
     """Return whether a table can be restored: it does not exist, has no entries, or its restore was interrupted.
 
     Raises:
-        ServiceUnavailableError: some of its nodes do not answer.
+        ServiceUnavailableError: some of its nodes do not respond.
     """
     if name not in tables.records:
         return True

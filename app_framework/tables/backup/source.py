@@ -47,7 +47,9 @@ class TableBackups(BackupSource):
 
     @override
     async def list_names(self) -> Sequence[str]:
-        return [each.name for each in await self._tables._list_with_logs() if each.settings.on_split == "consistent"]
+        return [
+            record.name for record in await self._tables._list_with_logs() if record.settings.on_split == "consistent"
+        ]
 
     @override
     async def write(self, name: str, position: Mapping[str, Any] | None, path: Path) -> BackupContent:

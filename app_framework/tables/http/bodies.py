@@ -1,4 +1,4 @@
-"""The bodies and the answers of `/tables`."""
+"""The bodies and the responses of `/tables`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The page of the Studio about keyed tables and their partitions."""
+"""The Studio page for keyed tables and their partitions."""
 
 from __future__ import annotations
 
@@ -32,19 +32,21 @@ def tables_page_router(context: ApplicationContext) -> APIRouter:
     async def show_tables(request: Request, tables: Autowired[KeyedTables], form: Format = "html") -> Response:
         """Return the page, or its content as JSON."""
         access = access_of(request)
-        shown = [each.name for each in await tables.list_records() if access.allows("GET", f"/tables/{each.name}")]
-        listed = [await summary_of(tables, name) for name in shown]
+        visible_names = [
+            record.name for record in await tables.list_records() if access.allows("GET", f"/tables/{record.name}")
+        ]
+        summaries = [await summary_of(tables, name) for name in visible_names]
         if form == "json":
-            return json_page({**describe_node(context), "tables": listed})
-        names = sorted({node for table in listed for node in table["nodes"]})
-        colours = {name: place % COLOURS for place, name in enumerate(names)}
+            return json_page({**describe_node(context), "tables": summaries})
+        node_names = sorted({node for table in summaries for node in table["nodes"]})
+        colours = {name: index % COLOURS for index, name in enumerate(node_names)}
         return render_page(
             TEMPLATES / "tables.html",
             node=describe_node(context),
             here=tables.node,
-            tables=listed,
+            tables=summaries,
             colours=colours,
-            names=sorted({DEFAULT, *shown}),
+            names=sorted({DEFAULT, *visible_names}),
             streams=get_args(Stream),
             may_send=access.may("POST", f"/tables/{DEFAULT}/streams/UpdateStream"),
             counted=_counted,
@@ -60,8 +62,8 @@ def _counted(number: int, noun: str) -> str:
     >>> _counted(1, "partition"), _counted(2_000, "entry")
     ('1 partition', '2,000 entries')
     """
-    many = f"{noun[:-1]}ies" if noun.endswith("y") else f"{noun}s"
-    return f"{number:,} {noun if number == 1 else many}"
+    plural = f"{noun[:-1]}ies" if noun.endswith("y") else f"{noun}s"
+    return f"{number:,} {noun if number == 1 else plural}"
 
 
 def _sized(number: int) -> str:

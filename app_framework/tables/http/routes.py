@@ -113,7 +113,9 @@ async def list_tables(request: Request, tables: Tables) -> Response:
     """List the keyed tables of the cluster with their settings."""
     access = access_of(request)
     records = await tables.list_records()
-    return json_response([describe_table(each) for each in records if access.allows("GET", f"/tables/{each.name}")])
+    return json_response(
+        [describe_table(record) for record in records if access.allows("GET", f"/tables/{record.name}")]
+    )
 
 
 @router.post("/tables")
@@ -188,7 +190,7 @@ async def read_entry(
 ) -> Response:
     """Read an entry from the node that owns it.
 
-    With `Accept: application/octet-stream`, the answer is the value alone: its bytes, or its JSON text.
+    With `Accept: application/octet-stream`, the response is the value alone: its bytes, or its JSON text.
     """
     is_value_only = request.headers.get("accept") == BYTES
     takes_copy = consistency == "stale"
@@ -246,7 +248,7 @@ async def run_operations(table: Name, request: Request, tables: Tables, request_
     found = await tables.run(table, operations, request_id=request_id)
     if isinstance(found, dict):
         return _refusal(found, f"operations.{found['at']}")
-    return json_response([each | {name: _embed(each[name]) for name in ("entry", "before")} for each in found])
+    return json_response([outcome | {name: _embed(outcome[name]) for name in ("entry", "before")} for outcome in found])
 
 
 @router.post("/tables/{table}/streams/{stream}")
@@ -260,8 +262,8 @@ async def send_tuple(
 ) -> Response:
     """Send a tuple to a stream, which updates, reads or deletes the entry `name`.
 
-    The answer is the tuple of the entry with the node that got the request. An entry that does not exist is a tuple of
-    nulls, and no error.
+    The response is the tuple of the entry with the node that got the request. An entry that does not exist is a tuple
+    of nulls, not an error.
     """
     return json_response(await tables.send(table, stream, given.to_fields(stream), request_id=request_id))
 
@@ -276,7 +278,7 @@ async def list_conflicts(table: Name, tables: Tables) -> Response:
 @router.post("/tables/{table}/restore", operation_id="restoreTable")
 @answers(RESTORED, "UNKNOWN_TABLE", "UNAVAILABLE", "CONFLICT")
 async def restore(table: Name, choice: JsonBody[Restore], tables: Tables) -> Response:
-    """Resolve up to 1,000 conflicts of a table, and return what was replaced. Replaced values are kept as revisions."""
+    """Resolve up to 1,000 conflicts of a table, and return what was replaced. Replaced values become revisions."""
     report = await tables.restore(table, node=choice.from_, strategy=choice.merge)
     return json_response(describe_restored(report))
 
@@ -304,7 +306,7 @@ async def _run_operation(
     takes_copy: bool = False,
     may_read: bool = True,
 ) -> Response:
-    """Run one operation, and return the entry. Without `may_read`, the answer has only what the operation wrote."""
+    """Run one operation, and return the entry. Without `may_read`, the response has only what the operation wrote."""
     operation = prepare_operation(operation)
     key = operation["key"]
     if takes_copy:
@@ -326,7 +328,7 @@ async def _run_operation(
         fields = EntryRow(text).fields.items()  # tags stay unless the operation has others
         own = {} if shows_before else {name: value for name, value in fields if name != "tags" or name in operation}
         return json_response({"key": key, **own, "version": result["version"], "sourcenode": tables.node}, status)
-    # The stored text is an object with the value. It becomes a part of the answer without being parsed.
+    # The stored text is an object with the value. It becomes a part of the response without being parsed.
     document = f'{{"key":{_text(key)},{text[1:-1]},"version":{result["version"]},"sourcenode":{_text(tables.node)}}}'
     return Response(document, status, {"Cache-Control": "no-store"}, "application/json")
 

@@ -52,7 +52,7 @@ def test_a_table_is_shown_under_its_own_address(client: Client) -> None:
     assert client.get("/tables/entry").json()["code"] == "UNKNOWN_TABLE"
 
 
-def test_a_table_with_columns_answers_on_every_route(client: Client) -> None:
+def test_a_table_with_columns_responds_on_every_route(client: Client) -> None:
     """Only what writes a value has to fit into the columns."""
     place = "/tables/typed"
     assert client.post("/tables", json={"name": "typed", "columns": {"n": "bigint"}}).status_code == 201
@@ -127,7 +127,7 @@ def test_a_parameter_without_effect_is_refused_by_name(
 @pytest.mark.parametrize(
     "added", ["_=1798057600", "ts=17", "v=2", "version=3", "utm_source=mail", "api_key=x", "trace=1"]
 )
-def test_parameters_and_headers_that_others_add_are_no_mistake(client: Client, added: str) -> None:
+def test_parameters_and_headers_that_others_add_are_not_an_error(client: Client, added: str) -> None:
     """HTTP libraries, caches and proxies add some to every request."""
     key = {"Idempotency-Key": f"request-{added}"}
     assert client.put(f"{ENTRIES}/added?{added}", json={"value": 2}, headers=key).status_code == 200
@@ -172,7 +172,7 @@ def test_the_table_that_exists_without_being_created_is_empty_after_its_deletion
     assert client.get(f"{ENTRIES}/a").json()["code"] == "NOT_FOUND"
 
 
-def test_a_declared_table_is_not_deleted_and_the_answer_says_where_it_is_declared(tmp_path: Path) -> None:
+def test_a_declared_table_is_not_deleted_and_the_response_says_where_it_is_declared(tmp_path: Path) -> None:
     (tmp_path / "application.yml").write_text("server: {enabled: false}\ntables:\n  prices: {copies: 1}\n")
     runner = ContextRunner([WebAutoConfiguration, DocumentsAutoConfiguration]).directory(tmp_path)
     with runner.properties({"app.data-dir": str(tmp_path / "data")}).run() as context, Client(context) as client:
@@ -205,7 +205,7 @@ def test_a_declared_table_is_not_deleted_and_the_answer_says_where_it_is_declare
         ("streams/read", {"name": ""}, "name"),
     ],
 )
-def test_a_mistake_is_named_with_its_field(client: Client, path: str, body: dict[str, Any], field: str) -> None:
+def test_an_error_is_named_with_its_field(client: Client, path: str, body: dict[str, Any], field: str) -> None:
     answer = client.post(f"/tables/entries/{path}", json=body)
     assert (answer.status_code, answer.json()["errors"][0]["field"]) == (400, field)
 
