@@ -1,4 +1,4 @@
-"""The parts that document databases and keyed tables share: marks and ages of their files, and metadata.
+"""The parts that document databases and keyed tables share: sentinels and ages of their files, and metadata.
 
 mark = FileMark(Path("Spade.db"), is_durable=True)
 mark.accepts("a text from the file")  # False if the file was restored from a backup

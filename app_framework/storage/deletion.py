@@ -101,16 +101,18 @@ async def confirm_deletion(
     """
     await record_deletion(store, record.id)
     await delete_entries(store, record.id, prefixes)
-    changed = replace(record, unaware=tuple(each for each in record.unaware or nodes if each != node))
+    changed = replace(
+        record, unaware=tuple(unaware_node for unaware_node in record.unaware or nodes if unaware_node != node)
+    )
     content = changed.to_bytes() if changed.unaware else None
     return replace(changed, revision=await write_record(store, record.key, content, record.revision))
 
 
 async def list_deleted_ids(read: Callable[[str], Awaitable[Sequence[Entry]]]) -> set[str]:
     """Return the ids of the deleted databases and tables, given a function that lists the entries below a prefix."""
-    records = [json.loads(each.value) for kind in ("databases", "tables") for each in await read(f"documents.{kind}")]
-    recorded = {each.key.removeprefix(f"{PREFIX}.") for each in await read(PREFIX) if each.value == DELETED}
-    return recorded | {each["id"] for each in records if each.get("is_deleted")}
+    records = [json.loads(entry.value) for kind in ("databases", "tables") for entry in await read(f"documents.{kind}")]
+    recorded = {entry.key.removeprefix(f"{PREFIX}.") for entry in await read(PREFIX) if entry.value == DELETED}
+    return recorded | {record["id"] for record in records if record.get("is_deleted")}
 
 
 async def delete_entries(store: ConsensusStore, id_: str, prefixes: Sequence[str]) -> None:

@@ -1,7 +1,7 @@
-"""Mark beside a database file, by which an older copy of the file is recognised.
+"""Sentinel file beside a database file, by which an older copy of the file is recognised.
 
 Log ids and numbers of changes must never be used twice. So a file that was restored from a backup, or copied by hand,
-must not go on numbering its changes where the copy was made. The file and its mark have the same random text, which
+must not go on numbering its changes where the copy was made. The file and its sentinel have the same random text, which
 changes while the database is in use. An older copy has an older text.
 """
 
@@ -19,7 +19,7 @@ MARK_BYTES = 33
 
 
 class FileMark:
-    """The mark of one file.
+    """The sentinel of one file.
 
     Args:
         file: the database file.
@@ -40,7 +40,7 @@ class FileMark:
     def write(self, texts: Iterable[str]) -> None:
         """Accept files with these texts only. There are two while the text of the file changes.
 
-        The mark is overwritten in its place. On a full disk, an emptied one could not be written again, and the file
+        The sentinel is overwritten in place. On a full disk, an emptied one could not be written again, and the file
         would count as an older copy.
         """
         with os.fdopen(os.open(self.path, os.O_WRONLY | os.O_CREAT, 0o644), "wb") as file:

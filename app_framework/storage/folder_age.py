@@ -1,6 +1,6 @@
 """Age of a folder with database files, by which an earlier copy of the whole folder is recognised.
 
-The marks beside the files return with a snapshot of a disk or a virtual machine. So a node also counts how old its
+The sentinels beside the files return with a snapshot of a disk or a virtual machine. So a node also counts how old its
 folder is, in the folder and in the consensus store. An earlier copy is younger than the store knows. The age grows at
 each start and, while files change, a few times a minute, so writes do not pay for it.
 """
@@ -40,15 +40,15 @@ class FolderAge:
         node: the name of the node.
         folder: the folder.
         content: what is in it: ``databases`` or ``tables``.
-        marks: the pattern of the marks beside its files; see `FileMark`.
+        marks: the pattern of the sentinels beside its files; see `FileMark`.
         store: returns the consensus store.
     """
 
     def __init__(self, node: str, folder: Path, content: str, marks: str, store: Callable[[], ConsensusStore]) -> None:
         self.compared = asyncio.Event()
-        """Set when the consensus store has told whether the folder is an earlier copy."""
+        """Set when the consensus store has reported whether the folder is an earlier copy."""
         self.is_ahead: bool | None = None
-        """Whether the consensus store was an earlier copy itself at the start, so that it has forgotten decisions."""
+        """Whether the consensus store was an earlier copy itself at the start, so that it has lost cluster metadata."""
         self._folder = folder
         self._marks = marks
         self._key = f"{PREFIX}.{content}.{node.encode().hex()}"
@@ -83,7 +83,7 @@ class FolderAge:
     async def _grow(self) -> bool:
         """Increase the age, and return whether the folder was an earlier copy.
 
-        Then its files have no marks any more, so each one is an older copy of itself, also after a crash.
+        Then its files have no sentinels any more, so each one is an older copy of itself, also after a crash.
         """
         (entry,) = await self._store().read([self._key])
         known = int(entry.value) if entry is not None else 0

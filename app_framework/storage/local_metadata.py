@@ -16,11 +16,11 @@ from app_framework.cluster.store.interface import ConsensusStore
 from app_framework.cluster.store.sqlite import LocalConsensusStore
 
 COPIED = "documents.copied"
-"""The prefix of the marks. The id of the database follows. Their revision is that of the last copied decision."""
+"""The prefix of the markers. The id of the database follows. Their revision is that of the last copied entry."""
 
 
 async def copy_metadata(folder: Path, prefixes: Iterable[str], id_: str, store: ConsensusStore) -> int:
-    """Copy the decisions about a database into the store of a cluster, and return their number.
+    """Copy the metadata of a database into the store of a cluster, and return the number of entries.
 
     Args:
         folder: the folder of the databases.
@@ -32,7 +32,7 @@ async def copy_metadata(folder: Path, prefixes: Iterable[str], id_: str, store: 
     async with _opened(folder) as local:
         if local is not None:
             mark = await local.get(f"{COPIED}.{id_}")
-            for entry in [each for prefix in prefixes for each in await local.entries(f"{prefix}.{id_}")]:
+            for entry in [local_entry for prefix in prefixes for local_entry in await local.entries(f"{prefix}.{id_}")]:
                 if mark is None or entry.revision > mark.revision:
                     count += 1
                     with suppress(EntryExistsError):
@@ -41,7 +41,7 @@ async def copy_metadata(folder: Path, prefixes: Iterable[str], id_: str, store: 
 
 
 async def mark_copied(folder: Path, id_: str) -> None:
-    """Remember that the present decisions about a database were copied."""
+    """Remember that the present metadata of a database was copied."""
     async with _opened(folder) as local:
         if local is not None:
             mark = await local.get(f"{COPIED}.{id_}")

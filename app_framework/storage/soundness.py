@@ -29,7 +29,7 @@ WATCH_EVERY_S = 10.0
 
 @dataclass(eq=False)
 class DamagedFileError(ServiceUnavailableError):
-    """Raised when the file of a replica turns out to be damaged. Another replica may answer the next request."""
+    """Raised when the file of a replica turns out to be damaged. Another replica may serve the next request."""
 
     code = "UNAVAILABLE"
     path: str

@@ -1,6 +1,6 @@
-"""Files of databases and keyed tables that the cluster no longer lists: deleted on evidence, and otherwise kept.
+"""Files of databases and keyed tables that the cluster no longer lists: deleted on evidence, and otherwise retained.
 
-They are found in the folder itself, so none is forgotten after a crash. A kept file stays in its place, where it is
+They are found in the folder itself, so none is forgotten after a crash. A retained file stays in its place, where it is
 opened again if its record returns.
 """
 
@@ -60,7 +60,7 @@ class UnusedFiles:
         self._checking = asyncio.Lock()
 
     def describe(self) -> str:
-        """Return the kept files and what to do with them; empty without any."""
+        """Return the retained files and what to do with them; empty without any."""
         return "; ".join(filter(None, (self._describe_unused(), describe_quarantined(self._folder))))
 
     def _describe_unused(self) -> str:
@@ -84,8 +84,8 @@ class UnusedFiles:
 
     async def discard_pending(self, id_: str) -> None:
         """Delete the files of a failed creation, unless it has had a record, so that clients may have written to it."""
-        for (_, each), paths in (await asyncio.to_thread(self._list_items)).items():
-            if each == id_ and id_ in self.pending:
+        for (_, item_id), paths in (await asyncio.to_thread(self._list_items)).items():
+            if item_id == id_ and id_ in self.pending:
                 for path in paths:
                     await asyncio.to_thread(delete_data, path, Evidence("empty", id_))
         self.pending.discard(id_)
@@ -161,6 +161,6 @@ class UnusedFiles:
         try:
             with closing(sqlite3.connect(f"{file.absolute().as_uri()}?mode=rw", uri=True)) as connection:
                 statements = (f"SELECT 1 FROM {table} LIMIT 1" for table in self._content)  # noqa: S608 (constants)
-                return any(connection.execute(each).fetchall() for each in statements)
+                return any(connection.execute(statement).fetchall() for statement in statements)
         except sqlite3.Error:
             return True  # a damaged file may still be worth something

@@ -14,5 +14,5 @@ class WaitingStorage(ABC):
         """The reason for waiting; empty if there is none."""
 
     def _describe_loss(self) -> str:
-        """Return the data whose only copy is missing or damaged, with the cure; empty without any."""
+        """Return the data whose only copy is missing or damaged, with a hint; empty without any."""
         return ""

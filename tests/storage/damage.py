@@ -66,7 +66,7 @@ def fill(http: Any) -> None:
 
 
 def find_refused(http: Any) -> set[str]:
-    """Return the kinds of data that a node refuses to serve. Every answer that it gives must be right."""
+    """Return the kinds of data that a node refuses to serve. Every response that it gives must be right."""
     refused = set()
     for kind, path in PATHS.items():
         for number, value in enumerate(VALUES):

@@ -25,7 +25,9 @@ def warning_of(node: ApplicationNode) -> str:
 
 
 @pytest.mark.parametrize("deletes_the_new_ones", [False, True])
-def test_files_that_are_younger_than_the_snapshots_are_kept_and_named(shop: Shop, deletes_the_new_ones: bool) -> None:
+def test_files_that_are_younger_than_the_snapshots_are_retained_and_named(
+    shop: Shop, deletes_the_new_ones: bool
+) -> None:
     (a, b, c), distribution = shop.nodes, shop.distribution
     disks = {node: distribution.snapshot(node) for node in (a, b)}
     shop.create("paid")
