@@ -98,7 +98,7 @@ class RecoveryService(Lifecycle):
     cluster: ClusterInstallation | None
 
     async def start(self) -> None:
-        """Restore the data. The node has to be in its cluster for that, and answers health probes meanwhile."""
+        """Restore the data. The node has to be in its cluster for that, and responds to health probes meanwhile."""
         if self.recovery is not None:
             report = _refuse_requests(self.context)
             await self.context._connect_early()
@@ -218,7 +218,7 @@ class BackupAutoConfiguration:
 
     @bean(on_component(ClusterInstallation))
     def recovery_wait(self, context: ApplicationContext, cluster: ClusterInstallation) -> RecoveryWait:
-        """Keeps the node from answering while its cluster is restored."""
+        """Keeps the node from serving requests while its cluster is restored."""
         return RecoveryWait(context, cluster)
 
     @failure_analyzer

@@ -13,7 +13,7 @@ from app_framework.backup.repository import BackupItem, BackupRepository
 
 ITEMS_SHOWN_MAX = 5
 COUNTS = ("documents", "entries", "rows")
-"""The facts by which people tell an empty installation from the one that was lost."""
+"""The facts by which people distinguish an empty installation from the one that was lost."""
 
 
 @dataclass(eq=False, slots=True)
@@ -39,7 +39,7 @@ class InstallationBackups:
     def has_backups(self, items: Collection[BackupItem] | None, until: datetime | None) -> bool:
         """Return whether one of some items, or any item, has a backup up to a time."""
         wanted = (labels for item, labels in self.labels.items() if items is None or item in items)
-        return any(until is None or each.time <= until for labels in wanted for each in labels)
+        return any(until is None or label.time <= until for labels in wanted for label in labels)
 
 
 def list_installations(repository: BackupRepository) -> list[InstallationBackups]:
@@ -52,7 +52,7 @@ def list_installations(repository: BackupRepository) -> list[InstallationBackups
             installation.labels.setdefault(item, []).append(label)
             if label.restored_from:
                 origins[label.installation] = label.restored_from
-    by_fingerprint = {each.fingerprint: each for each in found.values()}
+    by_fingerprint = {candidate.fingerprint: candidate for candidate in found.values()}
     for id_, origin in origins.items():
         found[id_].predecessor = by_fingerprint.get(origin)
     return list(found.values())
@@ -86,16 +86,16 @@ def choose_installation(
             f"There is no complete backup at {address}. Check the address, and that its disk is mounted"
         )
     if wanted:
-        for each in found:
-            if each.id == wanted:
-                return each
+        for installation in found:
+            if installation.id == wanted:
+                return installation
         raise UnknownBackupError(
             f"{address} has no backups of installation {wanted!r}, only of these:\n{_describe(repository, found)}"
         )
-    possible = [each for each in found if each.has_backups(items, until)] or found
-    if replaced := {id_ for each in possible for id_ in each.lineage[1:]}:
+    possible = [installation for installation in found if installation.has_backups(items, until)] or found
+    if replaced := {id_ for installation in possible for id_ in installation.lineage[1:]}:
         replaced.discard(find_running())
-    possible = [each for each in possible if each.id not in replaced]
+    possible = [installation for installation in possible if installation.id not in replaced]
     if len(possible) > 1:
         raise UnclearInstallationError(address, _describe(repository, possible))
     return possible[0]

@@ -1,8 +1,8 @@
-"""Marks beside the last backup of a deleted database or table, which keep a restore of everything from reviving it.
+"""Sentinel files beside the last backup of a deleted database or table, so that a restore of everything skips it.
 
 databases/Spade/deleted-INSTALLATION-2026-12-22T22-43-00.000Z-full/manifest.json
 
-A mark names its installation, because a trial restore must not hide anything of the original.
+A sentinel names its installation, because a trial restore must not hide anything of the original.
 """
 
 from __future__ import annotations
@@ -62,7 +62,9 @@ def explain_deletion(repository: BackupRepository, item: BackupItem, until: date
 
 def _select_predecessors(repository: BackupRepository, fingerprint: str) -> BackupRepository:
     found = list_installations(BackupRepository(repository.storage))
-    return repository._select(next((each.lineage for each in found if each.fingerprint == fingerprint), ()))
+    return repository._select(
+        next((installation.lineage for installation in found if installation.fingerprint == fingerprint), ())
+    )
 
 
 def _locate_sentinel(item: BackupItem, installation: str, backup_id: str) -> str:

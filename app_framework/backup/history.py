@@ -19,12 +19,12 @@ from app_framework.backup.source import UPGRADED, is_file_kind
 
 def group_former_files(labels: Sequence[Label]) -> dict[str, list[Label]]:
     """Return the backups of the files that the newest backup is not of, by file id. Disposable files are left out."""
-    readable = [each for each in labels if not each.is_damaged]
+    readable = [label for label in labels if not label.is_damaged]
     # Up to 0.5, analytic databases had no id. A file that is as old as that continues their backups.
-    heir = next((each.file_id for each in readable if each.file_id.startswith(UPGRADED)), "")
+    heir = next((label.file_id for label in readable if label.file_id.startswith(UPGRADED)), "")
     files = defaultdict(list)
-    for each in readable:
-        files[each.file_id or heir].append(each)
+    for label in readable:
+        files[label.file_id or heir].append(label)
     return {id_: own for id_, own in files.items() if own[-1] != readable[-1] and not own[-1].is_disposable}
 
 
@@ -40,16 +40,16 @@ def spare_last_backups(
         deleted: the ids of the files that a user has deleted.
     """
     labels = repository._list_labels(*item)
-    kept = {each.id for each in labels} - {each.id for each in expired}
+    retained = {label.id for label in labels} - {label.id for label in expired}
     former = [own for id_, own in group_former_files(labels).items() if id_ not in deleted]
-    kept |= {own[-1].id for own in former}
-    unneeded = {*find_unneeded(labels, kept)}
+    retained |= {own[-1].id for own in former}
+    unneeded = {*find_unneeded(labels, retained)}
     for own in former:
         if not unneeded.isdisjoint(own):
-            good = next((each for each in reversed(own) if not find_fault(repository, item, each.id)), None)
+            good = next((label for label in reversed(own) if not find_fault(repository, item, label.id)), None)
             spared = [good] if good else own
-            kept.update(each.id for each in spared)
-    return find_unneeded(labels, kept)
+            retained.update(label.id for label in spared)
+    return find_unneeded(labels, retained)
 
 
 def find_fault(repository: BackupRepository, item: BackupItem, id_: str) -> str:
@@ -58,11 +58,11 @@ def find_fault(repository: BackupRepository, item: BackupItem, id_: str) -> str:
         if (backup := repository.read(*item, id_)) is None:
             return f"the backup {id_} is gone"
         with tempfile.TemporaryDirectory() as spool:
-            for each in (each for each in repository.chain(backup) if each.sha256):
-                with repository.open(each, Path(spool)) as path:
+            for link in (link for link in repository.chain(backup) if link.sha256):
+                with repository.open(link, Path(spool)) as path:
                     # Releases up to 0.5 copied the pages of document databases without reading them.
-                    if each.kind == "databases" and (damage := find_damage(path, check_pages)):
-                        raise DamagedBackupError(each.path, f"its file {damage}")
+                    if link.kind == "databases" and (damage := find_damage(path, check_pages)):
+                        raise DamagedBackupError(link.path, f"its file {damage}")
     except DamagedBackupError as error:
         return error.fact
     return ""
@@ -73,13 +73,13 @@ def describe_former_files(
 ) -> list[str]:
     """Return a sentence for each former file of an item, with the command that restores it."""
     ids = {*repository.ids(*item, until=until)}
-    former = group_former_files([each for each in repository._list_labels(*item) if each.id in ids])
+    former = group_former_files([label for label in repository._list_labels(*item) if label.id in ids])
     last = (repository.read(*item, own[-1].id) for id_, own in former.items() if id_ not in deleted)
     return [
-        f"{each.path} is the last backup of a file that was replaced, and newer backups may lack its data. Restore it "
-        f"with '{describe_restore(each)} --at {each.time + timedelta(microseconds=500):%Y-%m-%dT%H:%M:%S.%fZ}'"
-        for each in last
-        if each is not None and 0 not in map(each.facts.get, COUNTS)
+        f"{backup.path} is the last backup of a file that was replaced, and newer backups may lack its data. Restore "
+        f"it with '{describe_restore(backup)} --at {backup.time + timedelta(microseconds=500):%Y-%m-%dT%H:%M:%S.%fZ}'"
+        for backup in last
+        if backup is not None and 0 not in map(backup.facts.get, COUNTS)
     ]
 
 
@@ -92,10 +92,10 @@ def describe_restore(backup: Backup) -> str:
 
 
 def find_gaps(repository: BackupRepository, until: datetime | None = None) -> list[str]:
-    """Return what a restore of everything lacks, as far as the backups tell."""
+    """Return what a restore of everything lacks, as far as the backups show."""
     newest = {item: found for item in repository.names() if (found := repository.newest(*item, until=until))}
-    lists = map(repository._read_contents, sorted(newest.values(), key=lambda each: each.id, reverse=True))
-    contents = next((each for each in lists if each is not None), [])
+    lists = map(repository._read_contents, sorted(newest.values(), key=lambda backup: backup.id, reverse=True))
+    contents = next((listed for listed in lists if listed is not None), [])
     gaps = [f"{'/'.join(item)} existed, but has no backup" for item in contents if item not in newest]
     for item, backup in newest.items():
         for id_ in filter(ID.match, repository.storage.folders("/".join(item))):

@@ -1,4 +1,4 @@
-"""Labels of backups, which tell their installation, and their order without relying on a clock.
+"""Labels of backups, which record their installation, and their order without relying on a clock.
 
 A label is a file beside the manifest, because releases up to 0.4 refuse a manifest with more fields. Their backups have
 no label, and each of their ids is later than all ids before it.
@@ -70,12 +70,12 @@ def select_until(labels: Sequence[Label], until: datetime | None) -> Sequence[La
     """
     if until is None:
         return labels
-    earlier = [each for each in labels if each.time <= until]
+    earlier = [label for label in labels if label.time <= until]
     ends: list[str] = []  # the earliest id with which a sequence of each length ends
     count = 0
-    for index, each in enumerate(earlier, 1):
-        length = bisect_right(ends, each.id)
-        ends[length : length + 1] = [each.id]
+    for index, label in enumerate(earlier, 1):
+        length = bisect_right(ends, label.id)
+        ends[length : length + 1] = [label.id]
         if length + 1 == len(ends):
             count = index
     return earlier[:count]

@@ -58,7 +58,7 @@ class NodeBackups:
         self.address = address
         self.sources: dict[str, BackupSource] = {}
         self._folder = folder
-        for source in (each for each in sources if not each._is_unused):
+        for source in (source for source in sources if not source._is_unused):
             kind = getattr(source, "kind", "")
             name = type(source).__name__
             if not KIND.fullmatch(kind):

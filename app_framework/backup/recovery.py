@@ -63,14 +63,14 @@ def prepare_recovery(folder: Path, node: str, address: str, installation: str) -
         folder: the data folder.
         node: the name of the node.
         address: the folder or bucket with the backups.
-        installation: the id of the installation to restore; empty if the address has to tell.
+        installation: the id of the installation to restore; empty if the address has to identify it.
 
     Raises:
         UserError: the address is unreachable, empty or ambiguous. Nothing was stored.
     """
     file = folder / RESTORE_FILE
     state = _read_state(file)
-    if state is None and any((folder / each).exists() for each in STORED):
+    if state is None and any((folder / name).exists() for name in STORED):
         _logger.info("nothing is restored, because the data folder %s is not empty", folder)
         return None
     if not address:
@@ -114,7 +114,8 @@ class Recovery(PendingRestore):
         self._file = file
         self._state = state
         self._repository = repository
-        self._files = {each.kind: each for each in backups if is_file_kind(each.kind)}  # those that nobody has opened
+        # The files that nobody has opened yet.
+        self._files = {backup.kind: backup for backup in backups if is_file_kind(backup.kind)}
         self._restoring_file = asyncio.Lock()  # databases open at the same time, and share the file with the state
         self._gaps: list[str] = []
         self._installation = Installation(state.target, state.fingerprint)
@@ -187,7 +188,7 @@ class Recovery(PendingRestore):
             await wait_for_founder(cluster, report)
             await node.installation.find()
             _logger.info("this node gets the shared data from its cluster, not from the backups")
-        wanted = [each for each in self.backups if self._is_wanted(each, node, is_founder=is_founder)]
+        wanted = [backup for backup in self.backups if self._is_wanted(backup, node, is_founder=is_founder)]
         for number, backup in enumerate(wanted, 1):
             report(f"restoring backup {number} of {len(wanted)}")
             async with _logging_progress(f"restoring {backup.path} ({number} of {len(wanted)})"):

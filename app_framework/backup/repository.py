@@ -140,7 +140,7 @@ class BackupRepository:
         for kind in self.storage.folders(""):
             if kind not in _FILES and KIND.fullmatch(kind):  # the address may also have folders of other programs
                 found += [(kind, name) for name in self.storage.folders(kind) if self.ids(kind, name)]
-        return found if self._lineage is None else [each for each in found if self.ids(*each)]
+        return found if self._lineage is None else [item for item in found if self.ids(*item)]
 
     def ids(self, kind: str, name: str, *, until: datetime | None = None) -> list[str]:
         """Return the ids of the complete backups of one item, in the order in which they were made.
@@ -150,29 +150,29 @@ class BackupRepository:
             name: its name.
             until: the time of the last one.
         """
-        return [each.id for each in select_until(self._list_labels(kind, name), until)]
+        return [label.id for label in select_until(self._list_labels(kind, name), until)]
 
     def _list_labels(self, kind: str, name: str) -> list[Label]:
         """Return the labels of the backups of one item in this view, in their order."""
         labels = self._read_labels(kind, name)
-        if any(not each.number for each in labels) and (owner := self._find_adopter()):
-            labels = [each if each.number else replace(each, installation=owner) for each in labels]
-        return [each for each in labels if self._lineage is None or each.installation in self._lineage]
+        if any(not label.number for label in labels) and (owner := self._find_adopter()):
+            labels = [label if label.number else replace(label, installation=owner) for label in labels]
+        return [label for label in labels if self._lineage is None or label.installation in self._lineage]
 
     def _read_labels(self, kind: str, name: str) -> list[Label]:
         """Return the labels of all installations, as they are stored."""
-        ids = [each for each in self.storage.folders(f"{kind}/{name}") if ID.match(each)]
+        ids = [backup_id for backup_id in self.storage.folders(f"{kind}/{name}") if ID.match(backup_id)]
         known = self._labels.get((kind, name), {})
-        unread = [each for each in ids if each not in known]
+        unread = [backup_id for backup_id in ids if backup_id not in known]
         read = partial(self._read_label, kind, name)
-        labels = [known[each] for each in ids if each in known]
+        labels = [known[backup_id] for backup_id in ids if backup_id in known]
         if isinstance(self.storage, BucketStorage) and len(unread) > BUCKET_READERS:
             with ThreadPoolExecutor(BUCKET_READERS, thread_name_prefix="backup-labels") as readers:
                 labels += filter(None, readers.map(read, unread))
         else:
             labels += filter(None, map(read, unread))
-        self._labels[kind, name] = {each.id: each for each in labels if not each.is_damaged}
-        return sorted(labels, key=lambda each: each.order)
+        self._labels[kind, name] = {label.id: label for label in labels if not label.is_damaged}
+        return sorted(labels, key=lambda label: label.order)
 
     def _read_label(self, kind: str, name: str, id_: str) -> Label | None:
         """Return the label of a backup; None if the backup is not complete."""
@@ -189,10 +189,10 @@ class BackupRepository:
         return label if data is None else label.with_file(data)
 
     def _read_contents(self, backup: Backup) -> list[BackupItem] | None:
-        """Return the shared items that the installation had at the time of a backup; None if it does not tell."""
+        """Return the shared items that the installation had at the time of a backup; None if it does not say."""
         with suppress(ValueError, TypeError, KeyError, AttributeError):
             listed = json.loads(self.storage.read(f"{backup.path}/{LABEL}") or b"")["contents"]
-            return [each.partition("/")[::2] for each in listed]
+            return [entry.partition("/")[::2] for entry in listed]
         return None
 
     def _find_adopter(self) -> str | None:
@@ -203,8 +203,8 @@ class BackupRepository:
 
         Those with a damaged manifest are left out, so that new backups can replace them.
         """
-        for each in reversed(self.ids(kind, name, until=until)):
-            if (found := self._read_undamaged(kind, name, each)) is not None:
+        for backup_id in reversed(self.ids(kind, name, until=until)):
+            if (found := self._read_undamaged(kind, name, backup_id)) is not None:
                 return found
         return None
 
@@ -215,12 +215,12 @@ class BackupRepository:
             UnknownBackupError: there is none.
             DamagedBackupError: its manifest is damaged.
         """
-        for each in reversed(self.ids(kind, name, until=until)):
-            if (found := self.read(kind, name, each)) is not None:
+        for backup_id in reversed(self.ids(kind, name, until=until)):
+            if (found := self.read(kind, name, backup_id)) is not None:
                 return found
         if first := self.ids(kind, name):
             raise UnknownBackupError(f"{kind}/{name} has no complete backup of that time; the first one is {first[0]}")
-        known = [each for listed, each in self.names() if listed == kind and each != name]
+        known = [listed_name for listed, listed_name in self.names() if listed == kind and listed_name != name]
         near = near_matches(name, known)
         raise UnknownBackupError(f"{self.storage.address} has no complete backup of {kind}/{name}", near)
 
@@ -325,7 +325,7 @@ class BackupRepository:
         """Return whether a backup and its full one still have files of the right size, so that another can follow."""
         full = self._read_undamaged(backup.kind, backup.name, backup.full or backup.id)
         return full is not None and all(
-            self.storage.size(each.file) == each.size for each in (full, backup) if each.size
+            self.storage.size(link.file) == link.size for link in (full, backup) if link.size
         )
 
     def finish(self, new: NewBackup, content: BackupContent, *, by: str = "") -> Backup:
@@ -368,7 +368,7 @@ class BackupRepository:
 
     def _create_label(self, installation: Installation, backup: Backup) -> Label:
         earlier = self._read_labels(backup.kind, backup.name)
-        number = max((each.number for each in earlier), default=0) + 1
+        number = max((label.number for label in earlier), default=0) + 1
         after = earlier[-1].order[0] if earlier else ""
         return Label(backup.id, backup.base, installation.id, installation.restored_from, number, after)
 
@@ -397,21 +397,23 @@ class BackupRepository:
     def remove_old(self, kind: str, name: str, *, before: datetime) -> list[str]:
         """Remove backups of one item that are not needed to restore any time after `before`, and return their ids."""
         labels = self._list_labels(kind, name)
-        kept = set[str]()
-        for installation in {each.installation for each in labels}:
-            ids = [each.id for each in labels if each.installation == installation]
+        retained = set[str]()
+        for installation in {label.installation for label in labels}:
+            ids = [label.id for label in labels if label.installation == installation]
             needed = self._select([installation]).newest(kind, name, until=before)
-            kept.update(ids[ids.index(needed.id) :] if needed else ids)
-        kept.update({(each.installation, each.file_id): each.id for each in labels if not each.is_damaged}.values())
-        return self._remove_expired(kind, name, find_unneeded(labels, kept))
+            retained.update(ids[ids.index(needed.id) :] if needed else ids)
+        retained.update(
+            {(label.installation, label.file_id): label.id for label in labels if not label.is_damaged}.values()
+        )
+        return self._remove_expired(kind, name, find_unneeded(labels, retained))
 
     def _remove_expired(self, kind: str, name: str, expired: Sequence[Label]) -> list[str]:
         """Remove some backups of one item and the remains of interrupted ones, and return the ids of the former."""
         self.storage.remove_unfinished(f"{kind}/{name}")
-        for each in reversed(expired):  # so that none is left without the one on which it builds
-            path = f"{kind}/{name}/{each.id}"
-            delete_data(PurePosixPath(path), Evidence("retention", each.id), remove=partial(self.storage.remove, path))
-        return [each.id for each in expired]
+        for label in reversed(expired):  # so that none is left without the one on which it builds
+            path = f"{kind}/{name}/{label.id}"
+            delete_data(PurePosixPath(path), Evidence("retention", label.id), remove=partial(self.storage.remove, path))
+        return [label.id for label in expired]
 
 
 def write_file(repository: BackupRepository, backup: Backup, path: Path) -> None:

@@ -1,4 +1,4 @@
-"""Backups made from the file of a database or keyed table that a node has kept, so that `af restore` can send it."""
+"""Backups made from the retained file of a database or keyed table, so that `af restore` can send it."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def open_as_repository(path: Path, name: str) -> Iterator[BackupRepository]:
 
 
 def _copy_entries(source: sqlite3.Connection, target: sqlite3.Connection) -> dict[str, Any]:
-    """Copy the entries, without the traces of removed ones and the rows that remember requests."""
+    """Copy the entries, without the tombstones of removed ones and the rows that remember requests."""
     rows = source.execute("SELECT key, value FROM rows WHERE value IS NOT NULL AND substr(key, 1, 1) <> char(1)")
     with target:
         target.execute("CREATE TABLE entries(key TEXT PRIMARY KEY, entry TEXT) WITHOUT ROWID")

@@ -15,10 +15,10 @@ GAP_SHARE_MAX = 0.1
 
 @dataclass(frozen=True, slots=True)
 class Retention:
-    """The periods for which backups are kept."""
+    """The periods for which backups are retained."""
 
     keep: timedelta  # any time within it can be restored
-    daily: timedelta | None = None  # one backup of each day within it is kept
+    daily: timedelta | None = None  # one backup of each day within it is retained
     weekly: timedelta | None = None
     monthly: timedelta | None = None
     zone: tzinfo = UTC  # the time zone of the days
@@ -30,20 +30,20 @@ class Retention:
             labels: the backups of one item and installation, in the order in which they were made.
             next_due: returns the first time of the schedule after a moment.
         """
-        usable = [each for each in labels if not each.is_damaged]
+        usable = [label for label in labels if not label.is_damaged]
         ages = self._measure_ages(usable, next_due)
-        old = [each for each in usable if ages[each.id] >= self.keep]
+        old = [label for label in usable if ages[label.id] >= self.keep]
         if not old:
             return []
         # The newest old backup has the state with which the period begins.
-        retained = {each.id for each in labels[labels.index(old[-1]) :]}
+        retained = {label.id for label in labels[labels.index(old[-1]) :]}
         retained |= {id_ for id_, age in ages.items() if age < self.keep}
         for period, pattern in ((self.daily, "%Y-%m-%d"), (self.weekly, "%G-%V"), (self.monthly, "%Y-%m")):
             if period is not None:
                 chosen: dict[str, str] = {}
-                for each in sorted(usable, key=lambda each: bool(each.base)):  # a full backup needs no others
-                    if ages[each.id] < period:
-                        chosen.setdefault(each.time.astimezone(self.zone).strftime(pattern), each.id)
+                for label in sorted(usable, key=lambda label: bool(label.base)):  # a full backup needs no others
+                    if ages[label.id] < period:
+                        chosen.setdefault(label.time.astimezone(self.zone).strftime(pattern), label.id)
                 retained.update(chosen.values())
         return find_unneeded(labels, retained)
 
@@ -52,7 +52,7 @@ class Retention:
 
         A clock that jumps ahead looks like a node that was off. So a gap counts as one period of the schedule at most.
         """
-        ages = {each.id: timedelta() for each in labels[-1:]}
+        ages = {label.id: timedelta() for label in labels[-1:]}
         proven = timedelta()
         for later, earlier in pairwise(reversed(labels)):
             due = next_due(earlier.time)
@@ -72,10 +72,10 @@ class Retention:
 
 
 def find_unneeded(labels: Sequence[Label], retained: Collection[str]) -> list[Label]:
-    """Return the backups that are not kept, and on which no kept one builds."""
+    """Return the backups that are not retained, and on which no retained one builds."""
     needed = set(retained)
     for index in reversed(range(len(labels))):
-        if (each := labels[index]).id in needed:
-            is_base_unknown = each.is_damaged and not each.base and index > 0
-            needed.add(labels[index - 1].id if is_base_unknown else each.base)
-    return [each for each in labels if each.id not in needed]
+        if (label := labels[index]).id in needed:
+            is_base_unknown = label.is_damaged and not label.base and index > 0
+            needed.add(labels[index - 1].id if is_base_unknown else label.base)
+    return [candidate for candidate in labels if candidate.id not in needed]

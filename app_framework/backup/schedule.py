@@ -115,7 +115,7 @@ class BackupSchedule:
         """Return the next due time, and whether a full backup is due; None without a schedule."""
         now = self._clock.now()
         found = [(times.after(now), times is self._full) for times in (self._full, self._incremental) if times]
-        return min(found, key=lambda each: (each[0], not each[1])) if found else None
+        return min(found, key=lambda candidate: (candidate[0], not candidate[1])) if found else None
 
     async def run(self) -> None:
         """Make backups until cancelled."""
@@ -150,7 +150,7 @@ class BackupSchedule:
     async def read_newest(self) -> None:
         """Read the newest backups after a start, so that the metrics do not begin anew with each process."""
         while self.due is None:
-            with suppress(FrameworkError, UserError, OSError):  # the first backup reports the trouble
+            with suppress(FrameworkError, UserError, OSError):  # the first backup reports the error
                 for item in await self.items():
                     if newest := await self.find_newest(item):
                         self.newest.setdefault(item, newest)
@@ -185,28 +185,28 @@ class BackupSchedule:
             return
         for gone in (self.failures.keys() | self.newest.keys()) - set(waiting):  # deleted, or on other nodes now
             self._forget(gone)
-        self._missing_since = {each: min(due, self._missing_since.get(each, due)) for each in waiting}
+        self._missing_since = {item: min(due, self._missing_since.get(item, due)) for item in waiting}
         await self._mark_deleted()
         random.shuffle(waiting)  # the nodes should not all begin with the same one
-        waiting = [each for each in waiting if not await self._attempt(each, due, due, incremental=incremental)]
+        waiting = [item for item in waiting if not await self._attempt(item, due, due, incremental=incremental)]
         delays = {item: backoff(AGAIN_S, AGAIN_MAX_S) for item in waiting}
         failed_s = self._clock.monotonic_s()
         again_s = {item: failed_s + next(delays[item]) for item in delays}
         while waiting and self._has_time(began, LOOK_S):
             await asyncio.sleep(LOOK_S)
-            for each in tuple(waiting):
-                if self._backups.find_source(*each)._is_deleted(each[1]):
-                    waiting.remove(each)
-                    self._forget(each)
+            for item in tuple(waiting):
+                if self._backups.find_source(*item)._is_deleted(item[1]):
+                    waiting.remove(item)
+                    self._forget(item)
                     continue
                 claimed = None
-                if self._clock.monotonic_s() >= again_s[each]:
+                if self._clock.monotonic_s() >= again_s[item]:
                     claimed = self._clock.now()
-                    again_s[each] = self._clock.monotonic_s() + next(delays[each])
-                if await self._attempt(each, due, claimed, incremental=incremental):
-                    waiting.remove(each)
-        for each in waiting:
-            self.failures.setdefault(each, f"there is no backup since {due:%Y-%m-%d %H:%M} UTC")
+                    again_s[item] = self._clock.monotonic_s() + next(delays[item])
+                if await self._attempt(item, due, claimed, incremental=incremental):
+                    waiting.remove(item)
+        for item in waiting:
+            self.failures.setdefault(item, f"there is no backup since {due:%Y-%m-%d %H:%M} UTC")
 
     async def _mark_deleted(self) -> None:
         try:
@@ -343,7 +343,7 @@ class BackupSchedule:
 
     def overdue(self) -> dict[str, str]:
         """Return what has no backup since the last due time, although it was tried, and why."""
-        return {"/".join(item): trouble for item, trouble in self.failures.items()}
+        return {"/".join(item): reason for item, reason in self.failures.items()}
 
     def age_s(self) -> float | None:
         """Return the age of the oldest one of the newest backups in seconds; None without backups."""
@@ -355,5 +355,7 @@ class BackupSchedule:
         if self.next_due() is None:
             return None
         now = self._clock.now()
-        due = self._missing_since | {item: self._find_due_after(each.time) for item, each in self.newest.copy().items()}
+        due = self._missing_since | {
+            item: self._find_due_after(backup.time) for item, backup in self.newest.copy().items()
+        }
         return (now - min([now, *due.values()])).total_seconds()

@@ -28,7 +28,7 @@ class BackupContent:
         facts: information for a restore, as JSON. `af backup` shows the whole numbers, such as ``{"notes": 12}``.
             Without any, those of the backup before still hold.
         is_incremental: whether the file has only the changes since the backup before.
-        is_empty: whether an incremental backup has no changes. Then the file is not kept.
+        is_empty: whether an incremental backup has no changes. Then the file is not retained.
     """
 
     position: Mapping[str, Any] = field(default_factory=dict)
@@ -40,7 +40,7 @@ class BackupContent:
 class BackupSource(ABC):
     """Base class of components whose data takes part in `af backup`, `af restore` and scheduled backups.
 
-    A source has items with names. Each backup of an item is one file, whose checksum is kept and verified.
+    A source has items with names. Each backup of an item is one file, whose checksum is stored and verified.
 
     Attributes:
         kind: the folder of its backups, in lower case, such as ``notes``.

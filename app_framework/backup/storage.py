@@ -87,7 +87,7 @@ def open_storage(address: str, spool: Path | None = None) -> Storage:
 
 
 def check_reachable(address: str) -> None:
-    """Raise `BackupAddressError` soon if a bucket does not answer. Its usual attempts take more than a minute."""
+    """Raise `BackupAddressError` soon if a bucket does not respond. Its usual attempts take more than a minute."""
     if address.startswith("s3://"):
         BucketStorage(address, attempts=PROBE_ATTEMPTS).folders("")
 
@@ -107,7 +107,7 @@ class FolderStorage(Storage):
     def folders(self, path: str) -> list[str]:
         try:
             with os.scandir(self._root / path) as found:
-                return sorted(each.name for each in found if each.is_dir() and not each.name.endswith(UNFINISHED))
+                return sorted(entry.name for entry in found if entry.is_dir() and not entry.name.endswith(UNFINISHED))
         except FileNotFoundError:
             return []
         except OSError as error:
@@ -147,8 +147,8 @@ class FolderStorage(Storage):
         sync(folder)
         folder.chmod(0o750)  # `mkdtemp` permits nobody else to read it
         folder.rename(target)
-        for each in (target.parent, target.parent.parent, self._root):
-            sync(each)
+        for directory in (target.parent, target.parent.parent, self._root):
+            sync(directory)
 
     @contextmanager
     @override
@@ -166,7 +166,7 @@ class FolderStorage(Storage):
     def remove_unfinished(self, path: str) -> None:
         for folder in (self._root / path).glob(f"*{UNFINISHED}"):
             with suppress(FileNotFoundError):  # another node has just finished it
-                changed_s = max(each.stat().st_mtime for each in (folder, *folder.iterdir()))
+                changed_s = max(entry.stat().st_mtime for entry in (folder, *folder.iterdir()))
                 if min(time.time(), folder.parent.stat().st_mtime) - changed_s > UNFINISHED_RETAINED_S:
                     shutil.rmtree(folder, ignore_errors=True)
 
@@ -175,7 +175,7 @@ class BucketStorage(Storage):
     """Backups in a bucket."""
 
     def __init__(self, address: str, spool: Path | None = None, *, attempts: int | None = None) -> None:
-        place, question, options = address.removeprefix("s3://").partition("?")
+        place, separator, options = address.removeprefix("s3://").partition("?")
         bucket, _, prefix = place.strip("/").partition("/")
         self.address = f"s3://{place.rpartition('@')[2]}"
         self._root = "/".join(filter(None, (bucket.rpartition("@")[2], prefix)))
@@ -188,7 +188,7 @@ class BucketStorage(Storage):
         # Many servers with the protocol of S3 refuse the additional checksums. The manifest has one of its own.
         os.environ.setdefault("AWS_REQUEST_CHECKSUM_CALCULATION", "when_required")
         try:
-            self._files = open_bucket(f"s3://{bucket}{question}{options}", attempts)
+            self._files = open_bucket(f"s3://{bucket}{separator}{options}", attempts)
         except (OSError, ValueError) as error:
             raise BackupAddressError(self.address, str(error)) from None
         self._fs = fs
@@ -198,7 +198,7 @@ class BucketStorage(Storage):
         selector = self._fs.FileSelector(f"{self._root}/{path}".rstrip("/"), allow_not_found=True)
         with self._reaching():
             found = self._files.get_file_info(selector)
-        return sorted(each.base_name for each in found if each.type == self._fs.FileType.Directory)
+        return sorted(info.base_name for info in found if info.type == self._fs.FileType.Directory)
 
     @override
     def read(self, path: str) -> bytes | None:
@@ -258,12 +258,12 @@ class BucketStorage(Storage):
     @override
     def remove_unfinished(self, path: str) -> None:
         selector = self._fs.FileSelector(f"{self._root}/{path}".rstrip("/"), allow_not_found=True, recursive=True)
-        files = [each for each in self._files.get_file_info(selector) if each.type == self._fs.FileType.File]
-        complete = {each.path.rpartition("/")[0] for each in files if each.base_name == MANIFEST}
-        now_s = min(time.time(), max((each.mtime_ns / 1e9 for each in files), default=0))
-        for each in files:
-            folder = each.path.rpartition("/")[0]
-            if folder not in complete and now_s - each.mtime_ns / 1e9 > UNFINISHED_RETAINED_S:
+        files = [info for info in self._files.get_file_info(selector) if info.type == self._fs.FileType.File]
+        complete = {file.path.rpartition("/")[0] for file in files if file.base_name == MANIFEST}
+        now_s = min(time.time(), max((file.mtime_ns / 1e9 for file in files), default=0))
+        for file in files:
+            folder = file.path.rpartition("/")[0]
+            if folder not in complete and now_s - file.mtime_ns / 1e9 > UNFINISHED_RETAINED_S:
                 self._delete(folder)
 
     def _delete(self, folder: str) -> None:

@@ -38,7 +38,7 @@ def registry(context: ApplicationContext) -> CubeRegistry:
 
 
 async def until_total(context: ApplicationContext, total: int) -> None:
-    """Wait until the query cube answers with a total."""
+    """Wait until the query cube responds with a total."""
     world = context[Distribution].query_cubes["world"]
     while (await world.query(CubeQuery(measures=["revenue"]))).rows != [(total,)]:  # noqa: ASYNC110
         await asyncio.sleep(0.02)
@@ -71,7 +71,7 @@ def test_masks_are_restored_into_another_running_cluster_and_hold_after_a_restar
 
 
 @pytest.mark.slow
-def test_a_data_cube_that_joins_after_the_restore_has_the_masks_from_its_first_answer_on(tmp_path: Path) -> None:
+def test_a_data_cube_that_joins_after_the_restore_has_the_masks_from_its_first_result_on(tmp_path: Path) -> None:
     async def scenario() -> None:
         backup = await back_up(tmp_path)
         (tmp_path / "new").mkdir()
@@ -101,7 +101,7 @@ def test_a_restored_data_cube_is_stopped_if_it_was(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_masks_that_exist_are_kept_and_named(tmp_path: Path) -> None:
+def test_masks_that_exist_are_preserved_and_named(tmp_path: Path) -> None:
     async def scenario() -> None:
         backup = await back_up(tmp_path)
         async with node(tmp_path / "new") as context:
@@ -117,7 +117,7 @@ def test_masks_that_exist_are_kept_and_named(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("has_cubes", [True, False])
-def test_without_an_answer_of_the_store_a_node_with_cubes_still_tries(has_cubes: bool) -> None:
+def test_without_a_response_of_the_store_a_node_with_cubes_still_tries(has_cubes: bool) -> None:
     """So a missing backup is reported, and is not taken for nothing to back up."""
 
     async def scenario() -> None:

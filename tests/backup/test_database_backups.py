@@ -181,7 +181,7 @@ def test_an_interrupted_backup_is_not_a_backup(nodes: DocumentCluster, tmp_path:
 
 
 @pytest.mark.slow
-def test_mistakes_in_names_and_addresses_are_explained(nodes: DocumentCluster, tmp_path: Path) -> None:
+def test_errors_in_names_and_addresses_are_explained(nodes: DocumentCluster, tmp_path: Path) -> None:
     a = nodes["a"]
     nodes.create("Clear", "a")
     done(a, "backup", "--to", str(tmp_path / "backups"), "--database", "Clear")

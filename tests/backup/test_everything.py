@@ -66,7 +66,7 @@ def other(tmp_path: Path) -> Iterator[DocumentNode]:
 
 
 def send(node: DocumentNode, method: str, path: str, body: object = None, **headers: str) -> Any:
-    """Send a request that succeeds. With its key, a node may repeat it while the partitions of a new table move."""
+    """Send a request that succeeds. With its key, a node may retry it while the partitions of a new table move."""
     if "/entries/" in path and method != "GET":
         headers["Idempotency-Key"] = f"{method} {path}"
     content = body if isinstance(body, bytes) else None if body is None else json.dumps(body).encode()
@@ -151,7 +151,7 @@ def test_everything_is_restored_into_a_cluster_of_another_size(
 def test_a_restore_continues_after_what_cannot_be_restored(
     nodes: DocumentCluster, other: DocumentNode, tmp_path: Path
 ) -> None:
-    """It names the reason and the cure, and restores the rest when it is repeated."""
+    """It gives the reason and a hint, and restores the rest when it is retried."""
     a, address = nodes["a"], str(tmp_path / "backups")
     done(a, "backup", "--to", address)
     send(other, "POST", "/tables", {"name": "plain", "columns": {"other": "bigint"}})

@@ -1,4 +1,4 @@
-"""`--restore-from`: new machines get everything back before they answer."""
+"""`--restore-from`: new machines get everything back before they respond."""
 
 from __future__ import annotations
 
@@ -252,7 +252,7 @@ def test_the_founder_refuses_totals_without_the_other_nodes(lost_cluster: str, t
         assert read(http, "world")[-1] == 1
 
 
-def test_only_probes_are_answered_during_the_restore(
+def test_only_probes_are_served_during_the_restore(
     backups: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     port, restore, seen = free_port(), NodeBackups.restore, set()

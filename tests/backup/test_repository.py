@@ -58,7 +58,7 @@ def place(
         "AWS_CONFIG_FILE": os.devnull,
     }.items():
         monkeypatch.setenv(name, value)
-    # rclone refuses the mark of an empty folder, and ten attempts at that take more than a minute.
+    # rclone refuses the marker of an empty folder, and ten attempts at that take more than a minute.
     monkeypatch.setattr(remote, "ATTEMPTS_MAX", 1)
     folder, options = request.getfixturevalue("bucket")
     storage = open_storage(f"s3://backups/{tmp_path.name}?{options}", tmp_path / "spool")

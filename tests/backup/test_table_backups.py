@@ -26,7 +26,7 @@ pytestmark = pytest.mark.usefixtures("clock_waits_for_queries")
 
 
 async def contents(nodes: Hive, table: str) -> dict[str, Any]:
-    """Return the values and tags of all entries, as any node answers."""
+    """Return the values and tags of all entries, as any node returns them."""
     tables = nodes.nodes["b"]
     keys, missing = await tables.keys(table, everywhere=True)
     assert not missing

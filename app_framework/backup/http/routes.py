@@ -1,6 +1,6 @@
 """Routes that send backups to `af backup`, and receive them from `af restore`. No request names a file of the node.
 
-An answer begins with empty lines while the node works. Then a line of JSON has the result or the problem, and the file
+A response begins with empty lines while the node works. Then a line of JSON has the result or the problem, and the file
 of a backup follows.
 """
 
@@ -116,7 +116,11 @@ async def list_contents(
     found = await backups.installation.find()
     installation = {"id": found.id, "restoredFrom": found.restored_from, "isUpgraded": found.is_upgraded}
     needs_key = request.scope[REQUEST_CONTEXT].principal is None
-    key = str(backups.provide_key()) if needs_key and any(each._is_private for each in backups.sources.values()) else ""
+    key = (
+        str(backups.provide_key())
+        if needs_key and any(source._is_private for source in backups.sources.values())
+        else ""
+    )
     listed = [{"kind": kind, "name": name} for kind, name in contents]
     deleted = await backups._list_deleted_ids()
     return json_response(
@@ -136,7 +140,7 @@ async def list_contents(
 async def back_up_node(node: str, request: Request, backups: Backups) -> Response:
     """Back up the analytic database of a node.
 
-    The answer is a DuckDB file with all tables, versions and branches, which any node fetches from that node.
+    The response is a DuckDB file with all tables, versions and branches, which any node fetches from that node.
     """
     if (forwarded := await _forward_to_node(node, request, backups)) is not None:
         return forwarded
@@ -153,9 +157,9 @@ async def read_target(kind: RestorableKind, name: str, backups: Backups) -> Resp
 @router.post("/backups/{kind}/{name}")
 @answers(None, "UNKNOWN_TABLE", "UNAVAILABLE", takes=BackupRequest, formats={BINARY: FILE})
 async def back_up(kind: OtherKind, name: str, request: Request, backups: Backups) -> Response:
-    """Back up a keyed table, or the decisions on distributed cubes, which are `cluster/cubes`.
+    """Back up a keyed table, or the metadata of distributed cubes, which are `cluster/cubes`.
 
-    The answer is a file; see `backUpDatabase`.
+    The response is a file; see `backUpDatabase`.
     """
     if (kind, backups.node) in backups.own_items and (forwarded := await _forward_to_node(name, request, backups)):
         return forwarded
@@ -170,17 +174,17 @@ async def back_up(kind: OtherKind, name: str, request: Request, backups: Backups
     None, "ALREADY_EXISTS", "CONFLICT", "NO_QUORUM", "UNAVAILABLE", body_formats={BINARY: FILE}, formats={BINARY: FILE}
 )
 async def restore(kind: RestorableKind, name: str, request: Request, backups: Backups) -> Response:
-    """Restore a document database, a keyed table, or the decisions on distributed cubes.
+    """Restore a document database, a keyed table, or the metadata of distributed cubes.
 
     The body is a full backup and the incremental ones after it. An existing database or table has to be empty. `notes`
-    in the answer say what differs from the backup.
+    in the response say what differs from the backup.
     """
     if not await backups.is_free(kind, name):  # before everything is sent in vain
         raise ItemExistsError(kind, name)
     body = _BackupBody(request)
     head = BackupHead.read(await body.line())
     with ExitStack() as stack:
-        folder = stack.enter_context(backups.spool(2 * sum(each.size for each in head.files)))
+        folder = stack.enter_context(backups.spool(2 * sum(file.size for file in head.files)))
         files = [folder / str(number) for number in range(len(head.files))]
         for path, file in zip(files, head.files, strict=True):
             await body.save(path, file.size, file.sha256)
@@ -196,7 +200,7 @@ _find_forwarder = Resolver(DatabaseForwarder | None)
 
 
 async def _forward_to_node(node: str, request: Request, backups: NodeBackups) -> Response | None:
-    """Return the answer of the node whose own data a request is for; None if this node has to answer."""
+    """Return the response of the node whose own data a request is for; None if this node has to serve it."""
     if node == backups.node or FORWARDED_BY in request.headers:
         return None
     forwarder: DatabaseForwarder | None = await _find_forwarder(request)
@@ -208,7 +212,7 @@ async def _forward_to_node(node: str, request: Request, backups: NodeBackups) ->
 
 
 async def send_backup(backups: NodeBackups, kind: str, name: str, body: BackupRequest) -> Response:
-    """Write the backup of an item of this node, and return the answer that streams it."""
+    """Write the backup of an item of this node, and return the response that streams it."""
     size = await asyncio.to_thread(backups.find_source(kind, name).estimate_size, name)
     with ExitStack() as stack:
         path = stack.enter_context(backups.spool(size)) / choose_file_name(kind)
@@ -233,13 +237,13 @@ def _described(content: BackupContent, path: Path) -> dict[str, Any]:
 
 
 async def _respond(work: Coroutine[Any, Any, dict[str, Any]], stack: ExitStack, path: Path | None = None) -> Response:
-    """Begin some work, and return an answer that ends after it.
+    """Begin some work, and return a response that ends after it.
 
-    If the work fails soon, its error is raised, so that the answer has the right status.
+    If the work fails soon, its error is raised, so that the response has the right status.
 
     Args:
         work: returns the result.
-        stack: has what the work needs. It is closed after the answer.
+        stack: has what the work needs. It is closed after the response.
         path: a file that follows the result.
     """
     task = asyncio.create_task(work)
@@ -252,7 +256,7 @@ async def _respond(work: Coroutine[Any, Any, dict[str, Any]], stack: ExitStack, 
 async def _stream_response(
     task: asyncio.Task[dict[str, Any]], path: Path | None, stack: ExitStack
 ) -> AsyncIterator[bytes]:
-    """Yield the answer to a long request: signs of life, the result, and the file that it describes."""
+    """Yield the response to a long request: signs of life, the result, and the file that it describes."""
     try:
         while not task.done():
             yield b"\n"
