@@ -37,7 +37,7 @@ from app_framework.boot.config.environment import Environment
 from app_framework.boot.config.missing_starters import OIDC
 from app_framework.boot.config.properties import ConfigProperties
 from app_framework.boot.context_core import ContextCore
-from app_framework.boot.decorators import ScheduledMark, marked_attributes
+from app_framework.boot.decorators import ScheduledMarker, marked_attributes
 from app_framework.boot.deferred_calls import CURRENT_WORK, begin_lazy_work
 from app_framework.boot.events import AddressBound, Events, Ready, Started, Stopping
 from app_framework.boot.failure import FailureReport, analyze_failure
@@ -136,7 +136,7 @@ class ApplicationContext:
             inspect_application(options._home, options.sources, auto, self._core.assembly, environment)
             self._core.wiring = self._core.wire(self._core.assembly)
         for each in self.definitions.values():
-            for name, mark in marked_attributes(each.provided_class, ScheduledMark):
+            for name, mark in marked_attributes(each.provided_class, ScheduledMarker):
                 configured(mark, f"{each.name}.{name}", getattr(each.provided_class, name), environment)
 
     def _load_configuration(self) -> None:
@@ -336,7 +336,7 @@ class ApplicationContext:
     def scheduled_tasks(self) -> list[ScheduledTask]:
         """Return a task for each schedule of the `@scheduled` methods. The second one of a method is ``name-2``."""
         tasks: list[ScheduledTask] = []
-        for name, found in groupby(self.marked_methods(ScheduledMark), key=lambda each: each[0]):
+        for name, found in groupby(self.marked_methods(ScheduledMarker), key=lambda each: each[0]):
             turn = asyncio.Lock()
             tasks += [
                 ScheduledTask(

@@ -121,7 +121,7 @@ class ListenerMarker(MethodMarker):
 
 
 @dataclass(frozen=True, slots=True)
-class ScheduledMark(MethodMarker):
+class ScheduledMarker(MethodMarker):
     """Mark of a component's method that runs on a schedule."""
 
     schedule: Schedule
@@ -138,7 +138,7 @@ class ScheduledMark(MethodMarker):
         return re.findall(r"\$\{([a-z][\w-]*\.[\w.-]+)[:}]", " ".join(map(str, self.written.values())))
 
     @classmethod
-    def of(cls, written: Mapping[str, Any], *, once_per_cluster: bool, retry: bool) -> ScheduledMark:
+    def of(cls, written: Mapping[str, Any], *, once_per_cluster: bool, retry: bool) -> ScheduledMarker:
         """Return the mark for the arguments of `@scheduled`.
 
         Raises:
@@ -422,7 +422,7 @@ def scheduled(
         ValueError: when the schedule cannot be read.
     """
     written = {"every": every, "cron": cron, "zone": zone, "initial_delay": initial_delay}
-    record = ScheduledMark.of(written, once_per_cluster=once_per_cluster, retry=retry)
+    record = ScheduledMarker.of(written, once_per_cluster=once_per_cluster, retry=retry)
 
     def decorate(method: F) -> F:
         return mark(method, record)
@@ -497,7 +497,7 @@ def effective_markers(target: object) -> list[object]:
     return [
         each
         for at, each in enumerate(records)
-        if isinstance(each, ScheduledMark | FunctionMarker) or type(each) not in kinds[:at]
+        if isinstance(each, ScheduledMarker | FunctionMarker) or type(each) not in kinds[:at]
     ]
 
 

@@ -51,11 +51,11 @@ class MarkedMethods:
     def add_listeners(self, name: str, component: object) -> None:
         """Add the listeners of a new component. What they require may be created later."""
 
-        def find(attribute: str, mark: ListenerMarker) -> Callable[[Any], Any]:
+        def find(attribute: str, marker: ListenerMarker) -> Callable[[Any], Any]:
             def listener(event: Any) -> Any:
-                return self.inject(name, attribute, mark)(event)
+                return self.inject(name, attribute, marker)(event)
 
-            requires = method_requirements(self._state.assembly.definitions[name], type(component), attribute, mark)
+            requires = method_requirements(self._state.assembly.definitions[name], type(component), attribute, marker)
             return listener if requires else getattr(component, attribute)
 
         self._state.events.listen_with(component, find)
@@ -94,15 +94,15 @@ class MarkedMethods:
                 error.add_note(f"The runner {method!r} of component {name!r} ({place}) failed.")
                 raise
 
-    def inject(self, name: str, attribute: str, mark: object) -> Callable[..., Any]:
+    def inject(self, name: str, attribute: str, marker: object) -> Callable[..., Any]:
         """Return a method of a component that receives the components that its parameters require."""
         component = self._state.store.get(name)
         method: Callable[..., Any] = getattr(component, attribute)
-        if not isinstance(mark, MethodMarker):
+        if not isinstance(marker, MethodMarker):
             return method
-        required = method_requirements(self._state.assembly.definitions[name], type(component), attribute, mark)
+        required = method_requirements(self._state.assembly.definitions[name], type(component), attribute, marker)
         if not required:
             return method
         bindings = [self._bind(each.parameter, in_request=False) for each in required]
-        method = by_keywords(method, method_parameters(type(component), attribute, mark.given))
+        method = by_keywords(method, method_parameters(type(component), attribute, marker.given))
         return partial(method, **self._state.store.arguments_of(bindings, self._state.store.get))

@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from app_framework.boot.decorators import ScheduledMark
+from app_framework.boot.decorators import ScheduledMarker
 from app_framework.boot.events import Events, Ready
 from app_framework.boot.tasks.schedule import Schedule
 from app_framework.boot.tasks.scheduler import ScheduledTask, Scheduler
@@ -100,7 +100,7 @@ class Shop:
         self.clock = LoopClock(asyncio.get_running_loop())
         self.store = LocalConsensusStore(None)
         self.runs: list[str] = []
-        mark = ScheduledMark(Schedule(cron="0 * * * *"), timedelta(), once_per_cluster=True, retry=False)
+        mark = ScheduledMarker(Schedule(cron="0 * * * *"), timedelta(), once_per_cluster=True, retry=False)
         self.tasks = {
             node: ScheduledTask("till.close", mark, lambda node=node: self.runs.append(node)) for node in "ab"
         }
@@ -167,7 +167,7 @@ def test_a_node_that_repeats_an_interrupted_run_does_not_begin_the_next_one_besi
         claim = await ClusterTaskClaims(store, lambda: "a", clock).claim("till.close", clock.now())
         assert claim is not None
         claim._tasks.cancel()  # the node is dead
-        mark = ScheduledMark(schedule, timedelta(), once_per_cluster=True, retry=True)
+        mark = ScheduledMarker(schedule, timedelta(), once_per_cluster=True, retry=True)
         task = ScheduledTask("till.close", mark, close)
         await Scheduler(lambda: [task], clock, events, claims=ClusterTaskClaims(store, lambda: "b", clock)).start()
         await events.publish(Ready("shop"))

@@ -20,7 +20,7 @@ from app_framework.boot.decorators import (
     MethodMarker,
     RequirementReaderMarker,
     RunnerMarker,
-    ScheduledMark,
+    ScheduledMarker,
     effective_markers,
     marker_of,
     markers_of,
@@ -38,7 +38,7 @@ _DECORATORS: Mapping[type, str] = {
     ListenerMarker: "@on_event",
     RequirementReaderMarker: "@requirement_reader",
     RunnerMarker: "@runner",
-    ScheduledMark: "@scheduled",
+    ScheduledMarker: "@scheduled",
 }
 _METHODS = (types.FunctionType, staticmethod, classmethod)
 
@@ -114,18 +114,18 @@ def find_dropped_markers(cls: type, declared: type = object) -> Iterator[str]:
                     )
 
 
-def _idle_reason(mark: object, definition: Definition) -> str:
+def _idle_reason(marker: object, definition: Definition) -> str:
     """Return why the mark of a method has no effect in a component, or nothing."""
     target = definition.target
-    if isinstance(mark, BeanMarker):
+    if isinstance(marker, BeanMarker):
         is_read = isinstance(target, type) and definition.kind is FactoryKind.PLAIN
         return "" if is_read else "the container does not create its class. Move it into a @configuration class"
-    if isinstance(mark, FailureAnalyzerMarker) and marker_of(target, ConfigurationMarker) is None:
+    if isinstance(marker, FailureAnalyzerMarker) and marker_of(target, ConfigurationMarker) is None:
         return "its class is not a @configuration"
-    if isinstance(mark, RequirementReaderMarker | ConfigurationCheckMarker) and definition.owner is None:
+    if isinstance(marker, RequirementReaderMarker | ConfigurationCheckMarker) and definition.owner is None:
         return "" if marker_of(target, AutoConfigurationMarker) else "its class is not an @auto_configuration"
-    if isinstance(mark, MethodMarker | FunctionMarker) and not isinstance(mark, ListenerMarker):
-        is_short_lived = definition.scope != "application" and not getattr(mark, "is_unit", False)
+    if isinstance(marker, MethodMarker | FunctionMarker) and not isinstance(marker, ListenerMarker):
+        is_short_lived = definition.scope != "application" and not getattr(marker, "is_unit", False)
         return "its component is request-scoped. Move it into another component" if is_short_lived else ""
     return ""
 
@@ -165,13 +165,13 @@ def _hidden_warning(function: types.FunctionType) -> str:
     return _warning(function, markers_of(function)[0], reason)
 
 
-def name_decorator(mark: object) -> str:
+def name_decorator(marker: object) -> str:
     """Return the decorator that sets a mark, such as ``@scheduled``; empty for an unknown mark."""
-    if getattr(mark, "is_implied", False):
+    if getattr(marker, "is_implied", False):
         return "@after_commit"
-    return _DECORATORS.get(type(mark), mark.decorator if isinstance(mark, MethodMarker | FunctionMarker) else "")
+    return _DECORATORS.get(type(marker), marker.decorator if isinstance(marker, MethodMarker | FunctionMarker) else "")
 
 
-def _warning(target: object, mark: object, reason: str) -> str:
-    decorator = name_decorator(mark) or "the mark"
+def _warning(target: object, marker: object, reason: str) -> str:
+    decorator = name_decorator(marker) or "the mark"
     return f"{decorator} on {describe(target)} ({locate(target)}) has no effect, because {reason}"

@@ -421,15 +421,15 @@ class Environment:
         ]
         sources += [PropertySource(source.name, canonical.root(source.root)) for source in self._gathered.files]
         below = _over_each_other([source.root for source in sources])
-        strangers: list[ConfigProblem] = []
+        unrelated: list[ConfigProblem] = []
         for found in self._gathered.above_files(below, canonical):
             sources.append(found.source)
             canonical.unknown.extend(found.unknown)
-            strangers.extend(found.strangers)
+            unrelated.extend(found.unrelated)
         self._found.extend(canonical.problems)
         for problem in canonical.unknown:
             (self._found if is_always_refused(problem) else self._unknown).append(problem)
-        for problem in strangers:
+        for problem in unrelated:
             (self._found if is_always_refused(problem) else self._warned).append(problem)
         return sources
 
@@ -700,11 +700,11 @@ def _marked(
             yield from _marked(child, shape.items, (*path, at))
 
 
-def _successor(path: KeyPath, mark: Deprecated) -> KeyPath | None:
+def _successor(path: KeyPath, marker: Deprecated) -> KeyPath | None:
     """Return the path of the replacement. A replacement without a dot is a sibling of the deprecated key."""
-    if not mark.replacement or any(isinstance(step, int) for step in path):
+    if not marker.replacement or any(isinstance(step, int) for step in path):
         return None
-    return segments(mark.replacement) if "." in mark.replacement else (*path[:-1], mark.replacement)
+    return segments(marker.replacement) if "." in marker.replacement else (*path[:-1], marker.replacement)
 
 
 def _below(path: KeyPath, value: ConfigValue) -> ConfigValue:
@@ -713,12 +713,12 @@ def _below(path: KeyPath, value: ConfigValue) -> ConfigValue:
     return value
 
 
-def _deprecation(path: KeyPath, value: ConfigValue, mark: Deprecated) -> ConfigProblem:
-    since = f" since {mark.since}" if mark.since else ""
-    reason = f": {mark.reason}" if mark.reason else ""
-    verb = "is deprecated" if mark.level == "warning" else "is no longer supported"
+def _deprecation(path: KeyPath, value: ConfigValue, marker: Deprecated) -> ConfigProblem:
+    since = f" since {marker.since}" if marker.since else ""
+    reason = f": {marker.reason}" if marker.reason else ""
+    verb = "is deprecated" if marker.level == "warning" else "is no longer supported"
     action = f"Remove {dotted(path)}."
-    if target := _successor(path, mark):
+    if target := _successor(path, marker):
         action = f"Write {dotted(target)} instead of {dotted(path)}."
     message = f"{dotted(path)} {verb}{since}{reason}"
     if target:

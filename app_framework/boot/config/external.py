@@ -44,7 +44,7 @@ class External:
 
     source: PropertySource  # their values
     unknown: tuple[ConfigProblem, ...] = ()  # problems for unknown names that are similar to a known one
-    strangers: tuple[ConfigProblem, ...] = ()  # warnings for variables of missing starters, and of Kubernetes
+    unrelated: tuple[ConfigProblem, ...] = ()  # warnings for variables of missing starters, and of Kubernetes
 
 
 def variables(
@@ -88,12 +88,10 @@ def variables(
     if not prefix or canonical.shape.open:
         return External(source)
     unowned = {name: key for name in unknown if (key := _find_unowned_key(name.removeprefix(prefix), canonical.shape))}
-    strangers = [
-        (name, near_variables(name, prefix, canonical.shape, below)) for name in unknown if name not in unowned
-    ]
+    unbound = [(name, near_variables(name, prefix, canonical.shape, below)) for name in unknown if name not in unowned]
     return External(
         source,
-        tuple(_unknown_variable(name, near, origin_of(name)) for name, near in strangers if near),
+        tuple(_unknown_variable(name, near, origin_of(name)) for name, near in unbound if near),
         (
             *(describe_unowned_variable(name, key, origin_of(name)) for name, key in unowned.items()),
             *(_service_link(name) for name in sorted(links) if name.endswith("_PORT") and _LINK.fullmatch(links[name])),
@@ -384,10 +382,11 @@ def near_variables(name: str, prefix: str, shape: Shape, below: ConfigValue) -> 
     tokens = {token.lower() for token in name.removeprefix(prefix).split("_") if token}
     nearest: dict[str, int] = {}
     for path in known_paths(shape, below, tokens):
-        for known in (path, path[1:]) if path[0] == _SHORTCUT else (path,):
-            distance = edit_distance(word, squashed("".join(map(str, known))), slips)
-            if known and distance <= slips:
-                nearest[variable_name(known, prefix)] = distance
+        spellings = (path, path[1:]) if path[0] == _SHORTCUT else (path,)
+    for known in spellings:
+        distance = edit_distance(word, squashed("".join(map(str, known))), slips)
+        if known and distance <= slips:
+            nearest[variable_name(known, prefix)] = distance
     return tuple(sorted(nearest, key=lambda variable: (nearest[variable], variable)))[:3]
 
 

@@ -37,7 +37,7 @@ from app_framework.boot.decorators import (
     MethodMarker,
     RequirementReaderMarker,
     RunnerMarker,
-    ScheduledMark,
+    ScheduledMarker,
     marked_attributes,
     marker_of,
     markers_of,
@@ -191,7 +191,7 @@ class Assembly:
             candidate = each.completed()
             _define(candidate, complete)
             cls = candidate.definition.provided_class
-            if any(marked_attributes(cls, kind) for kind in (ScheduledMark, BackgroundTaskMarker, RunnerMarker)):
+            if any(marked_attributes(cls, kind) for kind in (ScheduledMarker, BackgroundTaskMarker, RunnerMarker)):
                 reason = (
                     "methods that run from the start, such as those with @scheduled, need a component without `late`"
                 )
@@ -215,7 +215,7 @@ def property_models(
         notes = Assembly()
         required = _requirements(definitions, readers, notes)
         found.update(_models_of(definitions, [*required, *notes.plain_parameters]))
-        marks = [mark for each in definitions for _, mark in marked_attributes(each.provided_class, ScheduledMark)]
+        marks = [mark for each in definitions for _, mark in marked_attributes(each.provided_class, ScheduledMarker)]
         keys.update(dict.fromkeys(key for mark in marks for key in mark.keys))
     found.update(dict.fromkeys(source for source in sources if is_model(source)))
     for module in import_scanned(sources):
@@ -339,16 +339,16 @@ def _requirements(
     return found
 
 
-def method_requirements(component: Definition, cls: type, name: str, mark: MethodMarker) -> list[Requirement]:
+def method_requirements(component: Definition, cls: type, name: str, marker: MethodMarker) -> list[Requirement]:
     """Return what the parameters of a marked method require, without those that it is given when it is called."""
-    parameters = method_parameters(cls, name, mark.given)
+    parameters = method_parameters(cls, name, marker.given)
     if not parameters:
         return []
     method = getattr(cls, name)
     hints = read_hints(method, [each.name for each in parameters], cls)
     asker = f"method {component.name}.{name}"
     place = str(locate(method))
-    owner = None if mark.is_unit else component
+    owner = None if marker.is_unit else component
     return [
         Requirement(hints.get(each.name), asker, place, each.name, each.default is not each.empty, owner)
         for each in parameters

@@ -252,7 +252,7 @@ def _read_class(source: Any, cls: type) -> Candidate | ConfigurationSource:
     return ConfigurationSource(candidate.definition.name, cls, mark.conditions, candidates)
 
 
-def _class_candidate(source: Any, mark: ComponentMarker, owner: str | None) -> Candidate:
+def _class_candidate(source: Any, marker: ComponentMarker, owner: str | None) -> Candidate:
     cls = get_origin(source) or source
     problem = None
     try:
@@ -262,19 +262,19 @@ def _class_candidate(source: Any, mark: ComponentMarker, owner: str | None) -> C
         hints = {}
         problem = error
     definition = Definition(
-        name=mark.name or snake_case(cls.__name__),
+        name=marker.name or snake_case(cls.__name__),
         provides=source,
         factory=by_keywords(cls, parameters),
         kind=FactoryKind.PLAIN,
         parameters=_parameters(parameters, hints),
         target=cls,
         owner=owner,
-        primary=mark.primary,
-        order=mark.order,
-        scope=mark.scope,
+        primary=marker.primary,
+        order=marker.order,
+        scope=marker.scope,
     )
-    definition = _providing(definition, mark.provides) if mark.provides else definition
-    return Candidate(definition, mark.conditions, problem, is_named=mark.name is not None)
+    definition = _providing(definition, marker.provides) if marker.provides else definition
+    return Candidate(definition, marker.conditions, problem, is_named=marker.name is not None)
 
 
 @cached_by_class
@@ -316,7 +316,7 @@ def _dispensable(read: Callable[[], Candidate], function: Callable[..., Any]) ->
 
 def _bean_candidate(
     function: Callable[..., Any],
-    mark: BeanMarker,
+    marker: BeanMarker,
     owner: str | None,
     cls: type | None = None,
     receiver: Any = None,
@@ -328,7 +328,7 @@ def _bean_candidate(
 
     Args:
         function: the function or method.
-        mark: its mark.
+        marker: its mark.
         owner: the id of its auto-configuration.
         cls: the class of which it is a method.
         receiver: the type of the component that is injected for ``self``; None if it has no such parameter.
@@ -350,32 +350,32 @@ def _bean_candidate(
     if receiver is not None and signature and not problem:
         parameters = (Parameter(signature[0].name, receiver, made_by=cls), *parameters)
     provided = provided_type(hints.get("return"), kind)
-    if mark.provides is None and not problem and (provided is None or provided is NONE):
+    if marker.provides is None and not problem and (provided is None or provided is NONE):
         raise InvalidSourceError(function, "a @bean needs a return annotation")
-    if mark.background and kind not in (FactoryKind.COROUTINE, FactoryKind.ASYNC_GENERATOR):
+    if marker.background and kind not in (FactoryKind.COROUTINE, FactoryKind.ASYNC_GENERATOR):
         raise InvalidSourceError(function, "only an `async def` can be created in the background")
-    if mark.each and not problem and "name" not in [each.name for each in parameters]:
+    if marker.each and not problem and "name" not in [each.name for each in parameters]:
         raise InvalidSourceError(function, "a @bean with `each` needs a parameter `name: str` for the entry's name")
-    if mark.background and mark.scope != "application":
+    if marker.background and marker.scope != "application":
         raise InvalidSourceError(function, "a request-scoped component cannot be created in the background")
     definition = Definition(
-        name=mark.name or function.__name__,
-        provides=mark.provides or provided or object,
+        name=marker.name or function.__name__,
+        provides=marker.provides or provided or object,
         factory=adapt(function, signature, kind),
         kind=kind,
         parameters=parameters,
         target=getattr(function, "__func__", function),
         owner=owner,
-        primary=mark.primary,
-        order=mark.order,
-        scope=mark.scope,
-        background=mark.background,
-        fallback=is_disguised(function) and kind is not FactoryKind.COROUTINE and mark.provides is None,
+        primary=marker.primary,
+        order=marker.order,
+        scope=marker.scope,
+        background=marker.background,
+        fallback=is_disguised(function) and kind is not FactoryKind.COROUTINE and marker.provides is None,
     )
     if not isinstance(definition.provides, type):
         definition = _providing(definition, definition.provides)
     return Candidate(
-        definition, mark.conditions, problem, is_named=True, late=mark.late, complete=complete, each=mark.each
+        definition, marker.conditions, problem, is_named=True, late=marker.late, complete=complete, each=marker.each
     )
 
 

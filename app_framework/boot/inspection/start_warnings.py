@@ -13,7 +13,7 @@ from app_framework.boot.config.app_properties import AppProperties
 from app_framework.boot.config.environment import Environment
 from app_framework.boot.config.errors import is_ignored, offer_to_ignore
 from app_framework.boot.config.properties import is_model
-from app_framework.boot.decorators import ComponentMarker, ScheduledMark, marked_attributes, marker_of
+from app_framework.boot.decorators import ComponentMarker, ScheduledMarker, marked_attributes, marker_of
 from app_framework.boot.graph.assembly import Assembly, PlainParameter
 from app_framework.boot.graph.conditions import Condition, ProfileCondition, PropertyCondition, list_parts
 from app_framework.boot.graph.container import ComponentStore
@@ -49,7 +49,7 @@ def inspect_application(
         if isinstance(condition, PropertyCondition):
             assembly.warnings += check_condition(target, condition, environment, is_whole=is_whole)
     assembly.warnings += _find_uninjected(assembly.plain_parameters, definitions)
-    schedules = (mark for each in definitions for _, mark in marked_attributes(each.provided_class, ScheduledMark))
+    schedules = (mark for each in definitions for _, mark in marked_attributes(each.provided_class, ScheduledMarker))
     texts = [str(text) for mark in schedules for text in mark.written.values()]
     profiles = [each.expression for _, each in conditions if isinstance(each, ProfileCondition)]
     assembly.warnings += check_exclusions(sources)

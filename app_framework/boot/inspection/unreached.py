@@ -138,8 +138,9 @@ class _Reach:
         while waiting:
             if id(whole := waiting.pop()) not in self._ids:
                 self._ids.add(id(whole))
-                for part in (getattr(whole, name, None) for name in _ROUTER_PARTS) if _is_of_web(type(whole)) else ():
-                    waiting += part if isinstance(part, list) else [part]
+                if _is_of_web(type(whole)):
+                    for part in (getattr(whole, name, None) for name in _ROUTER_PARTS):
+                        waiting += part if isinstance(part, list) else [part]
 
 
 def _is_of_web(cls: type) -> bool:

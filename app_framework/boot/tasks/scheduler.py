@@ -19,7 +19,7 @@ from app_framework._internal.concurrency.job_exits import contain_exit
 from app_framework._internal.error_monitors import report_error
 from app_framework.boot.config.environment import Environment
 from app_framework.boot.config.errors import ConfigProblem, ConfigurationError
-from app_framework.boot.decorators import ScheduledMark
+from app_framework.boot.decorators import ScheduledMarker
 from app_framework.boot.events import Events, Ready
 from app_framework.boot.lifecycle import Lifecycle
 from app_framework.boot.management.health import error_text
@@ -92,7 +92,7 @@ class ScheduledTask:
     """A scheduled method and the results of its runs."""
 
     name: str  # the names of the component and the method
-    mark: ScheduledMark  # its schedule
+    mark: ScheduledMarker  # its schedule
     run: Callable[[], object]  # calls the method
     next_due: datetime | None = None  # the time of the next run
     last_run: datetime | None = None  # the time of the last run; None before the first one
@@ -323,11 +323,11 @@ async def _call(run: Callable[[], object]) -> None:
         raise RuntimeError("the task awaited something that was cancelled") from error
 
 
-def configured(mark: ScheduledMark, name: str, method: object, environment: Environment) -> ScheduledMark:
+def configured(marker: ScheduledMarker, name: str, method: object, environment: Environment) -> ScheduledMarker:
     """Return the mark of a method with the placeholders in its schedule replaced.
 
     Args:
-        mark: the mark.
+        marker: the mark.
         name: the names of the component and the method.
         method: the method, for messages.
         environment: has the settings.
@@ -335,15 +335,17 @@ def configured(mark: ScheduledMark, name: str, method: object, environment: Envi
     Raises:
         ConfigurationError: when a setting is missing, or is not a schedule.
     """
-    if not mark.written:
-        return mark
+    if not marker.written:
+        return marker
     place = locate(method)
-    texts = {key: value for key, value in mark.written.items() if isinstance(value, str) and "${" in value}
+    texts = {key: value for key, value in marker.written.items() if isinstance(value, str) and "${" in value}
     found = {key: environment.resolve(value, (*f"{name}()".split("."), key), place) for key, value in texts.items()}
     try:
-        return ScheduledMark.of({**mark.written, **found}, once_per_cluster=mark.once_per_cluster, retry=mark.retry)
+        return ScheduledMarker.of(
+            {**marker.written, **found}, once_per_cluster=marker.once_per_cluster, retry=marker.retry
+        )
     except ValueError as error:
-        origin = next((environment.origin(key) for key in mark.keys if environment.contains(key)), None)
+        origin = next((environment.origin(key) for key in marker.keys if environment.contains(key)), None)
         message = f"the schedule of {name} ({place}) cannot be used: {error}"
-        problem = ConfigProblem("bad-value", message, origin, action=f"Correct {' or '.join(mark.keys)}.")
+        problem = ConfigProblem("bad-value", message, origin, action=f"Correct {' or '.join(marker.keys)}.")
         raise ConfigurationError([problem]) from None

@@ -201,14 +201,14 @@ class OpenContext(ApplicationContext):
         if is_ours(definition) and self._find_node_path(name):
             return
 
-        async def deliver(attribute: str, mark: ListenerMarker, event: object) -> None:
+        async def deliver(attribute: str, marker: ListenerMarker, event: object) -> None:
             if _factory.get() in self._creating.intersection(self._list_missing([name])):
                 return  # as in a node, where a listener does not exist before its dependencies
             await self._require([name])
-            for each in method_requirements(definition, cls, attribute, mark):
+            for each in method_requirements(definition, cls, attribute, marker):
                 await self._provide(each.parameter)
             if definition.scope == "application" and name not in self.store.absent:
-                answer = self._core.methods.inject(name, attribute, mark)(event)
+                answer = self._core.methods.inject(name, attribute, marker)(event)
                 if inspect.isawaitable(answer):
                     await answer
 

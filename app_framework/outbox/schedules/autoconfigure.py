@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from app_framework._internal.lazy_exports import lazy_exports
 from app_framework._internal.private_state import PrivateState
 from app_framework.boot import ApplicationContext, ConditionContext, Outcome, auto_configuration, bean, on_condition
-from app_framework.boot.decorators import ScheduledMark, marked_attributes
+from app_framework.boot.decorators import ScheduledMarker, marked_attributes
 from app_framework.boot.tasks.scheduler import Replicas, TaskClaims
 
 if TYPE_CHECKING:
@@ -21,7 +21,9 @@ def has_shared_tasks(context: ConditionContext) -> Outcome:
     is_supported = str(context.environment.get("sql.url")).startswith(("sqlite", "postgres"))
     if not (is_supported and context.find("app_framework.sql.database:SqlDatabase")):
         return Outcome(False, "found neither SQLite nor PostgreSQL in sql.url")
-    marks = (mark for each in context.definitions for _, mark in marked_attributes(each.provided_class, ScheduledMark))
+    marks = (
+        mark for each in context.definitions for _, mark in marked_attributes(each.provided_class, ScheduledMarker)
+    )
     found = any(each.once_per_cluster for each in marks) and not context.find(TaskClaims)
     return Outcome(found, f"found {'a' if found else 'no'} task with once_per_cluster outside of a cluster")
 

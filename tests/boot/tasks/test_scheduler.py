@@ -12,7 +12,7 @@ import pytest
 from app_framework import ApplicationContext, component, scheduled
 from app_framework._internal.clock import Clock, SystemClock
 from app_framework.boot.actuator import EndpointRegistry, EndpointRequest
-from app_framework.boot.decorators import ScheduledMark
+from app_framework.boot.decorators import ScheduledMarker
 from app_framework.boot.events import Events, Ready
 from app_framework.boot.tasks.schedule import Schedule
 from app_framework.boot.tasks.scheduler import ScheduledTask, Scheduler, TaskClaims
@@ -210,7 +210,7 @@ def test_a_nightly_run_that_lasts_into_the_repeated_hour_is_not_repeated() -> No
             begun.append(f"{clock.now():%d %H:%M}")
             await asyncio.sleep(timedelta(minutes=35).total_seconds())
 
-        mark = ScheduledMark(
+        mark = ScheduledMarker(
             Schedule.of(None, "30 2 * * *", "Europe/Vienna"), timedelta(), once_per_cluster=False, retry=False
         )
         scheduler = Scheduler(lambda: [ScheduledTask("till.close", mark, close)], clock, events)
