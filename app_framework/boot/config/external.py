@@ -383,10 +383,10 @@ def near_variables(name: str, prefix: str, shape: Shape, below: ConfigValue) -> 
     nearest: dict[str, int] = {}
     for path in known_paths(shape, below, tokens):
         spellings = (path, path[1:]) if path[0] == _SHORTCUT else (path,)
-    for known in spellings:
-        distance = edit_distance(word, squashed("".join(map(str, known))), slips)
-        if known and distance <= slips:
-            nearest[variable_name(known, prefix)] = distance
+        for known in spellings:
+            distance = edit_distance(word, squashed("".join(map(str, known))), slips)
+            if known and distance <= slips:
+                nearest[variable_name(known, prefix)] = distance
     return tuple(sorted(nearest, key=lambda variable: (nearest[variable], variable)))[:3]
 
 
