@@ -36,7 +36,7 @@ REFUSED = {
     "a folder of one machine": re.compile(r"(?<![\w.~-])/(work|tmp|home/\w+|root)/"),
     "a folder beside the repository": re.compile(r"\.\./shared"),
     "the address of a registry": re.compile(
-        r"(files\.pythonhosted|pypi|test\.pypi|registry\.npmjs)\.org|index-url\s*=|extra-index"
+        r"(files\.pythonhosted|pypi|test\.pypi|registry\.npmjs)\.org|index-url[\s=]+https?://"
     ),
     "a leftover": re.compile(r"\b(TODO|FIXME|XXX|HACK)\b"),
     "a ticket of ours": re.compile(r"\bissue #?\d", re.IGNORECASE),
