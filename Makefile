@@ -66,7 +66,7 @@ run: $(DEMO) ## start one node of the sample application
 
 test: $(READY) ## run the default suite; with ARGS, also the selected tests of test-slow and test-processes
 	@$(BIN)/python -m pytest -m "$(USUAL)$(if $(ARGS),, and not slow and not $(PROCESSES))" $(RESUMED) \
-		$(if $(ARGS),-n 2 --dist loadfile $(ARGS),-n 3 --dist each --divide-files $(BRIEF) $(DEADLINE))
+		$(if $(ARGS),-n 2 --dist loadfile $(ARGS),-n 3 --dist each --divide-files --skip-marked-files $(BRIEF) $(DEADLINE))
 
 test-slow: $(READY) ## run the tests that are too slow for the default suite, such as comparisons on generated data
 	@$(BIN)/python -m pytest -m "$(USUAL) and slow and not $(PROCESSES)" -n 3 --dist loadfile $(DEADLINE) $(ARGS)

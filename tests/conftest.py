@@ -32,6 +32,7 @@ from app_framework.web.autoconfigure import WebAutoConfiguration
 from tests import tools
 from tests.brief_report import BriefReport
 from tests.divided_files import DividedFiles
+from tests.marked_files import MarkedFiles
 from tests.open_connections import OpenConnections
 from tests.passed_tests import PassedTests
 from tests.slowest_files import SlowestFiles
@@ -85,6 +86,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--rewrites", choices=("auto", "always", "never"), default="auto", help=text)
     parser.addoption("--brief", action="store_true", help="print only the progress and the result")
     parser.addoption("--divide-files", action="store_true", help="with --dist each, give each file to one worker")
+    parser.addoption("--skip-marked-files", action="store_true", help="import no file outside of the default suite")
     parser.addoption("--slowest-files", type=int, metavar="N", help="name the N files whose tests took longest")
     parser.addoption("--resume", type=Path, help="a file of passed tests, which this run leaves out and extends")
 
@@ -102,6 +104,8 @@ def pytest_configure(config: pytest.Config) -> None:
         config.pluginmanager.register(BriefReport(config))
     if config.getoption("--divide-files") and hasattr(config, "workerinput"):
         config.pluginmanager.register(DividedFiles(config))
+    if config.getoption("--skip-marked-files"):
+        config.pluginmanager.register(MarkedFiles())
     if count := config.getoption("--slowest-files"):
         config.pluginmanager.register(SlowestFiles(count))
     if passed := config.getoption("--resume"):

@@ -18,6 +18,8 @@ from tests.acceptance.cluster import ClusterNode, cluster, until
 from tests.acceptance.processes import af
 from tests.acceptance.trouble import dripping, remembered_ports, taken, web_server
 
+pytestmark = pytest.mark.over_budget
+
 acceptance = pytest.mark.acceptance
 
 CHANGES = ("register", "deregister", "stop")

@@ -9,6 +9,8 @@ import pytest
 from app_framework.errors import ServiceUnavailableError
 from app_framework.testing import DistributionTestHelper
 
+pytestmark = pytest.mark.over_budget
+
 NORTH = [{"region": "Oslo", "revenue": 3}, {"region": "Turku", "revenue": 5}]
 SOUTH = [{"region": "Bari", "revenue": 7}]
 REGIONS = {"app": ["region"]}

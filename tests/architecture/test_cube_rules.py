@@ -4,7 +4,11 @@ from __future__ import annotations
 
 import ast
 
+import pytest
+
 from tests.architecture.source_tree import ROOT
+
+pytestmark = pytest.mark.over_budget
 
 KNOWN = {"_find_whole", "cube_lineage", "delete_rows"}
 """The functions that take the manager from the context.

@@ -12,6 +12,8 @@ import pytest
 from app_framework import __version__
 from tests.architecture.source_tree import ROOT
 
+pytestmark = pytest.mark.over_budget
+
 PLACES = (
     *("README.md", "CONTRIBUTING.md", "Makefile", ".ci", "app_framework", "benchmarks", "config", "docs"),
     *("sample_app", "starters", "tests/acceptance"),

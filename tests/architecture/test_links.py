@@ -6,6 +6,8 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
+import pytest
+
 from tests.architecture.source_tree import ROOT
 
 FENCE = re.compile(r"^(```|~~~).*?^\1\s*$", re.MULTILINE | re.DOTALL)
@@ -19,6 +21,7 @@ def pages() -> Iterator[Path]:
         yield from sorted(page for page in (ROOT / folder).rglob("*.md") if "site" not in page.parts)
 
 
+@pytest.mark.over_budget
 def test_every_link_between_pages_leads_somewhere() -> None:
     assert [problem for page in pages() for problem in broken_links(page)] == []
 

@@ -9,6 +9,8 @@ import pytest
 
 from tests.architecture.source_tree import ROOT
 
+pytestmark = pytest.mark.over_budget
+
 IMPORT = re.compile(r"^\s*(?:from (tests[\w.]*) import (\([^)]*\)|.*)|import (tests[\w.]*))", re.MULTILINE)
 CODE = re.compile(r"\b[AFJQRS]A\d+\b|\btest_[a-z]{1,2}\d+[a-z]?_")
 OF_THE_WHOLE_PROJECT = {

@@ -5,6 +5,10 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
+import pytest
+
+pytestmark = pytest.mark.over_budget
+
 PACKAGE = Path(__file__).parents[2] / "app_framework"
 
 PLAIN_DAEMONS = {

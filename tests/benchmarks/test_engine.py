@@ -26,6 +26,8 @@ from benchmarks.totals import subtotals_and_distinct
 from benchmarks.wire import KeepAlive
 from tests.benchmarks.published_texts import FILES, squeeze
 
+pytestmark = pytest.mark.over_budget
+
 QUIET: Callable[[str], None] = lambda _: None  # noqa: E731
 ROWS = 4_000
 

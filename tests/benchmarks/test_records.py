@@ -17,6 +17,8 @@ from benchmarks.report import Page
 from benchmarks.sections import SECTIONS, Comparison, Experiment, Section
 from benchmarks.trials import Bound, Figure
 
+pytestmark = pytest.mark.over_budget
+
 
 class Bench:
     """Runs the comparison `routes` and the experiment `writes`."""

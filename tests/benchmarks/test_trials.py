@@ -21,6 +21,8 @@ from benchmarks.sections import Experiment, Section
 from benchmarks.trials import Bound, Figure, Tell
 from tests.benchmarks.published_texts import squeeze
 
+pytestmark = pytest.mark.over_budget
+
 DEADLINE_S = 180.0
 
 

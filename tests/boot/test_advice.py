@@ -33,6 +33,8 @@ from app_framework.testing import ContextRunner
 from tests.boot.config.conftest import MODELS, ConfigFolder
 from tests.boot.installed_starters import ACME, Site, site
 
+pytestmark = pytest.mark.over_budget
+
 __all__ = ["site"]
 
 

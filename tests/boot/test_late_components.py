@@ -22,6 +22,8 @@ from app_framework.boot import (
 from app_framework.boot.lifecycle import LateStartError
 from app_framework.testing import ContextRunner
 
+pytestmark = pytest.mark.over_budget
+
 
 def runs(test: Callable[[], Coroutine[object, object, None]]) -> Callable[[], None]:
     """Run an asynchronous test on an event loop of its own."""

@@ -28,6 +28,8 @@ from app_framework.boot.config.app_properties import AppProperties
 from app_framework.boot.lifecycle import uncounted_time
 from app_framework.testing import ContextRunner
 
+pytestmark = pytest.mark.over_budget
+
 
 class Story(list[str]):
     """What happened, in order."""

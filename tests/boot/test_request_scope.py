@@ -6,6 +6,8 @@ import asyncio
 import sys
 from collections.abc import Iterator
 
+import pytest
+
 from app_framework import bean
 from app_framework.testing import ContextRunner
 
@@ -19,6 +21,7 @@ def session() -> Iterator[Session]:
     yield Session()
 
 
+@pytest.mark.over_budget
 def test_a_component_made_in_a_thread_can_end_at_once() -> None:
     """The thread that makes it may still run when the next one closes it, which shows when threads switch often."""
 

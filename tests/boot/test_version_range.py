@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 
+import pytest
 from hypothesis import given, strategies as st
 from packaging.specifiers import SpecifierSet
 
@@ -14,6 +15,7 @@ clauses = st.tuples(st.sampled_from([">=", "<=", "<", ">"]), releases).map("".jo
 ranges = st.lists(clauses, max_size=3).map(",".join)
 
 
+@pytest.mark.over_budget
 @given(releases, ranges)
 def test_a_release_fits_the_ranges_that_packaging_says_it_fits(version: str, range_: str) -> None:
     """For every range that is compared here."""

@@ -16,7 +16,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-BUDGET_S = 330.0
+BUDGET_S = 230.0
 """Processor seconds while lines are recorded. `make test` then takes about three minutes on two slow cores."""
 WORTH_A_MARK_S = 0.15
 SHARE_MIN = 0.9
@@ -145,7 +145,7 @@ def write_marks(file: Path, names: Iterable[str], *, is_whole_file: bool) -> Non
             if function.name in wanted:
                 first_line = min(node.lineno for node in (function, *function.decorator_list))
                 lines.insert(first_line - 1, f"{' ' * function.col_offset}@{MARK}\n")
-    if "import pytest\n" not in lines:
+    if "import pytest\n" not in lines and any(MARK in line for line in lines):
         lines.insert(end_of_imports, "import pytest\n")
     file.write_text("".join(lines), encoding="utf-8")
 

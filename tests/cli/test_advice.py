@@ -23,6 +23,8 @@ from tests.cli.commands.opened_files import opened as opened
 from tests.cli.conftest import Af
 from tests.examples import sample
 
+pytestmark = pytest.mark.over_budget
+
 STEPS_MAX = 4
 TABLE: list[list[object]] = [["city", "item", "sold"], ["Graz", "tea", 5], ["Wien", "cup", 7], ["Linz", "pot", 20]]
 TEXT = "".join(",".join(map(str, row)) + "\n" for row in TABLE)

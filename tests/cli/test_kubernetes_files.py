@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import httpx
+import pytest
 import yaml
 
 from app_framework.boot.config.app_properties import AppProperties
@@ -62,6 +63,7 @@ def test_the_files_name_each_other() -> None:
     assert read("pod-monitor.yaml")["spec"]["selector"]["matchLabels"] == labels
 
 
+@pytest.mark.over_budget
 def test_a_node_believes_the_ingress_and_is_scraped_with_the_token(installed: Callable[..., Path]) -> None:
     """This machine stands for the network of the pods."""
     installed("web")

@@ -130,6 +130,7 @@ def test_a_blocking_call_in_a_coroutine_names_the_cure(context: ApplicationConte
         context.call(block())
 
 
+@pytest.mark.over_budget
 def test_followers_end_with_the_node() -> None:
     async def main() -> Cubes:
         async with ContextRunner.of(Application("a")).properties(SECURED).start() as running:
@@ -142,6 +143,7 @@ def test_followers_end_with_the_node() -> None:
         asyncio.run(main())["sales"].query("orders")
 
 
+@pytest.mark.over_budget
 def test_an_application_keeps_its_own_beans_of_a_remote_client() -> None:
     remote = RemoteClient("http://elsewhere.invalid", token="unused")
 

@@ -17,6 +17,8 @@ from app_framework.client.topology import NodeTopology, TopologyCache
 from app_framework.testing.virtual_time import run_virtually
 from tests.examples import examples
 
+pytestmark = pytest.mark.over_budget
+
 A, B, C = "http://a", "http://b", "http://c"
 Reply = Callable[[httpx.Request], httpx.Response]
 REPEATABLE = Request("POST", "/do", b"{}", is_retryable=True)

@@ -15,6 +15,8 @@ from app_framework.client import Client, ProblemError, connect, node_choice
 from tests.cli.conftest import Af, af, folder, installed  # noqa: F401 - fixtures
 from tests.documents.http.document_nodes import DocumentCluster, document_nodes, until
 
+pytestmark = pytest.mark.over_budget
+
 
 @pytest.fixture(scope="module")
 def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DocumentCluster]:

@@ -20,6 +20,8 @@ from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.testing.virtual_time import run_virtually
 from tests.cluster.nodes import World, refused, world
 
+pytestmark = pytest.mark.over_budget
+
 
 def store_of(agent: ClusterAgent) -> NodeConsensusStore:
     node = ClusterNode(lambda *_: agent, own_thread=False)

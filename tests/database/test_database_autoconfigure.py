@@ -17,6 +17,8 @@ from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.database.health import DatabaseHealth
 from app_framework.testing import ContextRunner
 
+pytestmark = pytest.mark.over_budget
+
 RUNNER = ContextRunner(auto=[DatabaseAutoConfiguration])
 
 

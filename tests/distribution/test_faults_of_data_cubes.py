@@ -21,6 +21,8 @@ from app_framework.olap.errors import QueryError
 from app_framework.olap.query import CubeQuery
 from app_framework.testing import DataNode, DistributionTestHelper, QueryNode
 
+pytestmark = pytest.mark.over_budget
+
 REGIONS = [f"r{number}" for number in range(6)]
 NODES = ("a", "b", "c")
 STEPS = 50

@@ -31,6 +31,8 @@ from app_framework.olap.partial import PartialAnswer, PartialExecutor, PartialQu
 from app_framework.testing import CubeTester, DataNode, DistributionTestHelper, QueryNode
 from app_framework.testing.virtual_time import until
 
+pytestmark = pytest.mark.over_budget
+
 OSLO: list[dict[str, object]] = [{"region": "Oslo", "revenue": 3}, {"region": "Turku", "revenue": 5}]
 BARI: list[dict[str, object]] = [{"region": "Bari", "revenue": 7}]
 REGIONS = {"app": ["region"]}

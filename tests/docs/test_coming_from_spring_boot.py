@@ -14,6 +14,8 @@ from app_framework._internal import foreign_names
 from app_framework.cli.program import program
 from tests.docs.page import ROOT
 
+pytestmark = pytest.mark.over_budget
+
 PAGE = ROOT / "docs" / "how-to" / "coming-from-spring-boot.md"
 PROPERTIES = (ROOT / "docs" / "reference" / "properties.md").read_text(encoding="utf-8")
 NO_NAMES = ("af ", "scope=", "once_per_cluster=", "yield", "health")

@@ -12,6 +12,8 @@ from tests.docs.conftest import PageFactory
 from tests.docs.page import ROOT, Block, blocks, commands
 from tests.docs.terminal import matches
 
+pytestmark = pytest.mark.over_budget
+
 DOCS = ROOT / "docs"
 NOT_RUN = ("decisions", "internals")
 OWN_TEST = "write-a-starter.md"

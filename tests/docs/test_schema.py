@@ -16,6 +16,8 @@ from app_framework.sql.properties import SqlProperties
 from app_framework.testing import ContextRunner
 from tests.docs.page import ROOT, blocks
 
+pytestmark = pytest.mark.over_budget
+
 OWN_SECTIONS = {"greeting", "http", "jwt", "ops", "prices", "rates"}
 """The sections for which examples have their own classes."""
 OF_OTHER_PROGRAMS = {"alerts.yml", "compose.yaml"}

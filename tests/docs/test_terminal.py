@@ -17,6 +17,8 @@ from tests.docs.page import ROOT, Page
 from tests.docs.ports import SHOWN, Ports
 from tests.docs.terminal import Terminal
 
+pytestmark = pytest.mark.over_budget
+
 AF = """#!/bin/bash
 # Stands for the real command: a node that answers until Ctrl+C, and a status that changes when it is looked at again.
 trap 'exit "${CODE:-0}"' INT

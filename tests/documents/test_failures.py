@@ -27,6 +27,8 @@ from app_framework.testing.virtual_time import run_virtually, until
 from tests.documents.nodes import ADA, Nodes, body, virtually
 from tests.tables.hive import do, hive, value
 
+pytestmark = pytest.mark.over_budget
+
 
 def test_the_first_requests_share_one_store(tmp_path: Path) -> None:
     """A node without a cluster creates its files with the first table or database."""

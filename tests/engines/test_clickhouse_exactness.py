@@ -18,6 +18,8 @@ from app_framework.olap.model.aggregation import AGGREGATIONS
 from tests.engines.one_table import asked, over
 from tests.examples import sample
 
+pytestmark = pytest.mark.over_budget
+
 if TYPE_CHECKING:
     from clickhouse_connect.driver.client import Client
 

@@ -20,6 +20,8 @@ from app_framework.testing import ContextRunner
 from app_framework.verify.conditions import in_json
 from tests.engines.one_table import ADDRESS, asked, runner
 
+pytestmark = pytest.mark.over_budget
+
 clickhouse_connect = pytest.importorskip("clickhouse_connect", reason="needs clickhouse-connect: make peers")
 pytest.importorskip("chdb", reason="needs chdb: make peers")
 

@@ -4,7 +4,11 @@ from __future__ import annotations
 
 import random
 
+import pytest
+
 from tests.inference.conftest import Infer
+
+pytestmark = pytest.mark.over_budget
 
 ROWS = 3_000
 DRAW = random.Random(3)

@@ -12,6 +12,8 @@ from app_framework.inference import InferredApplication, tables_of_files
 from tests.inference.conftest import Infer, open_files, write
 from tests.inference.sample_files import FLIGHTS
 
+pytestmark = pytest.mark.over_budget
+
 
 def references(application: InferredApplication) -> set[str]:
     return {str(each.reference) for each in application.references}

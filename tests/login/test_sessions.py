@@ -28,6 +28,8 @@ from app_framework.testing.virtual_time import until
 from app_framework.web import principal_of
 from tests.login.own_users import BROWSER, runner
 
+pytestmark = pytest.mark.over_budget
+
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApplicationContext]:

@@ -16,6 +16,8 @@ from app_framework.mcp.protocol import CAPABILITIES_KEY, NEWEST, VERSION_KEY
 from app_framework.testing import ContextRunner
 from tests.mcp.shop import AUTO, MODEL, ROWS, RULES, ask
 
+pytestmark = pytest.mark.over_budget
+
 
 def runner(folder: Any, model: str) -> ContextRunner:
     (folder / "sales.csv").write_text(ROWS)

@@ -14,6 +14,8 @@ from app_framework.messaging.memory import MemoryNetwork
 from app_framework.testing.virtual_time import until
 from tests.messaging.conftest import Wire
 
+pytestmark = pytest.mark.over_budget
+
 
 class Inbox:
     """A handler that keeps what it gets."""

@@ -21,6 +21,8 @@ from app_framework.testing.virtual_time import until
 from tests.messaging.conftest import Wire
 from tests.messaging.handlers import Held, echo
 
+pytestmark = pytest.mark.over_budget
+
 
 def test_a_service_that_is_given_up_finishes_its_calls(wire: Wire) -> None:
     async def talk(a: Messenger, b: Messenger) -> None:

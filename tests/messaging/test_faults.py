@@ -19,6 +19,8 @@ from app_framework.messaging.memory import BUFFER_BYTES_MAX, MemoryNetwork
 from app_framework.messaging.messenger import Call, Messenger
 from app_framework.testing.virtual_time import run_virtually
 
+pytestmark = pytest.mark.over_budget
+
 
 async def echo(call: Call) -> bytes:
     return call.data

@@ -39,6 +39,8 @@ from tests.acceptance.trouble import nats_server
 from tests.certificates import Certificates
 from tests.messaging.applications import RUNNER, answer, on_nats
 
+pytestmark = pytest.mark.over_budget
+
 
 @asynccontextmanager
 async def stranger(directory: Path) -> AsyncIterator[NatsServer]:

@@ -23,6 +23,8 @@ from tests.messaging.conftest import Wire
 from tests.messaging.handlers import Held, echo
 from tests.messaging.traces import new_traceparent
 
+pytestmark = pytest.mark.over_budget
+
 
 def test_a_request_is_answered(wire: Wire) -> None:
     """Also an empty one, with an empty answer."""

@@ -15,6 +15,8 @@ from app_framework.messaging.messengers import Messengers, UnknownMessengerError
 from app_framework.messaging.subject import check_pattern, check_subject, headers_size, literal_prefix, matches
 from tests.messaging.traces import new_traceparent
 
+pytestmark = pytest.mark.over_budget
+
 WORDS = st.text("abc1-", min_size=1, max_size=3)
 SUBJECTS = st.lists(WORDS, min_size=1, max_size=4).map(".".join)
 PATTERNS = st.lists(WORDS | st.just("*"), min_size=1, max_size=4).map(".".join) | SUBJECTS.map(lambda s: s + ".>")

@@ -19,6 +19,8 @@ from app_framework.olap import Cube, CubeDefinition, CubeQuery, MeasureOverflowE
 from app_framework.olap.execution import arrow
 from app_framework.olap.execution.diagnosis import diagnose
 
+pytestmark = pytest.mark.over_budget
+
 
 def opened(
     columns: Mapping[str, str],

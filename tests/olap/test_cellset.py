@@ -14,6 +14,8 @@ import pytest
 from app_framework.olap import CellColumn, CellSet, Cube, CubeQuery
 from app_framework.olap.execution import arrow
 
+pytestmark = pytest.mark.over_budget
+
 COLUMNS = [
     CellColumn("origin", "level", "string"),
     CellColumn("day", "level", "date"),

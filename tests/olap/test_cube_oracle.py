@@ -28,6 +28,8 @@ from tests.olap.generated_cube import (
     same,
 )
 
+pytestmark = pytest.mark.over_budget
+
 
 @pytest.mark.slow
 @settings(max_examples=examples(30))

@@ -11,6 +11,8 @@ import pytest
 from app_framework.olap import Cube, CubeQuery
 from tests.examples import sample
 
+pytestmark = pytest.mark.over_budget
+
 
 def numbers(cube: Cube, *measures: str, **question: object) -> dict[object, object]:
     """Ask for measures by one level and return the first of them by member."""

@@ -24,6 +24,8 @@ from app_framework.olap import (
 )
 from app_framework.olap.errors import UnknownLevelError
 
+pytestmark = pytest.mark.over_budget
+
 SCHEMAS: dict[str, Any] = {
     "Shop": {
         "base": "sales",

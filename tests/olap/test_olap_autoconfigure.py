@@ -19,6 +19,8 @@ from app_framework.testing import ContextRunner, GoldenFiles
 from app_framework.testing.virtual_time import until
 from tests.olap.configured_cube import RUNNER, SALES
 
+pytestmark = pytest.mark.over_budget
+
 
 def test_a_yaml_file_is_enough() -> None:
     """Without a catalog one holds all cubes; the node's name stands beside the version."""

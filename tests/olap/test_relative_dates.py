@@ -19,6 +19,8 @@ from app_framework.testing import DistributionTestHelper
 from app_framework.verify.proof import prove
 from tests.olap.set_clock import SetClock
 
+pytestmark = pytest.mark.over_budget
+
 UNITS: dict[str, relativedelta] = {
     "day": relativedelta(days=1),
     "week": relativedelta(weeks=1),

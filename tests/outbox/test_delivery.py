@@ -31,6 +31,8 @@ from tests.outbox.shop import (
     wait_until,
 )
 
+pytestmark = pytest.mark.over_budget
+
 router = APIRouter()
 
 

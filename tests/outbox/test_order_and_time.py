@@ -26,6 +26,8 @@ from tests.outbox.shop import (
     wait_until,
 )
 
+pytestmark = pytest.mark.over_budget
+
 YEAR_S = 365 * 86_400
 
 

@@ -19,6 +19,8 @@ from app_framework.testing import MessageTester, fresh_database
 from tests.outbox.shop import Invoices, OrderPlaced, create_tables, list_billed, make_runner, query, wait_until
 from tests.sql.pgbouncer import run_pgbouncer
 
+pytestmark = pytest.mark.over_budget
+
 SHORT_STOP = {"app.lifecycle.timeout-per-phase": "200ms"}
 
 

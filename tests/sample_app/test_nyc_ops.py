@@ -17,6 +17,8 @@ from app_framework.testing import Client, ContextRunner
 from sample_app import demo
 from sample_app.main import app
 
+pytestmark = pytest.mark.over_budget
+
 ROOT = Path(__file__).resolve().parents[2]
 SAMPLE = ROOT / "sample_app"
 

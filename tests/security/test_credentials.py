@@ -23,6 +23,8 @@ from app_framework.security.credentials import WORKERS
 from app_framework.security.password import Cost
 from app_framework.testing.virtual_time import until
 
+pytestmark = pytest.mark.over_budget
+
 CHEAP = Cost(2, 1, 1)
 TOKEN = "0123456789abcdef"
 

@@ -29,6 +29,8 @@ from app_framework.testing import Client, ContextRunner
 from app_framework.testing.virtual_time import until
 from app_framework.web import WebApp
 
+pytestmark = pytest.mark.over_budget
+
 FILES = {
     "orders.csv": "store,customer,revenue,cost,day\ns1,Albers Ltd,10,4,2024-01-17\ns2,Zwetschge,98765,777,2024-02-11\n",
     "stores.csv": "store,region,city\ns1,EU,Wien\ns2,US,Boston\n",

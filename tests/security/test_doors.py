@@ -21,6 +21,8 @@ from app_framework.security import (
 from app_framework.security.access_rules import READS, WEBSOCKET
 from app_framework.security.errors import ROLELESS
 
+pytestmark = pytest.mark.over_budget
+
 READER, WRITER, ADMIN = Role
 
 TABLE = [

@@ -11,6 +11,8 @@ from app_framework.security.autoconfigure import SecurityAutoConfiguration
 from app_framework.security.password import QUICK
 from app_framework.testing import ContextRunner
 
+pytestmark = pytest.mark.over_budget
+
 runner = ContextRunner(auto=[SecurityAutoConfiguration])
 
 

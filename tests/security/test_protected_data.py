@@ -25,6 +25,8 @@ from app_framework.web import WebApp
 from app_framework.web.autoconfigure import WebAutoConfiguration
 from tests.examples import sample
 
+pytestmark = pytest.mark.over_budget
+
 USERS = {"ana": "reader", "wim": "writer", "adm": "admin"}
 PAY = 987654321
 SECRETS = (str(PAY), "pay_total", "Zwetschge")

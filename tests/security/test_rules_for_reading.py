@@ -19,6 +19,8 @@ from app_framework.security.rule_owners import NodeRules, Reach
 from app_framework.testing import Client, ContextRunner
 from app_framework.web import WebApp
 
+pytestmark = pytest.mark.over_budget
+
 ROOT = Path(__file__).parents[2]
 MODEL = """
 server.enabled: false

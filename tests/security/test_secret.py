@@ -13,6 +13,8 @@ from app_framework.security import ClusterSecret, SecretTooShortError
 from app_framework.security.autoconfigure import SecurityAutoConfiguration
 from app_framework.testing import ContextRunner
 
+pytestmark = pytest.mark.over_budget
+
 SECRET = "correct horse battery staple"
 
 

@@ -35,6 +35,8 @@ from app_framework.testing import ContextRunner
 from app_framework.web import WebApp, exception_handler
 from app_framework.web.autoconfigure import WebAutoConfiguration
 
+pytestmark = pytest.mark.over_budget
+
 INSERT = text("INSERT INTO orders VALUES (:name, :parent)")
 BROKEN = "broken off"
 

@@ -18,6 +18,8 @@ from app_framework.sql import transaction
 from app_framework.sql.autoconfigure import SqlAutoConfiguration
 from app_framework.testing import ContextRunner, rolled_back
 
+pytestmark = pytest.mark.over_budget
+
 runner = ContextRunner(auto=[SqlAutoConfiguration])
 NOTES = table("notes", column("id"))
 ADD = NOTES.insert().values(id=1)

@@ -14,6 +14,8 @@ from app_framework.client import Client
 from app_framework.testing import ContextRunner
 from tests.sql_endpoint.differential.servers import AUTO, Connection
 
+pytestmark = pytest.mark.over_budget
+
 NOTICE = "These measures are null in single rows: mean. Use MEASURE(…) with GROUP BY."
 ROWS = """store,price,units,sold,paid
 1,1.5,2,2025-12-31 23:00:00,2025-12-31T18:29:00Z

@@ -21,6 +21,8 @@ from app_framework.web.serving.server import bind
 from tests.mcp.shop import MODEL, ROWS, RULES
 from tests.sql_endpoint.starters import AUTO
 
+pytestmark = pytest.mark.over_budget
+
 SALES, BOARD = "a-token-of-an-assistant-0123456789", "another-token-of-somebody-0123456789"
 BY_REGION = "SELECT region, MEASURE(revenue), count(DISTINCT city) AS cities FROM sales GROUP BY region ORDER BY 1"
 

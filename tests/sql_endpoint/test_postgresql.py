@@ -23,6 +23,8 @@ from tests.sql_endpoint.differential.comparison import (
 from tests.sql_endpoint.differential.fragments import Fragment, Statement, sql
 from tests.sql_endpoint.differential.statements import generate
 
+pytestmark = pytest.mark.over_budget
+
 TOOL_STATEMENTS = Path(__file__).parent / "catalogue" / "tool_statements.sql"
 TOOLS = dict(re.findall(r"^-- (\w+: .*)\n([^;]*);", TOOL_STATEMENTS.read_text(encoding="utf-8"), re.MULTILINE))
 

@@ -22,6 +22,8 @@ from tests.starters import settings_probe
 from tests.starters.installation import ROOT, Installation, Installer
 from tests.starters.settings_probe import CUBE, SAMPLES
 
+pytestmark = pytest.mark.over_budget
+
 INCLUDED = {
     "clickhouse": "olap",
     "cluster": "nats web",

@@ -23,6 +23,8 @@ from app_framework.boot.decorators import AutoConfigurationMarker, marker_of
 from app_framework.boot.starters import auto_configuration_of, with_included
 from tests.examples import sample
 
+pytestmark = pytest.mark.over_budget
+
 ROOT = Path(__file__).resolve().parents[2]
 AUTO_CONFIGURATION = "app_framework.auto_configuration"
 IN_SERVER = ["cluster", "database", "documents", "messaging", "nats", "olap", "sql-endpoint", "studio", "web"]

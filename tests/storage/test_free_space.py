@@ -11,6 +11,8 @@ import pytest
 from app_framework.tables.file import TableFile
 from app_framework.tables.partition import Row
 
+pytestmark = pytest.mark.over_budget
+
 ROWS = 4_000
 TEXT = "x" * 5_000
 

@@ -22,6 +22,8 @@ from tests.studio.actions.accessibility import RULES
 from tests.studio.pivot_page import Pivot
 from tests.studio.shop import AUTO
 
+pytestmark = pytest.mark.over_budget
+
 SALES = """day,product,employee_id,unit_price,quantity,balance
 2024-12-30,Nail,1,2.5,1e2,10.5
 2024-12-30,Drill,2,100,1,20

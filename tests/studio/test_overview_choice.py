@@ -13,6 +13,8 @@ from app_framework.studio.periods.coverage import Coverage
 from app_framework.testing import ContextRunner
 from tests.studio.shop import AUTO
 
+pytestmark = pytest.mark.over_budget
+
 MODEL = """
 server: {port: 0}
 database: {tables: {orders: {source: {csv: orders.csv}}}}

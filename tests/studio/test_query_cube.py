@@ -13,6 +13,8 @@ from app_framework.messaging.autoconfigure import MessagingAutoConfiguration
 from app_framework.testing import Client, ContextRunner
 from tests.studio.shop import AUTO, MODEL, ROWS
 
+pytestmark = pytest.mark.over_budget
+
 DISTRIBUTED = """
 distribution:
   data-cubes: {sales: {application: shop}}

@@ -14,6 +14,8 @@ import pytest
 from app_framework.olap.model.aggregation import AGGREGATIONS, describe_aggregations
 from tests.studio.scripts import Evaluate, ScriptError, run_scripts
 
+pytestmark = pytest.mark.over_budget
+
 MODULES = [f"pivot/model/{name}" for name in ("derived", "fields", "filter", "format", "formula", "layout")]
 MODULES += [*(f"pivot/query/{name}" for name in ("flat_query", "grid", "queries", "scope")), "charts/time_axis"]
 LEVELS = {"city": "string", "item": "string", "id": "int64", "day": "date", "version": "string"}

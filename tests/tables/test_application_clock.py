@@ -4,9 +4,13 @@ from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
 
+import pytest
+
 from app_framework import Clock
 from app_framework.testing import Client, ContextRunner
 from tests.tables.declared_table import YAML
+
+pytestmark = pytest.mark.over_budget
 
 BEGIN = datetime(2031, 5, 6, tzinfo=UTC)
 

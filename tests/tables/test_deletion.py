@@ -15,6 +15,8 @@ from app_framework.tables.record import TableSettings
 from app_framework.testing.virtual_time import LoopClock
 from tests.tables.hive import Hive, hive, simulate
 
+pytestmark = pytest.mark.over_budget
+
 KINDS: list[dict[str, Any]] = [{"partitions": 8}, {"on_split": "available"}, {"policy": "consensus", "partitions": 2}]
 kinds = pytest.mark.parametrize("kind", KINDS, ids=["owned", "available", "consensus"])
 

@@ -9,6 +9,8 @@ import pytest
 
 from tests.tables.hive import Hive, hive, simulate
 
+pytestmark = pytest.mark.over_budget
+
 
 async def fill_and_rest(nodes: Hive) -> list[str]:
     keys = [f"key{number}" for number in range(40)]

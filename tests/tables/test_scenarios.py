@@ -16,6 +16,8 @@ from app_framework.tables.summary import summary_of
 from app_framework.testing.virtual_time import run_virtually
 from tests.tables.hive import Hive, do, hive, value
 
+pytestmark = pytest.mark.over_budget
+
 
 async def ask(nodes: Hive, node: str, stream: str, **fields: object) -> object:
     """Send a tuple to a stream as a message from a node."""

@@ -21,6 +21,8 @@ from app_framework.testing import (
 )
 from tests.examples import sample
 
+pytestmark = pytest.mark.over_budget
+
 NORTH: list[dict[str, object]] = [
     {"region": "Oslo", "product": "tea", "revenue": 3},
     {"region": "Oslo", "product": "rum", "revenue": 4},

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from datetime import date, timedelta
 
+import pytest
+
 from app_framework.testing import CubeTester
 from app_framework.verify import verify
 
@@ -44,6 +46,7 @@ def advice(measures: Mapping[str, object]) -> str:
         return "\n".join(verify(tester.cube, questions_max=1).advice)
 
 
+@pytest.mark.over_budget
 def test_a_doubtful_model_gets_advice() -> None:
     found = advice(SOLD | DOUBTFUL)
     assert [expected for expected in ADVICE if expected not in found] == []

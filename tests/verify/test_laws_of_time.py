@@ -22,6 +22,8 @@ from tests.engines.sample import AUTO
 from tests.examples import examples, sample
 from tests.verify.calendars import ALONG_TIME, BY_DATE, CALENDARS, DAYS, SPELLINGS, Spelling
 
+pytestmark = pytest.mark.over_budget
+
 QueryDocument = dict[str, Any]
 Numbers = dict[frozenset[tuple[str, object]], tuple[object, ...]]
 Cubes = Callable[[str], CubeTester]

@@ -19,6 +19,8 @@ from app_framework.verify.proof import NoProofError, Proof
 from tests.examples import sample
 from tests.verify.calendars import ALONG_TIME, SPELLINGS
 
+pytestmark = pytest.mark.over_budget
+
 
 def run(proof: Proof, folder: Path, monkeypatch: pytest.MonkeyPatch) -> object:
     """Run the statement in a new DuckDB, in the folder with the rows."""

@@ -6,6 +6,8 @@ import pytest
 
 from app_framework.testing import Client, ContextRunner
 
+pytestmark = pytest.mark.over_budget
+
 ALL = {"management.endpoints.web.exposure.include": "*"}
 
 

@@ -11,6 +11,8 @@ from app_framework.boot import ApplicationContext, Events, bean
 from app_framework.testing import ContextRunner
 from app_framework.web import WebApp, WebServer
 
+pytestmark = pytest.mark.over_budget
+
 HEAVY = ("duckdb", "fastapi", "jinja2", "orjson", "pyarrow", "starlette", "uvicorn")
 
 

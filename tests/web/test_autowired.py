@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator, Iterator
 from typing import Annotated
 
+import pytest
 from fastapi import APIRouter, Depends, WebSocket
 from starlette.requests import Request
 from starlette.responses import StreamingResponse
@@ -13,6 +14,8 @@ from starlette.responses import StreamingResponse
 from app_framework.boot import ConfigProperties, Field, Lazy, Named, bean, component
 from app_framework.testing import AsyncClient, Client, ContextRunner
 from app_framework.web import Autowired, WebApp, autowired_types
+
+pytestmark = pytest.mark.over_budget
 
 
 class Greeter:

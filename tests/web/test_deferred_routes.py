@@ -11,6 +11,8 @@ from app_framework.testing import Client, ContextRunner
 from app_framework.web import Later, Routes, WebApp
 from app_framework.web.routing import LaterRoutes
 
+pytestmark = pytest.mark.over_budget
+
 MODEL = """
 database: {tables: {sales: {columns: {city: string}}}}
 schemas: {Shop: {base: sales, cubes: {sales: auto}}}

@@ -16,6 +16,8 @@ from app_framework.errors import UserError
 from app_framework.testing import ContextRunner
 from app_framework.web import Autowired, exception_handler
 
+pytestmark = pytest.mark.over_budget
+
 
 class StockError(Exception):
     """An error of the application."""

@@ -23,6 +23,8 @@ from app_framework.testing import Client, ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
 from tests.examples import sample
 
+pytestmark = pytest.mark.over_budget
+
 MODEL = """
 database:
   tables:

@@ -26,6 +26,8 @@ from app_framework.security.properties import SecurityProperties
 from app_framework.testing import AsyncClient, Client, ContextRunner
 from app_framework.web import WebApp, principal_of
 
+pytestmark = pytest.mark.over_budget
+
 TOKEN = "0123456789abcdef0123"
 ADMIN, ANA, BOB = ("admin", "admin's password"), ("ana", "ana's password"), ("bob", "bob's pässword")
 

@@ -15,6 +15,8 @@ from app_framework.database import Database
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.testing import ContextRunner
 
+pytestmark = pytest.mark.over_budget
+
 MB = 1 << 20
 V2 = "30 23 0:26 / /sys/fs/cgroup ro,nosuid,nodev,noexec,relatime - cgroup2 cgroup rw,nsdelegate,memory_recursiveprot"
 V1 = """\

@@ -12,6 +12,8 @@ from app_framework.boot.config.properties import ConfigProperties, Field
 from tests.boot.config.conftest import ConfigFolder
 from tests.boot.config.models import HealthProperties, ManagementProperties, RecursiveProperties
 
+pytestmark = pytest.mark.over_budget
+
 
 @pytest.mark.parametrize("key", ["connect-timeout", "connect_timeout", "connectTimeout"])
 def test_three_spellings_of_a_field_are_one(folder: ConfigFolder, key: str) -> None:

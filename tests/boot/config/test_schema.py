@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 from typing import Any
 
+import pytest
+
 from app_framework._internal.installation import install_command
 from app_framework.boot.config.schema import json_schema
 from tests.boot.config.conftest import MODELS
@@ -15,6 +17,8 @@ from tests.boot.config.models import (
     OldProperties,
     RecursiveProperties,
 )
+
+pytestmark = pytest.mark.over_budget
 
 PLACEHOLDER = {"type": "string", "pattern": r"^.*\$\{.*\}.*$"}
 

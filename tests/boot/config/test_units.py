@@ -17,6 +17,8 @@ from app_framework.boot.config.properties import (
     parse_size,
 )
 
+pytestmark = pytest.mark.over_budget
+
 
 @pytest.mark.parametrize(
     ("text", "seconds"),

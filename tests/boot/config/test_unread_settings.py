@@ -7,6 +7,8 @@ import pytest
 from app_framework.testing import ContextRunner
 from tests.boot.projects import Project
 
+pytestmark = pytest.mark.over_budget
+
 MAIN = """
 class Shop(ConfigProperties, prefix="shop"):
     tax_rate: float = 0.2

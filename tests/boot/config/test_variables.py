@@ -15,6 +15,8 @@ from app_framework.boot.origin import Origin
 from tests.boot.config.conftest import MODELS, ConfigFolder
 from tests.examples import examples
 
+pytestmark = pytest.mark.over_budget
+
 
 @pytest.mark.parametrize(
     ("variable", "text", "key", "value"),

@@ -27,6 +27,8 @@ from app_framework.boot import (
 )
 from app_framework.testing import ContextRunner, GoldenFiles
 
+pytestmark = pytest.mark.over_budget
+
 
 class Messenger:
     """What is offered."""

@@ -13,6 +13,8 @@ from app_framework._internal.clock import Clock
 from app_framework.boot import ConfigProperties, Health, HealthIndicator
 from app_framework.testing import ContextRunner
 
+pytestmark = pytest.mark.over_budget
+
 
 def settings_of(prefix: str) -> type[ConfigProperties]:
     """Return a class called `Settings`, as every second module has one."""

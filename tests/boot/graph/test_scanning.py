@@ -14,6 +14,8 @@ from app_framework.errors import UserError
 from app_framework.testing import Client, ContextRunner
 from tests.boot.projects import Project
 
+pytestmark = pytest.mark.over_budget
+
 MAIN = {"main.py": 'app = Application("shop", scan="shop")'}
 AF = Path(sys.executable).with_name("af")
 BOMB = "raise RuntimeError('imported')"

@@ -13,6 +13,8 @@ from app_framework.boot import ConfigProperties, SecretStr
 from app_framework.boot.management.redaction import Redactor, known_secrets
 from app_framework.testing import ContextRunner
 
+pytestmark = pytest.mark.over_budget
+
 
 class KeyProperties(ConfigProperties, prefix="key"):
     """One declared secret, one by its name, one inside a text."""

@@ -29,6 +29,8 @@ from app_framework.web.autoconfigure import WebAutoConfiguration
 from tests.client.documents.network import Network
 from tests.documents.http.document_nodes import DocumentCluster, DocumentNode, document_nodes, until
 
+pytestmark = pytest.mark.over_budget
+
 JOHN, DOE = {"Name": "John"}, {"Name": "Doe"}
 
 

@@ -16,6 +16,8 @@ from app_framework.client import ConcurrencyError, DocumentExistsError, Document
 from app_framework.client.documents.errors import DocumentTypeError, SessionError
 from tests.documents.http.document_nodes import DocumentNode, document_nodes
 
+pytestmark = pytest.mark.over_budget
+
 
 @dataclass
 class User:

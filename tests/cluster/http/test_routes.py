@@ -12,6 +12,8 @@ from app_framework.testing import Client, ContextRunner
 from tests.cluster.fake_cluster import FakeCluster
 from tests.cluster.nodes_in_process import URLS, Node, running
 
+pytestmark = pytest.mark.over_budget
+
 
 @pytest.fixture
 def cluster() -> FakeCluster:

@@ -14,6 +14,8 @@ from app_framework.testing.virtual_time import run_virtually
 from tests.cluster.nodes import World, refused, world
 from tests.examples import sample
 
+pytestmark = pytest.mark.over_budget
+
 
 def run(folder: Path, scenario: Callable[[World], Awaitable[None]]) -> None:
     async def within() -> None:

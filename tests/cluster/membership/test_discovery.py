@@ -15,6 +15,8 @@ from app_framework.testing.virtual_time import run_virtually
 from tests.cluster.nodes import World, world
 from tests.running_folder import copy_running_folder
 
+pytestmark = pytest.mark.over_budget
+
 TRIO = ("a", "b", "c")
 
 

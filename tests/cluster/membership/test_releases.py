@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
+import pytest
+
 from app_framework import __version__
 from app_framework._internal.features import Feature
 from app_framework.cluster.membership.agent import ClusterAgent
@@ -30,6 +32,7 @@ def lacking(agent: ClusterAgent, feature: Feature) -> set[str]:
     return {*agent.session.releases.lacking(feature)}
 
 
+@pytest.mark.over_budget
 def test_a_node_that_has_just_started_knows_the_release_of_one_that_is_away(tmp_path: Path) -> None:
     """Witnesses do not count among the nodes that lack a feature, because they get no work."""
 

@@ -5,10 +5,13 @@ from __future__ import annotations
 from dataclasses import replace
 from random import Random
 
+import pytest
 from hypothesis import given, settings, strategies as st
 
 from tests.cluster.linearizability import NEVER, Operation, Read, Value, Write, explained
 from tests.examples import examples
+
+pytestmark = pytest.mark.over_budget
 
 SEEDS = st.integers(0, 10**9)
 

@@ -20,6 +20,8 @@ from app_framework.cluster.errors import (
 from app_framework.cluster.store.interface import VALUE_BYTES_MAX, Change, ConsensusStore, Entry
 from tests.cluster.stores import JetStreamKind, LocalKind, NatsCluster, RemoteKind, StoreKind, first, run, won
 
+pytestmark = pytest.mark.over_budget
+
 RACES = 60
 WRITERS = 6
 

@@ -13,6 +13,8 @@ from app_framework.database import Database, DatabaseLimits, Insert
 from app_framework.database.commits import checkpoints
 from tests.database.commits.keyed_rows import KEYED
 
+pytestmark = pytest.mark.over_budget
+
 
 def test_a_checkpoint_follows_a_number_of_transactions(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(checkpoints, "TRANSACTIONS_MAX", 3)

@@ -30,6 +30,8 @@ from app_framework.database import (
 from app_framework.database.engine.duckdb import Cursor
 from app_framework.database.versions.history import DataView
 
+pytestmark = pytest.mark.over_budget
+
 ORDERS = Table("orders", columns={"id": "bigint", "city": "text", "price": "decimal(8,2)", "day": "date"}, key=["id"])
 LINES = Table("lines", columns={"order_id": "bigint", "n": "int"})
 Rows = list[tuple[object, ...]]

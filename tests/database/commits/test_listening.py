@@ -10,6 +10,8 @@ import pytest
 
 from app_framework.database import CommitNews, Condition, Database, Delete, Insert, InvalidRowsError, Table
 
+pytestmark = pytest.mark.over_budget
+
 TABLES = [Table("a", columns={"x": "int"}), Table("b", columns={"x": "int"}, key="x")]
 PATIENCE_S = 30.0
 

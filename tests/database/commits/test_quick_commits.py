@@ -28,6 +28,8 @@ from app_framework.database.model.values import ValueRefusedError, column_reader
 from tests.database.commits.keyed_rows import KEYED, rows_at
 from tests.examples import examples
 
+pytestmark = pytest.mark.over_budget
+
 PLAIN = Table("plain", columns={"n": "int", "x": "text"})
 KEPT = 3
 

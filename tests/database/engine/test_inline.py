@@ -14,6 +14,8 @@ from app_framework.database.model.datatype import BIGINT
 from app_framework.errors import ServiceUnavailableError
 from app_framework.testing.virtual_time import run_virtually
 
+pytestmark = pytest.mark.over_budget
+
 
 @pytest.fixture
 def database() -> Database:

@@ -26,6 +26,8 @@ from app_framework.database import (
 from app_framework.database.database import core_of
 from app_framework.errors import ServiceUnavailableError
 
+pytestmark = pytest.mark.over_budget
+
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
 

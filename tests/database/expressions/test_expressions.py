@@ -9,6 +9,8 @@ import pytest
 from app_framework.database import Database, DataType, ExpressionError, ExpressionParser, Table
 from app_framework.database.expressions.parser import Name, UnresolvedNameError
 
+pytestmark = pytest.mark.over_budget
+
 COLUMNS = {"a": "bigint", "s": "smallint", "price": "decimal(15,2)", "day": "date", "name": "varchar", "ü": "double"}
 
 

@@ -12,6 +12,8 @@ from pyarrow import parquet
 from app_framework.database import Database, ModelError, Source, Table
 from tests.database.lakes.lake_tables import Iceberg, assert_equal, configure, load, make_rows
 
+pytestmark = pytest.mark.over_budget
+
 
 def add_delete_file(lake: Iceberg, rows: pa.Table, **more: object) -> None:
     """Commit a delete file for the partition of Graz, in a manifest of deletes."""

@@ -18,6 +18,8 @@ from app_framework.database import Database, ModelError, Source, Table
 from tests.database.lakes.lake_tables import Delta, Iceberg, Lake, configure, lake, load, make_rows, wait_for  # noqa: F401
 from tests.examples import sample
 
+pytestmark = pytest.mark.over_budget
+
 MOMENTS = [datetime(2025, 3, 30, tzinfo=UTC) + timedelta(microseconds=n) for n in (-1, 0, 400, 900, 3_600_000_000)]
 TIMES = [
     *("'2025-03-30'", "DATE '2025-03-30'", "'2025-03-30 00:00:00.0004'", "TIMESTAMP '2025-03-30 00:00:00.0009'"),

@@ -7,6 +7,8 @@ import pytest
 from app_framework.database import Database, Insert, InvalidRowsError, ModelError, Reference, Source, Table
 from app_framework.database.model.schema import ReferenceSyntaxError
 
+pytestmark = pytest.mark.over_budget
+
 
 def keyed(name: str, /, **columns: str) -> Table:
     return Table(name, columns=columns or {"id": "bigint", "next": "bigint"})

@@ -16,6 +16,8 @@ from app_framework.database.model.datatype import DataType
 from app_framework.database.reading.description import describe_file
 from app_framework.database.reading.file_table import FileReader
 
+pytestmark = pytest.mark.over_budget
+
 LATE = 1_050
 """So many rows are more than those from which types are guessed first."""
 

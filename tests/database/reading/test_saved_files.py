@@ -29,6 +29,8 @@ from app_framework.database.parsing.spreadsheet import write_sheet
 from app_framework.database.reading import small_file
 from tests.examples import sample
 
+pytestmark = pytest.mark.over_budget
+
 zstd = import_module("compression.zstd" if sys.version_info >= (3, 14) else "backports.zstd")
 Sale = tuple[int, str, Decimal, date, str, bool, str | None]
 SALES: list[Sale] = [

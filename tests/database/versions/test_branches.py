@@ -25,6 +25,8 @@ from app_framework.database import (
 from tests.database.versions.stock import LOG, STOCK, opened, rows
 from tests.examples import examples
 
+pytestmark = pytest.mark.over_budget
+
 
 def test_what_is_written_to_a_branch_is_seen_there_only() -> None:
     """And what is written to master afterwards is not seen in the branch."""

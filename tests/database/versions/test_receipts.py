@@ -9,6 +9,8 @@ import pytest
 
 from app_framework.database import Condition, Database, Delete, Insert, InvalidRowsError, Receipt, Source, Table
 
+pytestmark = pytest.mark.over_budget
+
 SALES = Table("sales", columns={"n": "int"})
 MONDAY = Receipt("files", "monday.csv", "d1", size=7, changed_ns=1)
 

@@ -15,6 +15,8 @@ from app_framework.database.engine.duckdb import Engine
 from app_framework.database.model.changes import Condition
 from app_framework.olap import Cube, CubeDefinition, CubeQuery
 
+pytestmark = pytest.mark.over_budget
+
 NOTES = Table("notes", columns={"shop": "bigint"})
 
 

@@ -22,6 +22,8 @@ from app_framework.testing import ContextRunner
 from app_framework.testing.virtual_time import until
 from tests.olap.access.ruled_shop import AUTO, as_user
 
+pytestmark = pytest.mark.over_budget
+
 Nodes = dict[str, ApplicationContext]
 
 USERS = """

@@ -20,6 +20,8 @@ from app_framework.olap.errors import (
 from app_framework.olap.partial import PartialCell, PartialCuboid, PartialQuery
 from app_framework.testing import DataNode, DistributionTestHelper, QueryNode
 
+pytestmark = pytest.mark.over_budget
+
 ROWS: list[dict[str, object]] = [
     {"region": "Oslo", "customer": "ada", "revenue": 3},
     {"region": "Bari", "customer": "bob", "revenue": 4},

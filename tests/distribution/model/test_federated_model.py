@@ -15,6 +15,8 @@ from app_framework.olap.planner.plan import plan_query
 from app_framework.testing import GoldenFiles
 from tests.distribution.published import SALES, a_cube
 
+pytestmark = pytest.mark.over_budget
+
 STOCK = CubeDefinition.of(
     "stock",
     base="stock",

@@ -14,6 +14,8 @@ from app_framework.distribution.errors import InvalidContributionError
 from app_framework.olap import Cube, CubeDefinition
 from tests.distribution.published import SALES, a_cube
 
+pytestmark = pytest.mark.over_budget
+
 
 @pytest.fixture(scope="module")
 def cube() -> Cube:

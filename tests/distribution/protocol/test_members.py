@@ -22,6 +22,8 @@ from app_framework.olap.partial.query import PartialCuboid, PartialQuery
 from tests.distribution.published import a_contribution, an_outline, paths_of
 from tests.examples import examples
 
+pytestmark = pytest.mark.over_budget
+
 ROWS: list[dict[str, object]] = [
     {
         "i": i, "city": i % 7, "text": f"c{i % 13}" if i % 11 else None, "flag": i % 5 == 0, "n": i - 50,

@@ -11,6 +11,8 @@ from app_framework.olap import QueryError
 from app_framework.olap.partial import PartialCell, PartialCuboid, PartialQuery
 from app_framework.testing import DistributionTestHelper, QueryNode
 
+pytestmark = pytest.mark.over_budget
+
 SALES: list[dict[str, object]] = [
     {"item": "tea", "shop": "N", "units": 3, "price": 2, "cost": 1},
     {"item": "cup", "shop": "N", "units": 1, "price": 4, "cost": 1},

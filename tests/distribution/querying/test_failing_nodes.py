@@ -20,6 +20,8 @@ from app_framework.olap import Drillthrough
 from app_framework.olap.partial import PartialAnswer
 from app_framework.testing import DataNode, DistributionTestHelper, QueryNode
 
+pytestmark = pytest.mark.over_budget
+
 OSLO: list[dict[str, object]] = [{"region": "Oslo", "revenue": 3}, {"region": "Turku", "revenue": 5}]
 BARI: list[dict[str, object]] = [{"region": "Bari", "revenue": 7}]
 REGIONS = {"app": ["region"]}

@@ -13,6 +13,8 @@ import pytest
 from app_framework.testing import DistributionTestHelper, JoinRefusedError
 from tests.examples import sample
 
+pytestmark = pytest.mark.over_budget
+
 MOMENT = datetime(2024, 6, 1, 12, tzinfo=timezone(timedelta(hours=5)))
 FIRST = datetime(2024, 1, 1, tzinfo=UTC)
 NAIVE = FIRST.replace(tzinfo=None)

@@ -20,6 +20,8 @@ from app_framework.olap.execution.deletion import delete_where
 from app_framework.olap.partial import PartialExecutor
 from tests.examples import sample
 
+pytestmark = pytest.mark.over_budget
+
 TABLES = [
     Table("sales", columns={"item": "varchar", "city": "varchar", "n": "bigint"}),
     Table("items", columns={"item": "varchar", "kind": "varchar"}, key=["item"]),

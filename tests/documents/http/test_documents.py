@@ -20,6 +20,8 @@ from app_framework.documents.storage.database_file import Page, new_log_id
 from app_framework.web import ServerProperties
 from tests.documents.http.document_nodes import DocumentCluster, document_nodes
 
+pytestmark = pytest.mark.over_budget
+
 DOCS = "/databases/Spade/docs"
 
 

@@ -25,6 +25,8 @@ from app_framework.web import WebApp
 from tests.certificates import Certificates
 from tests.documents.http.document_nodes import DEADLINE_S, DocumentCluster, document_nodes, until
 
+pytestmark = pytest.mark.over_budget
+
 Nodes = DocumentCluster
 STRANGE_ID = "users/%25 é/7 a+b?"
 

@@ -11,6 +11,8 @@ import pytest
 from tests.documents.http.document_nodes import DocumentCluster, document_nodes
 from tests.examples import sample
 
+pytestmark = pytest.mark.over_budget
+
 NAMES = {"database": "Spade", "table": "entries", "id": "users/1", "key": "k", "name": "file", "node": "a"}
 
 

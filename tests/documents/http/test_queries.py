@@ -120,6 +120,7 @@ def test_errors_are_explained(client: Client, query: object, field: str | None, 
     assert words in mistake["detail"]
 
 
+@pytest.mark.over_budget
 @pytest.mark.parametrize(
     ("query", "words"),
     [

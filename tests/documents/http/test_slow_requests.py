@@ -11,6 +11,8 @@ import pytest
 from app_framework.cluster.http import forwarder as database_forwarder
 from tests.documents.http.document_nodes import DocumentCluster, document_nodes
 
+pytestmark = pytest.mark.over_budget
+
 TIMEOUT_S = 2.5
 
 

@@ -20,6 +20,8 @@ from app_framework.web.autoconfigure import WebAutoConfiguration
 from tests.documents.http.document_nodes import DocumentCluster, DocumentNode, document_nodes, until
 from tests.documents.http.receiver import receiving
 
+pytestmark = pytest.mark.over_budget
+
 SHOP = "/databases/Shop"
 
 

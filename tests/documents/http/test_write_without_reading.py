@@ -14,6 +14,8 @@ from app_framework.testing import Client, ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
 from tests.documents.http.document_nodes import DocumentCluster, document_nodes
 
+pytestmark = pytest.mark.over_budget
+
 SECRET = "Zwetschge"
 DOCS, VALUES, TRANSACTIONS = (f"/databases/Spade/{name}" for name in ("docs", "compare-exchange", "transactions"))
 ENTRIES = "/tables/entries/entries"

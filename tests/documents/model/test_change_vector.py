@@ -7,6 +7,8 @@ from hypothesis import given, strategies as st
 
 from app_framework.documents.model.change_vector import CHARS_MAX, ChangeVector, InvalidVectorError
 
+pytestmark = pytest.mark.over_budget
+
 TABLE = [
     ("A:1", "B:2", "conflict", "A:1,B:2", -1),
     ("A:3,B:1", "A:3", "newer", "A:3,B:1", 1),

@@ -10,6 +10,8 @@ from app_framework.documents.errors import DatabaseChangeError
 from app_framework.testing.virtual_time import run_virtually
 from tests.tables.hive import do, hive, value
 
+pytestmark = pytest.mark.over_budget
+
 
 def test_databases_are_placed_on_nodes_that_can_have_them(tmp_path: Path) -> None:
     async def main() -> None:

@@ -23,6 +23,8 @@ from app_framework.documents.tasks.subscription import ReadDocuments
 from app_framework.documents.tasks.subscription_reader import read_batch
 from tests.documents.replicas import Replicas
 
+pytestmark = pytest.mark.over_budget
+
 
 class Pair:
     """Two replicas of one database that exchange their changes only when a test says so."""

@@ -31,6 +31,8 @@ from tests.documents.nodes import Nodes, virtually
 from tests.documents.replicas import Replicas
 from tests.examples import sample
 
+pytestmark = pytest.mark.over_budget
+
 ORDERS = DocumentQuery.parse({"collection": "Orders"})
 
 

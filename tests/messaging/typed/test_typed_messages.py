@@ -95,6 +95,7 @@ def over_nats(server: NatsServer) -> dict[str, object]:
     }
 
 
+@pytest.mark.over_budget
 @pytest.mark.parametrize("has_server", [False, True])
 def test_listeners_hear_what_successful_requests_publish(shared_server: NatsServer, has_server: bool) -> None:
     runner = ContextRunner.of(app).properties(over_nats(shared_server) if has_server else {})
@@ -253,6 +254,7 @@ def test_all_mistakes_are_named_with_their_lines() -> None:
     assert "Set sql.url" in failure.action
 
 
+@pytest.mark.over_budget
 def test_listeners_that_would_never_run_are_refused() -> None:
     @bean
     def hidden() -> object:

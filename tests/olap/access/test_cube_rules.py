@@ -28,6 +28,8 @@ from app_framework.testing.virtual_time import until
 from app_framework.web import WebApp
 from tests.olap.access.ruled_shop import EU, MODEL, RULES, as_user, opened
 
+pytestmark = pytest.mark.over_budget
+
 OTHERS = "US,Boston,Zwetschge,gold,98765,900,2024-02-11\nAS,Tokio,Zwetschge,gold,43210,30,2024-05-05\n"
 SECRETS = ("Boston", "Tokio", "Zwetschge", "gold", "98765", "43210", "141975", "margin", "profit", "latest", "Albers")
 """Members and numbers of rows that Ana must not read, and what is hidden from her."""

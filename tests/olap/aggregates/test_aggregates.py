@@ -25,6 +25,8 @@ from tests.olap.generated_cube import CITIES, FACTS, LEVELS, REGIONS, SHOPS, dat
 from tests.olap.model import ordered_levels as level_order
 from tests.olap.planner import generated_calculations as calculated
 
+pytestmark = pytest.mark.over_budget
+
 MONTHS = [("Mar", 3, 1, 5), ("Jan", 1, 1, 3), (None, 9, None, 1), ("Dec", 12, 4, 2), ("Apr", 4, 2, 4), ("Jan", 1, 1, 7)]
 ALL_LEVELS = ["region", "shop_name", "shop", "origin_country", "from_city", "target_country", "word", "flag", "day"]
 EXACT = ["rows", "words", "big_sum", "price_sum", "value", "price_avg", "long_price", "shops", "mean_price"]

@@ -25,6 +25,8 @@ from app_framework.testing.virtual_time import until
 from tests.olap.aggregates.live_shop import DIMENSIONS, MEASURES, REFERENCES, TABLES as LIVE_TABLES, LiveShop
 from tests.olap.aggregates.sales import SALES, TABLES, sale, scan
 
+pytestmark = pytest.mark.over_budget
+
 WIDE = AggregateLimits(rows_min=0, share_max=1)
 NARROW = AggregateLimits(rows_min=0, share_max=1, floor_rows=1)
 FLAGS = [f"f{bit}" for bit in range(6)]

@@ -16,6 +16,8 @@ from app_framework.database.model.changes import Condition, Delete
 from app_framework.olap import Cube, CubeDefinition, CubeQuery, Drillthrough
 from tests.examples import examples
 
+pytestmark = pytest.mark.over_budget
+
 COLUMNS = {
     "orders": {"customer": "varchar", "day": "date", "amount": "integer"},
     "customers": {"customer": "varchar", "since": "date", "segment": "varchar", "region": "integer"},

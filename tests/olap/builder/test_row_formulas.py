@@ -13,6 +13,8 @@ from app_framework.olap.interfaces import Queryable
 from app_framework.security.cube_rules import ReadablePart
 from app_framework.verify.proof import prove
 
+pytestmark = pytest.mark.over_budget
+
 LINES = "shop,item,price,units,cost,sum(x),note\nA,nail,2,100,1,1,a\nA,drill,100,1,60,2,b\nB,nail,3,10,1,4,c\n"
 MEASURES = {
     "units": {"sum": "units"},

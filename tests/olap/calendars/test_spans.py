@@ -17,6 +17,8 @@ from app_framework.olap.execution.calendar_cache import CalendarReader
 from app_framework.testing import CubeTester
 from tests.examples import examples, sample
 
+pytestmark = pytest.mark.over_budget
+
 FIRST = date(2023, 1, 20)
 DAYS = [FIRST + timedelta(number) for number in range(450)]
 TABLE = [

@@ -7,6 +7,8 @@ import pytest
 from app_framework.olap import CubeQuery, QueryError
 from app_framework.testing import CubeTester, DistributionTestHelper
 
+pytestmark = pytest.mark.over_budget
+
 HOUR, TEXT = "date_trunc('hour', ts)", "strftime(ts, '%Y-%m-%d %H')"
 # Clocks in Europe change on 30 March. Some hours and one day have no rows.
 TIMES = [

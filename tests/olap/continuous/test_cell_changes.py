@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import math
 
+import pytest
 from hypothesis import given, strategies as st
 
 from app_framework.olap import CellColumn, CellSet
 from app_framework.olap.continuous.state import NOISE, changes_between, settled
+
+pytestmark = pytest.mark.over_budget
 
 COLUMNS = [CellColumn("size", "level", "double"), CellColumn("sold", "measure", "double")]
 SIZES = st.sampled_from([None, float("nan"), 0.0, 1.0, 2.5, math.inf])

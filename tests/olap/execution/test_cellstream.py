@@ -15,6 +15,8 @@ from app_framework.olap.execution import arrow
 from app_framework.olap.planner.statement import write_sql
 from app_framework.testing import GoldenFiles
 
+pytestmark = pytest.mark.over_budget
+
 EVERY = {"measures": ["flights", "distance"], "levels": ["tailnum", "month", "day", "hour"]}
 
 

@@ -21,6 +21,8 @@ from app_framework.web.autoconfigure import WebAutoConfiguration
 from app_framework.web.serving.request_context import RequestContext
 from tests.acceptance.cluster import until
 
+pytestmark = pytest.mark.over_budget
+
 MODEL = """
 database:
   path: app.duckdb

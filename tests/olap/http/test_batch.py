@@ -24,6 +24,8 @@ from app_framework.web.autoconfigure import WebAutoConfiguration
 from app_framework.web.content import encoding
 from tests.olap.http.shop import ARROW, MODEL, QUERY, ROWS
 
+pytestmark = pytest.mark.over_budget
+
 
 @pytest.fixture(scope="module")
 def context(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApplicationContext]:

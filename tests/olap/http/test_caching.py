@@ -21,6 +21,8 @@ from app_framework.testing import AsyncClient, Client, ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
 from tests.examples import examples
 
+pytestmark = pytest.mark.over_budget
+
 MODEL = """
 database:
   tables: {sales: {columns: {id: bigint, city: varchar, amount: bigint}, key: [id]}, visits: {columns: {n: int}}}

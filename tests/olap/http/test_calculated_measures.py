@@ -13,6 +13,8 @@ from app_framework.olap.autoconfigure import OlapAutoConfiguration
 from app_framework.testing import Client, ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
 
+pytestmark = pytest.mark.over_budget
+
 ROWS = """day,city,amount,weight
 2013-01-01,Oslo,3,0.5
 2013-01-01,Rome,5,NaN

@@ -18,6 +18,8 @@ from app_framework.testing import Client, ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
 from tests.olap.http.shop import ARROW, QUERY, client, context
 
+pytestmark = pytest.mark.over_budget
+
 __all__ = ["client", "context"]
 
 Ask = Callable[..., Any]

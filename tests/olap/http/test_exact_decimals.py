@@ -21,6 +21,8 @@ from app_framework.testing import ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
 from tests.olap.http.prices import FINE, LARGE, MODEL, PRICES, ROWS, post
 
+pytestmark = pytest.mark.over_budget
+
 WIDEST = "999999999999999999999999999999999999.99"
 AUTO = [WebAutoConfiguration, OlapAutoConfiguration, DatabaseAutoConfiguration]
 

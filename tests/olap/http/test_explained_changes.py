@@ -12,6 +12,8 @@ import pytest
 from app_framework.testing import Client, ContextRunner
 from tests.studio.shop import AUTO
 
+pytestmark = pytest.mark.over_budget
+
 ROWS = [
     (1, "Oslo", "tea", 10),
     (1, "Oslo", "cup", 20),

@@ -7,6 +7,7 @@ import io
 from typing import Any
 
 import pyarrow as pa
+import pytest
 from hypothesis import HealthCheck, given, settings, strategies as st
 
 from app_framework.testing import Client
@@ -24,6 +25,8 @@ from tests.olap.http.shop import (
     client,
     context,
 )
+
+pytestmark = pytest.mark.over_budget
 
 __all__ = ["client", "context"]
 

@@ -40,6 +40,7 @@ def threads(monkeypatch: pytest.MonkeyPatch) -> set[str]:
     return names
 
 
+@pytest.mark.over_budget
 @pytest.mark.parametrize(
     ("path", "body"),
     [

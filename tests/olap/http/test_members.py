@@ -11,6 +11,8 @@ from app_framework.olap.autoconfigure import OlapAutoConfiguration
 from app_framework.testing import Client, ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
 
+pytestmark = pytest.mark.over_budget
+
 MODEL = """
 server: {port: 0}
 database: {tables: {sales: {columns: {item: text}}}}

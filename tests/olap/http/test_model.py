@@ -13,6 +13,8 @@ from app_framework.olap.autoconfigure import OlapAutoConfiguration
 from app_framework.testing import Client, ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
 
+pytestmark = pytest.mark.over_budget
+
 ROWS = """shipped,size,amount
 2024-12-30,small,3
 2024-02-29,large,5

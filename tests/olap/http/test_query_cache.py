@@ -10,6 +10,8 @@ from app_framework.database import Database, Insert, Table
 from app_framework.olap import Cube, CubeDefinition, CubeQuery
 from app_framework.olap.http.answer_cache import BODY_BYTES_MAX, QUERIES_MAX, ParsedQuery, QueryCache
 
+pytestmark = pytest.mark.over_budget
+
 QUERY = CubeQuery(measures=["lines"])
 JSON, CSV = "application/json", "text/csv"
 

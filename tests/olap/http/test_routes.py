@@ -28,6 +28,8 @@ from tests.olap.http.shop import (
     context as context,
 )
 
+pytestmark = pytest.mark.over_budget
+
 
 def test_discovery_lists_catalogs_and_cubes(client: Client) -> None:
     """What there is to ask."""

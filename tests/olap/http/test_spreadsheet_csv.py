@@ -13,6 +13,8 @@ from app_framework.sql_endpoint.autoconfigure import SqlEndpointAutoConfiguratio
 from app_framework.testing import Client, ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
 
+pytestmark = pytest.mark.over_budget
+
 NAMES = ["\tTab", "+1", "-2+3", "=HYPERLINK(1)", "@SUM(1)", "a=1"]
 DEFUSED = ["'\tTab", "'+1", "'-2+3", "'=HYPERLINK(1)", "'@SUM(1)", "a=1"]
 MODEL = {

@@ -22,6 +22,8 @@ from app_framework.testing import Client, ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
 from app_framework.web.errors import NotInWorkbookError
 
+pytestmark = pytest.mark.over_budget
+
 MODEL = """
 database:
   tables:

@@ -28,6 +28,8 @@ from app_framework.verify.random_queries import QueryGenerator
 from tests.olap.generated_cube import same
 from tests.olap.partial.splitting import split_table
 
+pytestmark = pytest.mark.over_budget
+
 
 def answer(folder: Path, rows: str, columns: Mapping[str, str], **measures: Mapping[str, Any]) -> tuple[object, ...]:
     """Return the one row of a cube over a few rows of CSV."""

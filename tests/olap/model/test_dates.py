@@ -21,6 +21,8 @@ from tests.olap.generated_cube import maybe
 from tests.olap.oracle import OracleCube, OracleMeasure
 from tests.olap.shared_databases import SharedDatabases
 
+pytestmark = pytest.mark.over_budget
+
 COLUMNS = {"day": "date", "at": "timestamp", "zoned": "timestamptz", "name": "varchar"}
 ROWS = [
     {"day": "2024-12-30", "at": "2024-12-31T23:59:00", "zoned": "2024-12-31T23:59:00-02:00", "name": "a"},

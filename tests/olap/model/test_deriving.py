@@ -16,6 +16,8 @@ from tests.olap.configured_cube import RUNNER
 from tests.olap.generated_cube import COLUMNS, FACTS, database, same
 from tests.olap.oracle import OracleCube, OracleMeasure, mean, total, values
 
+pytestmark = pytest.mark.over_budget
+
 SALES = {
     "id": "bigint", "customer": "integer", "region": "varchar", "paid": "boolean", "shipped": "date",
     "amount": "decimal(10,2)", "weight": "double",

@@ -22,6 +22,8 @@ from tests.olap.generated_cube import FACTS, SHOPS, database, maybe, same
 from tests.olap.model.ordered_levels import CHOICES, cube, month
 from tests.olap.oracle import OracleCube, OracleMeasure
 
+pytestmark = pytest.mark.over_budget
+
 ORDERS = """name,number,quarter,amount
 Mar,3,1,5
 Jan,1,1,3

@@ -63,6 +63,7 @@ def test_each_mistake_is_told_once_at_its_place(database: Database, golden: Gold
     golden("mistakes-one-by-one.txt", "\n".join(f"{text}\n  {place}: {said}\n" for text, place, said in told))
 
 
+@pytest.mark.over_budget
 @pytest.mark.parametrize(
     "measure",
     [

@@ -18,6 +18,8 @@ from app_framework.olap.partial import distributable
 from tests.olap.model.own_aggregations import cube_of, opened
 from tests.olap.partial.splitting import SplitCube
 
+pytestmark = pytest.mark.over_budget
+
 ROWS = [{"shop": n % 3, "item": "ab"[n % 2], "amount": n} for n in range(30)]
 
 

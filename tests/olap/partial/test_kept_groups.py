@@ -12,6 +12,8 @@ from app_framework.database.model.changes import Condition, Delete
 from app_framework.olap import CubeDefinition, CubeQuery
 from tests.olap.partial.splitting import SplitCube, split_table
 
+pytestmark = pytest.mark.over_budget
+
 COLUMNS = {"shop": "varchar", "day": "integer", "price": "decimal(9,2)", "weight": "double", "word": "varchar"}
 SALES = CubeDefinition.of(
     "sales",

@@ -14,6 +14,8 @@ from app_framework.olap.partial.executor import bind, write_frame
 from app_framework.olap.planner.cells import BaseRows
 from app_framework.testing import GoldenFiles
 
+pytestmark = pytest.mark.over_budget
+
 QUESTIONS: dict[str, dict[str, object]] = {
     "parts": {
         "measures": ["flights", "cancelled_pct", "avg_dep_delay"],

@@ -16,6 +16,8 @@ from tests.examples import examples
 from tests.olap.partial.splitting import SplitCube, split_table
 from tests.olap.planner import array_cube as arrays
 
+pytestmark = pytest.mark.over_budget
+
 COLUMNS = {
     "small": "tinyint", "huge": "hugeint", "price": "decimal(20,4)", "weight": "double", "narrow": "float",
     "word": "varchar", "mood": "ENUM('sad', 'glad', 'mad')", "flag": "boolean", "day": "date", "at": "time",

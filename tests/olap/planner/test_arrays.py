@@ -46,6 +46,8 @@ from tests.olap.oracle import (
 )
 from tests.olap.planner.array_cube import COLUMNS, DEFINITION, MEASURES
 
+pytestmark = pytest.mark.over_budget
+
 
 def asked(rows: Sequence[Mapping[str, object]], query: CubeQuery, definition: CubeDefinition = DEFINITION) -> Any:
     """Return the rows of an answer over some trades."""

@@ -15,6 +15,8 @@ from app_framework.testing import DistributionTestHelper
 from tests.examples import examples
 from tests.olap.shared_databases import SharedDatabases
 
+pytestmark = pytest.mark.over_budget
+
 COLUMNS = {"sales": {"day": "date", "shop": "varchar", "v": "bigint"}}
 ROWS = [
     {"day": date(year, month, 15), "shop": shop, "v": v}

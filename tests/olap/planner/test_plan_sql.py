@@ -48,6 +48,7 @@ def test_a_question_becomes_this_plan_and_this_sql(flights: Cube, golden: Golden
     golden(f"{name}.sql", f"/*\n{plan}\n*/\n{statement}\n-- {list(statement.parameters)}\n")
 
 
+@pytest.mark.over_budget
 @pytest.mark.parametrize("name", QUESTIONS)
 def test_the_statement_is_one_that_the_engine_takes(flights: Cube, name: str) -> None:
     assert flights.query_sync(CubeQuery.parse(QUESTIONS[name])).columns

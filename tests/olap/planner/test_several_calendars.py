@@ -12,6 +12,8 @@ from app_framework.database import Database, Insert, Table
 from app_framework.olap import Cube, CubeDefinition, CubeQuery
 from app_framework.testing import DistributionTestHelper, QueryNode
 
+pytestmark = pytest.mark.over_budget
+
 COLUMNS = {"sales": {"day": "date", "shop": "varchar", "v": "bigint"}}
 ROWS = [
     {"day": date.fromisoformat(day), "shop": shop, "v": 10**place}

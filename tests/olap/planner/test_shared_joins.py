@@ -10,6 +10,8 @@ import pytest
 from app_framework.database import Database, Insert, Table
 from app_framework.olap import Cube, CubeDefinition, CubeQuery
 
+pytestmark = pytest.mark.over_budget
+
 COUNT = 3
 OVER_A_MEASURE: Mapping[str, Mapping[str, object]] = {
     "share": {"share": "m{}", "hierarchy": "Kind"},

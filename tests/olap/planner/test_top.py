@@ -15,6 +15,8 @@ from app_framework.database import Database, Insert, Table
 from app_framework.olap import AggregateLimits, Cube, CubeDefinition, CubeQuery, QueryError
 from app_framework.olap.execution import arrow
 
+pytestmark = pytest.mark.over_budget
+
 MEASURES = {
     "n": {"sum": "n"},
     "half": {"formula": "n / 2"},

@@ -36,6 +36,8 @@ from tests.examples import sample
 from tests.sql.conftest import MARIADB
 from tests.sql.copying.copied_tables import copying, rows, run, runner, until
 
+pytestmark = pytest.mark.over_budget
+
 
 @pytest.fixture(autouse=True)
 def _failures_are_repeated_soon(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -27,6 +27,8 @@ from app_framework.testing import ContextRunner
 from tests.certificates import Certificates
 from tests.tools import find_server
 
+pytestmark = pytest.mark.over_budget
+
 runner = ContextRunner(auto=[SqlAutoConfiguration])
 drivers = pytest.mark.parametrize("driver", ["psycopg", "asyncpg"])
 

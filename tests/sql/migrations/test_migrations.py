@@ -21,6 +21,8 @@ from app_framework.testing import ContextRunner, fresh_database
 from tests.sql.conftest import MARIADB
 from tests.sql.migrations.projects import empty as empty, runner
 
+pytestmark = pytest.mark.over_budget
+
 
 def models(*columns: str, **info: str) -> MetaData:
     """The tables `shops` and `orders`, which has further columns."""

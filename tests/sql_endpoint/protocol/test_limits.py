@@ -22,6 +22,8 @@ from app_framework.sql_endpoint.protocol.session import SessionLimits
 from tests.certificates import Certificates
 from tests.sql_endpoint.duckdb_statements import AnyLogin, sql_server
 
+pytestmark = pytest.mark.over_budget
+
 ENDLESS = "SELECT count(*) FROM range(100000000) a, range(100000000) b WHERE (a.range * b.range) % 7 = 3"
 STARTUP = struct.pack("!I", 3 << 16) + b"user\0ana\0\0"
 

@@ -23,6 +23,8 @@ from app_framework.sql_endpoint.protocol.messages import PROTOCOL, message
 from tests.sql_endpoint.protocol.psql import psql
 from tests.sql_endpoint.protocol.secured_node import MODEL, runner
 
+pytestmark = pytest.mark.over_budget
+
 TOKEN, HASHED_TOKEN = "a-token-of-a-report-0123456789", "a-token-with-a-hash-0123456789"
 UNUSUAL = "Gru\u0308ße,\u00a0\u2168=1"
 SECRETS = {

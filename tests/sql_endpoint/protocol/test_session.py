@@ -42,6 +42,7 @@ def rows(connection: Connection, sql: str) -> list[Any]:
     return [row[0] for row in cursor.fetchall()] if cursor.description else [cursor.statusmessage]
 
 
+@pytest.mark.over_budget
 def test_a_failed_transaction_refuses_statements_until_its_end(connection: Connection) -> None:
     status = connection.info
     assert rows(connection, "BEGIN") == ["BEGIN"]
@@ -76,6 +77,7 @@ def test_settings_end_with_their_transaction(connection: Connection) -> None:
     assert rows(connection, "RESET statement_timeout; SHOW statement_timeout") == ["0"]
 
 
+@pytest.mark.over_budget
 @pytest.mark.parametrize(
     ("command", "name", "value"),
     [
@@ -134,6 +136,7 @@ def test_a_mistake_is_shown_at_its_place(connection: Connection) -> None:
     assert refused.value.diag.statement_position == "14"
 
 
+@pytest.mark.over_budget
 def test_cursors_move_in_all_directions(connection: Connection) -> None:
     rows(connection, "BEGIN; DECLARE c SCROLL CURSOR FOR SELECT * FROM range(1, 6)")
     moves = {

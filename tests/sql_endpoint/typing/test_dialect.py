@@ -22,6 +22,7 @@ def connection():
         yield connection
 
 
+@pytest.mark.over_budget
 @pytest.mark.parametrize(
     ("written", "value"),
     [
@@ -78,6 +79,7 @@ def test_columns_without_a_name_get_that_of_postgres(cursor):
     ]
 
 
+@pytest.mark.over_budget
 @pytest.mark.parametrize(
     ("statement", "state", "position", "reason"),
     [

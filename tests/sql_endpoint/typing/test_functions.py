@@ -8,6 +8,8 @@ from app_framework.sql_endpoint.syntax.syntax_tree import children
 from app_framework.sql_endpoint.typing.dialect import parse
 from app_framework.sql_endpoint.typing.signatures import signatures
 
+pytestmark = pytest.mark.over_budget
+
 ROWS = [row for rows in signatures().values() for row in rows]
 PERMITTED = {name for row in ROWS for name in re.findall(r"\w+", row.template or row.name)}
 """The functions of DuckDB that the table of signatures leads to."""

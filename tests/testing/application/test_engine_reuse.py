@@ -18,6 +18,8 @@ from app_framework.database.engine.duckdb import Cursor
 from app_framework.database.errors import DatabaseError, ModelError
 from app_framework.testing import ContextRunner, DistributionTestHelper
 
+pytestmark = pytest.mark.over_budget
+
 Opener = Callable[[], AbstractContextManager[Database]]
 RUNNER = ContextRunner([DatabaseAutoConfiguration]).yaml("database: {tables: {t: {columns: {x: bigint}}}}")
 STATE = """

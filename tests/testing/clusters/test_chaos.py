@@ -127,6 +127,7 @@ def test_an_async_test_is_told_how_to_write_it(distribution: DistributionTestHel
     asyncio.run(test())
 
 
+@pytest.mark.over_budget
 @given(st.sets(st.integers(1, 20), max_size=4))
 def test_shrinking_keeps_exactly_the_faults_that_a_failure_needs(needed: set[int]) -> None:
     assert shrink(range(1, 21), needed.issubset, runs_max=1_000) == (tuple(sorted(needed)), True)

@@ -22,6 +22,8 @@ from app_framework.testing import Client, ContextRunner
 from app_framework.web import Autowired, WebApp
 from app_framework.web.autoconfigure import WebAutoConfiguration
 
+pytestmark = pytest.mark.over_budget
+
 RUNNER = ContextRunner([WebAutoConfiguration]).properties({"server.enabled": False})
 
 

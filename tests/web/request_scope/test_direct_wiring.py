@@ -27,6 +27,8 @@ from app_framework.web.autowired import Resolver
 from app_framework.web.request_scope import direct_wiring
 from app_framework.web.scope_keys import REQUEST_CONTEXT
 
+pytestmark = pytest.mark.over_budget
+
 
 class Journal(list[str]):
     """The events of a request, in their order."""

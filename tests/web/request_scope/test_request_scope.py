@@ -22,6 +22,8 @@ from app_framework.errors import FrameworkError
 from app_framework.testing import Client, ContextRunner
 from app_framework.web import Autowired
 
+pytestmark = pytest.mark.over_budget
+
 
 class Journal(list[str]):
     """What happened, in order."""

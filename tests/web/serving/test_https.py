@@ -51,6 +51,7 @@ def name_of_server(url: str) -> str:
     return shown.stdout.decode().rpartition("=")[2].strip()
 
 
+@pytest.mark.over_budget
 def test_requests_are_encrypted_and_links_say_so(
     listening: ContextRunner, certificates: Certificates, caplog: pytest.LogCaptureFixture
 ) -> None:

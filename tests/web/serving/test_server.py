@@ -27,6 +27,8 @@ from app_framework.web import PortInUseError, WebServer
 from app_framework.web.autoconfigure import WebAutoConfiguration
 from app_framework.web.serving.server import bind, command_shown, owner_of_port, safe_address
 
+pytestmark = pytest.mark.over_budget
+
 HOLD_PORT = """
 import socket, sys
 listener = socket.create_server(("127.0.0.1", 0))

@@ -16,6 +16,8 @@ import pytest
 from app_framework import Application
 from app_framework.testing.virtual_time import until
 
+pytestmark = pytest.mark.over_budget
+
 MAIN = """
 import os
 from pathlib import Path

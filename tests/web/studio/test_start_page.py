@@ -11,6 +11,8 @@ from app_framework.testing import Client, ContextRunner
 from app_framework.web import StudioItem, StudioSection
 from app_framework.web.pages import CONTENT_SECURITY_POLICY
 
+pytestmark = pytest.mark.over_budget
+
 
 class OrdersSection(StudioSection):
     """A section of a starter, with names that must be escaped."""
