@@ -318,7 +318,7 @@ class ClusterAutoConfiguration:
                 default_name=node_name_of(app.name),
                 wants=properties.node.type,
                 cluster_id=properties.id,
-                seeds=[url_of(each, scheme) for each in properties.peers],
+                seeds=[url_of(peer, scheme) for peer in properties.peers],
                 bootstrap=may_found,
                 expects=properties.bootstrap_expect if may_found else 0,
                 secret=secret,
@@ -385,14 +385,14 @@ class ClusterAutoConfiguration:
     @failure_analyzer
     def explain_refusal(self, error: NodeRefusedError, environment: Environment) -> FailureAnalysis:
         """Explain which node refuses this one and why, and where the settings of this node were written."""
-        said, _, advice = str(error).rpartition(". ")
-        if not said:
-            said, advice = advice, "Fix it and restart"
+        reason, _, advice = str(error).rpartition(". ")
+        if not reason:
+            reason, advice = advice, "Fix it and restart"
         facts = [f"answered by {error.node}"] if "://" in error.node else []
         keys = [key for key in ("cluster.id", "cluster.node.name", "cluster.secret") if key in advice]
         facts += [f"{key}: {environment.origin(key)}" for key in keys if environment.contains(key)]
         beside = f" ({'; '.join(facts)})" if facts else ""
-        description = f"{said[:1].upper()}{said[1:]}{beside}."
+        description = f"{reason[:1].upper()}{reason[1:]}{beside}."
         return FailureAnalysis(description, f"{advice}.")
 
     @bean
@@ -439,7 +439,7 @@ class ClusterInfo(InfoContributor):
         self._node = node
 
     def info(self) -> Mapping[str, object]:
-        """Return the versions by node; None for a node of which nothing has been heard."""
+        """Return the versions by node; None for a node that has not reported its version."""
         return {"cluster": {"versions": {member.id: member.version for member in self._node.view().nodes}}}
 
 
@@ -461,7 +461,7 @@ class ClusterMeters:
             "cluster.nodes": ("Members of the cluster.", lambda view: len(view.nodes)),
             "cluster.nodes.active": (
                 "Members that are ACTIVE.",
-                lambda view: sum(each.status == "ACTIVE" for each in view.nodes),
+                lambda view: sum(member.status == "ACTIVE" for member in view.nodes),
             ),
         }
         for name, (description, value) in gauges.items():
@@ -509,7 +509,7 @@ def rules_of(properties: ClusterProperties) -> ClusterRules:
 def address_of(environment: Environment) -> NodeAddress:
     """Return the address on which a node accepts connections of other nodes, besides HTTP.
 
-    Without a secret it is loopback, because the secret keeps strangers out.
+    Without a secret it is loopback, because the secret keeps other machines out.
     """
     properties = environment.bind(ClusterProperties)
     wanted = properties.address or str(environment.get("server.address", LOOPBACK)).strip("[]")

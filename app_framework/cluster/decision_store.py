@@ -1,4 +1,4 @@
-"""The store in which a node keeps decisions, with or without a cluster."""
+"""The store in which a node keeps cluster metadata, with or without a cluster."""
 
 from __future__ import annotations
 

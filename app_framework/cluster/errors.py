@@ -15,7 +15,7 @@ UserError
 │   └── SecretMissingError
 ├── OperationRefusedError      a member cannot be removed now
 ├── UnknownOperationError      another node called an unknown operation
-├── UnreachableNodeError       the URL to register does not answer
+├── UnreachableNodeError       the URL to register does not respond
 ├── RemoteOperationError       the error that another node sent
 └── ClusterDataError           the node's own folder cannot be used: another process, another cluster, damaged
     └── StorageInUseError      another process has the keyed tables or documents of the folder open
@@ -25,10 +25,10 @@ FrameworkError
 
 ServiceUnavailableError
 ├── StoreWriteError            the disk does not accept a decision; nothing was written
-├── PeerUnavailableError       another node cannot answer now; has its error
+├── PeerUnavailableError       another node cannot respond now; has its error
 ├── NoQuorumError              nothing was written: no majority of the voters can be reached
-├── UnknownOutcomeError        no answer in time; the write may have happened
-├── StoreMovedError            the decisions have moved to another store; try again there
+├── UnknownOutcomeError        no response in time; the write may have happened
+├── StoreMovedError            the cluster metadata has moved to another store; try again there
 ├── NotLeaderError             another node leads
 ├── NotMemberError             this node is not (or no longer) in the cluster
 └── UnstableError              the cluster is changing
@@ -235,7 +235,7 @@ class UnknownOperationError(UserError):
 
 @dataclass(eq=False)
 class UnreachableNodeError(UserError):
-    """Raised when no node answers at the URL to register."""
+    """Raised when no node responds at the URL to register."""
 
     url: str
     reason: str  # the failure
@@ -251,7 +251,7 @@ class UnreachableNodeError(UserError):
 
 
 class UntrustedNodeError(UnreachableNodeError):
-    """Raised when a node answers at a URL, but no encrypted connection with it is possible."""
+    """Raised when a node responds at a URL, but no encrypted connection with it is possible."""
 
     @property
     def fact(self) -> str:
@@ -291,7 +291,7 @@ class NoQuorumError(ServiceUnavailableError):
 
 @dataclass(eq=False)
 class UnknownOutcomeError(ServiceUnavailableError):
-    """Raised when there was no answer in time. The write may have happened."""
+    """Raised when there was no response in time. The write may have happened."""
 
     code = "TIMEOUT"
     key: str  # the key of the entry
@@ -304,7 +304,7 @@ class UnknownOutcomeError(ServiceUnavailableError):
 
 
 class StoreMovedError(ServiceUnavailableError):
-    """Raised when the decisions have moved to another store. Try again there."""
+    """Raised when the cluster metadata has moved to another store. Try again there."""
 
     code = "UNSTABLE"
 
@@ -387,7 +387,7 @@ class StoreWriteError(ServiceUnavailableError):
 
 
 class PeerUnavailableError(ServiceUnavailableError):
-    """Raised with the error of another node that cannot answer now.
+    """Raised with the error of another node that cannot respond now.
 
     Attributes:
         url: the URL of that node.
@@ -407,7 +407,7 @@ class PeerUnavailableError(ServiceUnavailableError):
 
 @dataclass(eq=False)
 class JetStreamMissingError(FrameworkError):
-    """Raised when the configured NATS servers cannot store the decisions of the cluster."""
+    """Raised when the configured NATS servers cannot store the metadata of the cluster."""
 
     servers: tuple[str, ...]  # their addresses
     reason: str = "they have no JetStream"
@@ -421,7 +421,7 @@ class NotSentError(NoQuorumError):
 
 
 class NoAnswerError(FrameworkError):
-    """Raised when a request was sent and no answer came. It may have been executed."""
+    """Raised when a request was sent and no response came. It may have been executed."""
 
     code = "TIMEOUT"
 

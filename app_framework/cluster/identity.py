@@ -57,7 +57,7 @@ class NodeIdentity:
     cluster_id: str = ""  # the name of the cluster; empty while it has none
     cluster_uid: str = ""  # an id that is created at the founding of the cluster; empty while it has none
     key: str = ""  # the hexadecimal key from which the credentials of the messenger are derived
-    place: StoreKind = "sqlite"  # the place of the decisions
+    place: StoreKind = "sqlite"  # the place of the metadata
     founder: str = ""  # the name of the node whose SQLite file has them
     founder_uid: str = ""  # the uid of that node
     removed: bool = False  # whether the cluster has deregistered the node, which then waits to be registered again
@@ -68,7 +68,7 @@ class NodeIdentity:
 
     @property
     def has_metadata(self) -> bool:
-        """True if the decisions are in this node's SQLite."""
+        """True if the cluster metadata is in this node's SQLite."""
         return self.place == "sqlite" and self.founder_uid == self.uid
 
     @property
@@ -111,7 +111,7 @@ class NodeFolder:
 
     @property
     def store_path(self) -> Path:
-        """The SQLite file with the decisions."""
+        """The SQLite file with the metadata."""
         return self.path / "store.db"
 
     @property
@@ -121,12 +121,12 @@ class NodeFolder:
 
     @property
     def diverged_path(self) -> Path:
-        """The decisions of a node that has stopped, because the majority has another history."""
+        """The metadata of a node that has stopped, because the majority has another history."""
         return self.path / "diverged.json"
 
     @property
     def replaced_path(self) -> Path:
-        """The same decisions after `af cluster replace`, until the node has reached the majority."""
+        """The same metadata after `af cluster replace`, until the node has reached the majority."""
         return self.path / "replaced.json"
 
     def identity(self, name: str | None, default_name: str) -> NodeIdentity:
@@ -200,8 +200,8 @@ def _parse(data: bytes, file: Path) -> NodeIdentity:
     fields: dict[str, Any] = json.loads(data)
     if fields.pop("format") != FORMAT:
         raise ClusterDataError(str(file), "a newer version wrote it", "Upgrade this node")
-    servers = tuple(OwnServer(**{**each, "routes": tuple(each["routes"])}) for each in fields.pop("servers"))
-    peers = tuple(KnownPeer(**each) for each in fields.pop("peers"))
+    servers = tuple(OwnServer(**{**stored, "routes": tuple(stored["routes"])}) for stored in fields.pop("servers"))
+    peers = tuple(KnownPeer(**stored) for stored in fields.pop("peers"))
     return replace(NodeIdentity(**fields), servers=servers, peers=peers)
 
 

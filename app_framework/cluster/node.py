@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 MAJORITY_CHECK_S = 0.5
 COPY_S = 3.0
-"""The time that a node which has just found its leader gets to read the decisions."""
+"""The time that a node which has just found its leader gets to read the metadata."""
 COPY_POLL_S = 0.02
 
 Listener = Callable[[ClusterView], None]
@@ -228,7 +228,7 @@ class ClusterNode(ClusterService, ClusterFeatures):
         entry = await self.with_store(lambda store: store.get(KEY))
         if entry is None:
             raise NoQuorumError("there is no registry")
-        return frozenset(each.id for each in Registry.from_bytes(entry.value).members if not each.stopped)
+        return frozenset(member.id for member in Registry.from_bytes(entry.value).members if not member.stopped)
 
     # -- ClusterService ------------------------------------------------------------------------------------------------
 
@@ -263,7 +263,11 @@ class ClusterNode(ClusterService, ClusterFeatures):
     @override
     def decisions(self) -> tuple[Decision, ...]:
         others = [decision for source in self._decision_sources for decision in source()]
-        return tuple(sorted((*self.agent.decisions(), *others), key=lambda each: (each.term, each.time), reverse=True))
+        return tuple(
+            sorted(
+                (*self.agent.decisions(), *others), key=lambda decision: (decision.term, decision.time), reverse=True
+            )
+        )
 
     def add_decisions(self, source: Callable[[], Sequence[Decision]]) -> None:
         """Show the decisions of another package in `decisions`, too."""

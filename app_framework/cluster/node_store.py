@@ -1,6 +1,6 @@
 """Consensus store of the node's present cluster, for other packages and from any event loop.
 
-The decisions may move while a node runs: from the founder's SQLite to a replicated stream, and to another store when
+The metadata may move while a node runs: from the founder's SQLite to a replicated stream, and to another store when
 the node enters another cluster. Calls go to the present store. Watches and `known` read the node's copy of it.
 
 The voting servers choose a new leader when theirs is gone, and also when a server returns that was cut off: it asks for
@@ -105,7 +105,7 @@ class NodeConsensusStore(FollowedStore):
     async def _with(self, work: Callable[[ConsensusStore], Awaitable[T]], *, is_read: bool = True) -> T:
         """Run a function with the present store, again if the store has moved or its servers choose a leader.
 
-        Writes have an id, by which the store recognises one that was done although its answer was lost.
+        Writes have an id, by which the store recognises one that was done although its response was lost.
         """
         loop = asyncio.get_running_loop()
         began_s = loop.time()

@@ -32,7 +32,7 @@ class ClusterService(Protocol):
         If it is a member already, nothing changes.
 
         Raises:
-            UnreachableNodeError: no node answers at the URL.
+            UnreachableNodeError: no node responds at the URL.
             NodeRefusedError: the node cannot become a member.
             NotLeaderError: this node does not lead, and `forward` is off or no leader is known.
             NoQuorumError: no majority can be reached.
@@ -57,7 +57,7 @@ class ClusterService(Protocol):
         """
 
     async def peer_call(self, door: str, body: Mapping[str, Any], *, near: bool = True) -> Mapping[str, Any]:
-        """Answer a call of another node to `POST /api/cluster/peer/{door}`, which is not for users.
+        """Handle a call of another node to `POST /api/cluster/peer/{door}`, which is not for users.
 
         Args:
             door: ``join``, ``invite`` or ``hello``.

@@ -26,7 +26,7 @@ class ClusterTaskClaims:
     was interrupted.
 
     Args:
-        store: the decisions of the cluster.
+        store: the metadata of the cluster.
         node: returns the name of this node.
         clock: the clock of this machine.
         compare: compares it with those of the other nodes.

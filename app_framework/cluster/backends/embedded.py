@@ -201,8 +201,8 @@ class EmbeddedBackend(ClusterBackend):
                 continue
             if not any(sign in complaint for sign in FAILED_WRITES):
                 continue
-            if trouble := await asyncio.to_thread(diagnose_disk, self._directory, ROOM_BYTES):
-                return trouble
+            if disk_error := await asyncio.to_thread(diagnose_disk, self._directory, ROOM_BYTES):
+                return disk_error
             async with self._changing:
                 if (
                     servers.names.get(slot) == name
@@ -250,7 +250,7 @@ class EmbeddedBackend(ClusterBackend):
                 await self._running().stop(slot)
 
     async def _read_complaint(self, slot: str) -> str:
-        """Return why a voting server is not healthy. One that does not answer may just be starting."""
+        """Return why a voting server is not healthy. One that does not respond may just be starting."""
         if slot not in self._running():  # the leader has just removed it
             return UNKNOWN
         server = self._running()[slot]
@@ -277,8 +277,8 @@ class EmbeddedBackend(ClusterBackend):
 
     async def observe(self, servers: Collection[str]) -> Observation:
         """Request the state of the Raft groups from their leaders, which alone know the current members."""
-        answer = await self._ask_system("$SYS.REQ.SERVER.PING.JSZ", {"leader_only": True, "raft": True})
-        meta = answer.get("data", {}).get("meta_cluster") or {}
+        response = await self._ask_system("$SYS.REQ.SERVER.PING.JSZ", {"leader_only": True, "raft": True})
+        meta = response.get("data", {}).get("meta_cluster") or {}
         if not meta.get("leader"):
             raise NoQuorumError("the voting servers have no leader")
         stream = await JetStreamConsensusStore(self.messenger).info(servers)
@@ -299,7 +299,7 @@ class EmbeddedBackend(ClusterBackend):
     async def remove(self, server: str) -> None:
         """Remove a server from the meta group.
 
-        The request is lost while that group elects a leader, so it is repeated.
+        The request is lost while that group elects a leader, so it is retried.
         """
         for _ in range(REMOVE_ATTEMPTS):
             with contextlib.suppress(NoQuorumError):
@@ -353,8 +353,8 @@ class EmbeddedBackend(ClusterBackend):
             if self._system is None:
                 connection = self._running()["messenger"].system_connection()
                 self._system = Messenger(await NatsBus.connect(connection, name="cluster-system"))
-            answer = await self._system.ask(subject, json.dumps(body).encode(), timeout_s=timeout_s)
-            content: Mapping[str, Any] = json.loads(answer.data)
+            response = await self._system.ask(subject, json.dumps(body).encode(), timeout_s=timeout_s)
+            content: Mapping[str, Any] = json.loads(response.data)
         except (NoRespondersError, DeadlineExceededError, DisconnectedError, MessengerError) as error:
             raise NoQuorumError("the voting servers do not answer") from error
         failure = content.get("error")

@@ -1,4 +1,4 @@
-"""Cluster backend with external NATS servers. The decisions are in their JetStream from the founding on."""
+"""Cluster backend with external NATS servers. Their JetStream has the cluster metadata from the founding on."""
 
 from __future__ import annotations
 
@@ -72,15 +72,15 @@ class ExternalBackend(ClusterBackend):
 
     @staticmethod
     async def _check_sync(messenger: Messenger) -> None:
-        """Log a warning if a server says that it writes decisions to its disk later than it acknowledges them."""
-        with suppress(FrameworkError, ValueError, LookupError, TypeError):  # most servers do not answer
-            answer = json.loads((await messenger.request(STATUS, timeout_s=STATUS_S)).data)
-            config = answer["data"]["config"]
+        """Log a warning if a server says that it writes metadata to its disk later than it acknowledges them."""
+        with suppress(FrameworkError, ValueError, LookupError, TypeError):  # most servers do not respond
+            response = json.loads((await messenger.request(STATUS, timeout_s=STATUS_S)).data)
+            config = response["data"]["config"]
             if not config.get("sync_always"):
                 _logger.warning(
                     "NATS server %s writes to its disk every %g s only. A power failure can lose those decisions."
                     " Set `sync_interval: always` in the section `jetstream` of its configuration",
-                    answer["server"]["name"],
+                    response["server"]["name"],
                     config["sync_interval"] / 1e9,
                 )
 

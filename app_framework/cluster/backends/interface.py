@@ -32,8 +32,8 @@ class ClusterBackend(ABC):
     One that does not manage servers need not run, reach, scale, move or remove them.
 
     Attributes:
-        quorum_place: the place of the decisions once there are voters.
-        starts_with_quorum: whether the decisions are there from the founding on.
+        quorum_place: the place of the metadata once there are voters.
+        starts_with_quorum: whether the cluster metadata is there from the founding on.
         manages_servers: whether the nodes run the voting servers themselves.
         is_encrypted: whether nodes encrypt what they send each other.
     """
@@ -94,7 +94,7 @@ class ClusterBackend(ABC):
         """Return the store of the voters."""
 
     async def found(self, identity: NodeIdentity) -> QuorumStore:
-        """Create the store of a new cluster whose decisions are on the voters from the founding on."""
+        """Create the store of a new cluster whose metadata is on the voters from the founding on."""
         return self.quorum_store(identity)
 
     @abstractmethod
@@ -105,7 +105,7 @@ class ClusterBackend(ABC):
             servers: the names of the servers in the registry.
 
         Raises:
-            NoQuorumError: they do not answer.
+            NoQuorumError: they do not respond.
         """
 
     async def scale(self, replicas: int) -> None:
@@ -129,7 +129,7 @@ class ClusterBackend(ABC):
         raise NotImplementedError
 
     async def reaches(self, route: str) -> bool:
-        """Return whether a node's server answers at its route."""
+        """Return whether a node's server responds at its route."""
         return False
 
     @abstractmethod

@@ -36,15 +36,15 @@ class MemoryQuorum:
     group: list[str] = field(default_factory=list)  # the servers that have a copy
     replicas: int = 0  # the wanted number of copies
     created: bool = False
-    # The decisions on the restored disks of nodes that have not caught up yet.
+    # The cluster metadata on the restored disks of nodes that have not caught up yet.
     restored: dict[str, Sequence[Change]] = field(default_factory=dict)
 
     def catch_up(self, majority: Collection[str]) -> None:
-        """Let some nodes go on from the newest of their disks. If all are restored, later decisions are forgotten."""
+        """Let some nodes go on from the newest of their disks. If all are restored, later changes are forgotten."""
         disks = [self.restored.pop(node) for node in majority if node in self.restored]
         if len(disks) == len(majority):
             lost, self.store = self.store, LocalConsensusStore(None)
-            self.store.import_entries(max(disks, key=lambda rows: max((each.revision for each in rows), default=0)))
+            self.store.import_entries(max(disks, key=lambda rows: max((row.revision for row in rows), default=0)))
             lost.close_now()
 
     def fill(self) -> None:

@@ -173,7 +173,7 @@ class ServerSet:
         unlisted = configured - {*listed, *map(self.route, self._servers)}
         self._unlisted_since_s = {route: self._unlisted_since_s.get(route, now_s) for route in unlisted}
         gone = {route for route, since_s in self._unlisted_since_s.items() if now_s >= since_s + ROUTE_RETAINED_S}
-        for server in (each for each in self._servers.values() if each.settings.jetstream):  # see `reload`
+        for server in (server for server in self._servers.values() if server.settings.jetstream):  # see `reload`
             with contextlib.suppress(OSError):  # the disk is full; the next call tries again
                 server._dial_only(configured - gone)
 
@@ -198,7 +198,7 @@ class ServerSet:
         keep = {server.settings.name for server in self._servers.values()}
         if self._directory.is_dir():
             for folder in self._directory.glob("*"):
-                if folder.name not in keep and not (folder / "store.damaged").exists():  # set aside by 0.3 to 0.5
+                if folder.name not in keep and not (folder / "store.damaged").exists():  # quarantined by 0.3 to 0.5
                     with contextlib.suppress(OSError):  # the next sweep tries it again
                         delete_data(folder, Evidence("copied", folder.name))
 

@@ -37,7 +37,7 @@ class VoterFiles:
     def count_lost(self, entries: Iterable[Entry]) -> int:
         """Return how many of these entries the server lacks, and would never fetch."""
         stored = {key: change.revision for key, change in self.changes.items()}
-        return sum(stored.get(each.key, 0) < each.revision <= self.revision for each in entries)
+        return sum(stored.get(entry.key, 0) < entry.revision <= self.revision for entry in entries)
 
 
 async def read_voter_files(folder: Path, binary: Path) -> VoterFiles:
@@ -67,7 +67,7 @@ async def read_voter_files(folder: Path, binary: Path) -> VoterFiles:
 
 @asynccontextmanager
 async def _serve_copy(folder: Path, binary: Path, files: Iterable[Path]) -> AsyncIterator[tuple[JetStreamApi, int]]:
-    """Run a server on copies of files. Yield its stream, which ends with a mark, and the revision before the mark."""
+    """Run a server on copies of files. Yield its stream, which ends with a sentinel, and the revision before it."""
     settings = NatsServerSettings(folder.name, folder / "check", NatsCredentials.generate(), jetstream=True)
     async with AsyncExitStack() as stack, asyncio.timeout(READ_TIMEOUT_S):
         stack.callback(shutil.rmtree, settings.directory, ignore_errors=True)

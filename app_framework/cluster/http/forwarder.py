@@ -1,6 +1,6 @@
 """Forwarding of requests for document databases to the nodes that have them, over HTTP.
 
-The answer is streamed while it arrives. Credentials are passed on, and the other node checks them again. A write is
+The response is streamed while it arrives. Credentials are passed on, and the other node checks them again. A write is
 sent to a second node only if the first one has certainly not received it.
 """
 
@@ -37,18 +37,18 @@ if TYPE_CHECKING:
     from app_framework.cluster.state.view import NodeDocument
 
 FORWARDED_BY = "x-forwarded-by"
-"""The header with the node that forwarded a request. The next node answers itself or refuses, so no request circles."""
+"""The header with the node that forwarded a request. The next node serves or refuses it, so no request circles."""
 
 CONNECT_S = 2.0
 FAILOVER_TIMEOUT_S = 5.0
-"""The time in which a node must begin to answer a read while another one could answer it."""
+"""The time in which a node must begin to respond to a read while another one could serve it."""
 WRITE_S = 20.0
-"""The time in which a node must answer a write that does not wait for other copies. Other requests have as much time as
-the client's."""
+"""The time in which a node must respond to a write that does not wait for other copies. Other requests have as much
+time as the client's."""
 SILENCE_S = 60.0
-"""The longest pause within an answer. Streams of changes send something more often."""
+"""The longest pause within a response. Streams of changes send something more often."""
 BUFFERED_BYTES_MAX = 1 << 20
-"""The largest body that is kept for a second node. A larger one is sent while it arrives."""
+"""The largest body that is buffered for a second node. A larger one is sent while it arrives."""
 
 BATCH_ROUTE = "/databases/{database}/subscriptions/{name}/batch"
 """The route on which a worker waits for documents."""
@@ -65,12 +65,12 @@ _NOT_RETURNED = _FOR_ONE_CONNECTION | {
     "x-content-type-options",
     "x-database-revision",
 }
-"""Headers of the answer that this node writes itself."""
+"""Headers of the response that this node writes itself."""
 
 
 @dataclass(eq=False)
 class NodeUnavailableError(ServiceUnavailableError):
-    """Raised when a node does not answer a forwarded request."""
+    """Raised when a node does not respond to a forwarded request."""
 
     code = "UNAVAILABLE"
     reason: str
@@ -96,7 +96,7 @@ class OutgoingRequest:
 
     @property
     def failover_timeout_s(self) -> float | None:
-        """The time in which a node must begin to answer while another one could do it; None without a limit."""
+        """The time in which a node must begin to respond while another one could do it; None without a limit."""
         if self.is_safe:
             return FAILOVER_TIMEOUT_S
         waits = "x-wait-replicas" in self.request.headers or route_template(self.request.scope) == BATCH_ROUTE
@@ -126,7 +126,7 @@ class DatabaseForwarder:
         return {node.id: node for node in self.find().view().nodes}
 
     def lacks(self, node: str, feature: Feature) -> bool:
-        """Return whether a node is known to lack a feature. Its answers would say that there is no such data."""
+        """Return whether a node is known to lack a feature. Its responses would say that there is no such data."""
         cluster = self.find()
         return isinstance(cluster, ClusterFeatures) and node in cluster.lacking(feature)
 
@@ -148,21 +148,21 @@ class DatabaseForwarder:
         return OutgoingRequest(request, bytes(received), is_complete=False)
 
     async def send(self, outgoing: OutgoingRequest, url: str, *, is_last: bool) -> Response:
-        """Send a request to the node at a URL, and return its answer, which is read while it is sent on.
+        """Send a request to the node at a URL, and return its response, which is read while it is sent on.
 
         Args:
             outgoing: the request.
             url: the URL of the node.
-            is_last: whether no other node could answer instead, so that this one gets more time.
+            is_last: whether no other node could respond instead, so that this one gets more time.
 
         Raises:
-            NodeUnavailableError: the node does not answer, or this one has another history than the majority.
+            NodeUnavailableError: the node does not respond, or this one has another history than the majority.
         """
         import httpx
 
         # Otherwise, a client would get the values of both histories from one address.
-        if (trouble := self.find().view().reason).startswith(DIVERGED):
-            raise NodeUnavailableError(f"this node forwards nothing, because {trouble}", may_try_another=True)
+        if (divergence := self.find().view().reason).startswith(DIVERGED):
+            raise NodeUnavailableError(f"this node forwards nothing, because {divergence}", may_try_another=True)
         request = outgoing.request
         failover_timeout_s = None if outgoing.is_safe and is_last else outgoing.failover_timeout_s
         body = _ForwardedBody(outgoing)
@@ -177,7 +177,7 @@ class DatabaseForwarder:
             async with asyncio.timeout(failover_timeout_s):
                 sending = client.send(sent, stream=True)
                 # A node that was paused must not find the request of a client that has left.
-                answer = await (while_connected(request, sending) if outgoing.is_complete else sending)
+                response = await (while_connected(request, sending) if outgoing.is_complete else sending)
         except (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout) as error:
             _, is_refused, why = str(error).partition("certificate verify failed: ")
             reason = "nothing answers there"
@@ -190,10 +190,10 @@ class DatabaseForwarder:
             if not outgoing.is_safe:
                 reason += "; the change may be stored there"
             raise NodeUnavailableError(reason, may_try_another=outgoing.is_safe and not body.is_begun) from None
-        if answer.status_code == 421 and outgoing.is_complete:
-            await answer.aclose()
+        if response.status_code == 421 and outgoing.is_complete:
+            await response.aclose()
             raise NodeUnavailableError("it does not have the database yet, or not any more", may_try_another=True)
-        return _streamed_response(answer)
+        return _streamed_response(response)
 
     def _headers(self, outgoing: OutgoingRequest) -> list[tuple[str, str]]:
         request = outgoing.request
@@ -244,7 +244,7 @@ class DatabaseForwarder:
 
 
 def may_forward(request: Request) -> bool:
-    """Return whether another node may answer a request. A client forbids it with ``X-No-Forward: 1``."""
+    """Return whether another node may serve a request. A client forbids it with ``X-No-Forward: 1``."""
     return request.headers.get("x-no-forward", "0").strip().lower() in ("", "0", "false")
 
 
@@ -290,7 +290,7 @@ def _streamed_response(upstream: httpx.Response) -> Response:
 
 
 async def _pieces(upstream: httpx.Response) -> AsyncIterator[bytes]:
-    """Yield the body of an answer as it arrives.
+    """Yield the body of a response as it arrives.
 
     Raises:
         NodeUnavailableError: the node stopped in the middle.

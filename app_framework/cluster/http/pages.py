@@ -21,7 +21,7 @@ from app_framework.web.studio.section import StudioItem, StudioPage, StudioSecti
 TEMPLATES = Path(__file__).parent / "templates"
 PAGE = "/studio/cluster"
 DECISIONS_SHOWN = 30
-"""The number of decisions on the page. `/api/cluster/decisions` returns all that are kept."""
+"""The number of decisions on the page. `/api/cluster/decisions` returns all that are retained."""
 
 _PLACES = {
     "sqlite": "SQLite on the first node",

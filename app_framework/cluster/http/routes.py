@@ -252,13 +252,13 @@ def _add_node_routes(router: APIRouter, find: Find) -> None:
             f"{request.method} /raft/rpc/{method} is not an endpoint: voters use connections of their own. "
             "Members are read and changed at /api/cluster; GET /raft/rpc/status returns the term."
         )
-        mistake = ErrorEntry("METHOD_NOT_ALLOWED", detail, "path", ("/api/cluster",))
+        entry = ErrorEntry("METHOD_NOT_ALLOWED", detail, "path", ("/api/cluster",))
         allowed = {"Allow": "GET, HEAD" if method == "status" else ""}
-        return Problem("METHOD_NOT_ALLOWED", detail, (mistake,), headers=allowed).response()
+        return Problem("METHOD_NOT_ALLOWED", detail, (entry,), headers=allowed).response()
 
     @router.post("/api/cluster/peer/{operation}", include_in_schema=False)
     async def peer_call(request: Request, operation: str) -> Response:
-        """Answer a call of another node. The service checks its signature with the cluster's secret."""
+        """Handle a call of another node. The service checks its signature with the cluster's secret."""
         service = find()
         body = read_json(await read_body(request, PEER_BYTES_MAX) or b"{}", loads)
         if not isinstance(body, Mapping):
@@ -274,7 +274,7 @@ async def _handle_peer_call(
 
 
 async def _change(request: Request, service: ClusterService, change: Change, node: str, done: str) -> Response:
-    """Change a member. The answer describes the change and contains the document of the changed node."""
+    """Change a member. The response describes the change and contains the document of the changed node."""
 
     async def changed() -> Response:
         document = await change(node, forward=may_forward(request))
@@ -284,7 +284,7 @@ async def _change(request: Request, service: ClusterService, change: Change, nod
 
 
 async def _respond(request: Request, service: ClusterService, work: Callable[[], Awaitable[Response]]) -> Response:
-    """Return the answer of `work`. If the cluster cannot answer now, the error contains the known leader and epoch."""
+    """Return the response of `work`. If the cluster is unavailable, the error contains the known leader and epoch."""
     try:
         return await work()
     except ServiceUnavailableError as error:

@@ -43,7 +43,7 @@ def verdict(view: ClusterView, lost_copies: Sequence[str] = ()) -> Verdict:
     if view.state == "PASSIVE":
         why = f": {view.reason}." if view.reason else ". Register its URL at one of the members to add it."
         return Verdict("degraded", f"{view.node_id} is not a member of a cluster{why}")
-    obstacles = _obstacles(view) + "".join(f"{each} " for each in lost_copies)
+    obstacles = _obstacles(view) + "".join(f"{copy} " for copy in lost_copies)
     if not view.has_quorum and view.broken_links and view.quorum.holds and not view.reason:
         return Verdict("degraded", f"{obstacles}{view.node_id} reaches no leader, so send changes to another node.")
     if view.is_electing and not view.reason:
@@ -53,7 +53,7 @@ def verdict(view: ClusterView, lost_copies: Sequence[str] = ()) -> Verdict:
     if not view.has_quorum:
         return Verdict("no-quorum", _without_leader(obstacles, view))
     if any(node.id == view.node_id and node.status != "ACTIVE" for node in view.nodes):
-        others = tuple(each for each in view.broken_links if each != (view.node_id, view.leader_id))
+        others = tuple(link for link in view.broken_links if link != (view.node_id, view.leader_id))
         obstacles = _obstacles(replace(view, broken_links=others))  # the last sentence names that link
         return Verdict("degraded", f"{obstacles}{_leads(view)} {_unheard(view)}")
     if obstacles:
@@ -70,7 +70,7 @@ def list_lost_copies(service: ClusterService) -> Sequence[str]:
 
 
 def list_warnings(service: ClusterService) -> list[str]:
-    """Return the reasons why nodes may give different answers. Rolling changes must go on, so these are no faults."""
+    """Return the reasons why nodes may give different responses. Rolling changes must go on, so these are no faults."""
     return [text for source in getattr(service, "warning_sources", ()) for text in source()]
 
 

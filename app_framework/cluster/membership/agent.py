@@ -190,7 +190,7 @@ class ClusterAgent:
         self._me.url = url
         session = self._session
         if session is not None:
-            # Checked again, because this node can answer now: of two copies that start together, one finds the other.
+            # Checked again, because this node can respond now: of two copies that start together, one finds the other.
             await self._discovery.check_folder(self._seeds)
             session.run(self._announce(session), "announce")
             await self._active_within(self._rules.join_timeout_s)
@@ -226,7 +226,7 @@ class ClusterAgent:
         return self._me.identity.has_metadata and await is_fresh(self._me.local)
 
     async def _found(self) -> None:
-        """Found a cluster of one node, which leads at once and keeps its decisions in SQLite."""
+        """Found a cluster of one node, which leads at once and keeps its metadata in SQLite."""
         await self._me.local.clear()
         uid = secrets.token_hex(16)
         cluster_id = self._cluster_id or DEFAULT_CLUSTER
@@ -252,9 +252,9 @@ class ClusterAgent:
         else:
             self._me.local.retire()
         await self._connect(identity, [peer.route for peer in identity.peers if peer.id != identity.name])
-        if not all(each.version for each in running):
+        if not all(greeting.version for greeting in running):
             await listen_for_older_nodes(self._backend.messenger, identity, self._rules, is_new=False)
-        await self._begin_session(identity, {each.node for each in running})
+        await self._begin_session(identity, {greeting.node for greeting in running})
 
     async def _run_alone(self) -> None:
         """Run the node's own messaging while it has no cluster."""
@@ -305,7 +305,7 @@ class ClusterAgent:
         await self._report_entered()
 
     async def _check_history(self, identity: NodeIdentity, running: Collection[str]) -> Snapshot | None:
-        """Return the decisions of this node if the majority has another history.
+        """Return the metadata of this node if the majority has another history.
 
         This precedes the start of its voting servers, because Raft would write one history over the other.
         """
@@ -337,11 +337,11 @@ class ClusterAgent:
                 status.emptied = status.running = frozenset()
                 await asyncio.sleep(self._rules.leader.suspect_s)
                 continue
-            missing = {each.url: each for each in registry.members if each.id in quorum.silent and each.url}
-            found = [(missing[each.url], each) for each in await self._discovery.greet(missing)]
-            status.running = frozenset(member.id for member, each in found if each.uid == member.uid)
+            missing = {member.url: member for member in registry.members if member.id in quorum.silent and member.url}
+            found = [(missing[greeting.url], greeting) for greeting in await self._discovery.greet(missing)]
+            status.running = frozenset(member.id for member, greeting in found if greeting.uid == member.uid)
             status.emptied = frozenset(
-                member.id for member, each in found if each.node == member.id and each.uid != member.uid
+                member.id for member, greeting in found if greeting.node == member.id and greeting.uid != member.uid
             )
             await asyncio.sleep(self._rules.supervisor.inactive_s)
 
@@ -352,9 +352,9 @@ class ClusterAgent:
             await asyncio.sleep(CERTIFICATE_RETRY_S)
             members = session.registry.members if session.registry is not None else ()
             urls = sorted(
-                each.url
-                for each in members
-                if each.id != self.node_name and each.url.startswith("https:" if not self.is_encrypted else "http")
+                member.url
+                for member in members
+                if member.id != self.node_name and member.url.startswith("https:" if not self.is_encrypted else "http")
             )
             if urls:
                 last = next((url for url in urls if url > last), urls[0])
@@ -428,17 +428,17 @@ class ClusterAgent:
             call = {**self._joining_args(), "cluster": self._cluster_id, "encrypted": self.is_encrypted}
             body = signed(call, self._secret, "join")
             try:
-                answer = await self._peers.call(url, "join", body, timeout_s=PEER_TIMEOUT_S)
+                response = await self._peers.call(url, "join", body, timeout_s=PEER_TIMEOUT_S)
             except NotLeaderError as error:
                 if error.leader is None or url_of(error.leader) == url:
                     raise
-                answer = await self._peers.call(error.leader, "join", body, timeout_s=PEER_TIMEOUT_S)
-            check_signature(answer, self._secret, f"join/{body['nonce']}", url)
-            if answer.get("self") and answer.get("process", self.process) != self.process:
+                response = await self._peers.call(error.leader, "join", body, timeout_s=PEER_TIMEOUT_S)
+            check_signature(response, self._secret, f"join/{body['nonce']}", url)
+            if response.get("self") and response.get("process", self.process) != self.process:
                 raise CopiedFolderError(self.node_name, url)
-            if answer.get("self"):
+            if response.get("self"):
                 raise UnreachableNodeError(url, "it is this node itself")
-            await self._accept(answer)
+            await self._accept(response)
 
     async def _check_release_at(self, url: str) -> None:
         for greeting in await self._discovery.greet([url]):
@@ -582,8 +582,8 @@ class ClusterAgent:
 
     async def _request_document(self, what: str, args: Mapping[str, Any], forward: bool) -> NodeDocument:
         session = self._in_session()
-        answer = await session.calls.ask_leader(what, {**args, "op_id": secrets.token_hex(8)}, forward=forward)
-        fields = dict(answer["document"])
+        response = await session.calls.ask_leader(what, {**args, "op_id": secrets.token_hex(8)}, forward=forward)
+        fields = dict(response["document"])
         return NodeDocument(fields.pop("_id"), **fields)
 
     def _in_session(self) -> ClusterSession:
@@ -603,7 +603,7 @@ class ClusterAgent:
     # -- calls of other nodes over HTTP --------------------------------------------------------------------------------
 
     async def peer_call(self, endpoint: str, body: Mapping[str, Any], *, near: bool = True) -> Mapping[str, Any]:
-        """Answer a call of another node; see `ClusterService.peer_call`."""
+        """Handle a call of another node; see `ClusterService.peer_call`."""
         if self._secret is None and not near:
             raise SecretMissingError(str(body.get("node", "?")))
         return await PeerService(self, self._secret).handle(endpoint, body)

@@ -30,7 +30,7 @@ CALL_TIMEOUT_MIN_S = 0.5
 
 
 class NodeCalls:
-    """Sends and answers the calls of one node.
+    """Sends and handles the calls of one node.
 
     Args:
         status: the state of the cluster.
@@ -55,7 +55,7 @@ class NodeCalls:
         self._execute_command = execute_command
 
     async def serve(self) -> list[Subscription]:
-        """Answer calls until the returned subscriptions end."""
+        """Handle calls until the returned subscriptions end."""
         identity = self._registry.me.identity
         own = identity.subject_of(identity.uid)
         return [
@@ -90,8 +90,8 @@ class NodeCalls:
         identity = self._registry.me.identity
         if isinstance(error, NotLeaderError) and error.leader is not None:
             return error
-        if trouble := self._election.error:
-            return NoQuorumError(trouble, "It recovers automatically after that")
+        if reason := self._election.error:
+            return NoQuorumError(reason, "It recovers automatically after that")
         status = self._status
         if status.quorum().is_lost:
             return NoQuorumError("its majority is lost", status.view().advice.rstrip("."))
@@ -101,8 +101,8 @@ class NodeCalls:
             keeper = f"node {identity.founder!r}, which keeps the decisions of two nodes, does not answer"
             return NoQuorumError(keeper, "It recovers automatically when that node is back")
         if isinstance(error, NotLeaderError):
-            trouble = status.view().trouble
-            return NoQuorumError(trouble) if trouble else status.no_majority() or NoQuorumError(NO_LEADER)
+            reason = status.view().trouble
+            return NoQuorumError(reason) if reason else status.no_majority() or NoQuorumError(NO_LEADER)
         return UnstableError(f"the leader {self._election.state.holder or ''} does not answer".replace("  ", " "))
 
     async def _forward(self, what: str, args: Mapping[str, Any], deadline_s: float) -> Mapping[str, Any]:

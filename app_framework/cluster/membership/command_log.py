@@ -51,7 +51,7 @@ class CommandLog:
     def decisions(self) -> tuple[Decision, ...]:
         """Return the last decisions, the newest first."""
         entries = (json.loads(entry.value) for entry in self._registry.follower.entries(COMMANDS))
-        return tuple(_decision(each) for each in sorted(entries, key=_when, reverse=True))
+        return tuple(_decision(entry) for entry in sorted(entries, key=_when, reverse=True))
 
     async def execute(self, command: Command) -> Registry:
         """Log a membership command, apply it and mark it as done.

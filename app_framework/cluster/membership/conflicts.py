@@ -15,11 +15,11 @@ from app_framework.cluster.store.interface import Entry
 
 FOLDER = "conflicts"
 DECISIONS = "decisions"
-"""The file with decisions that lost against later ones."""
+"""The file with metadata entries that lost against later ones."""
 EARLIER_DISKS = "earlier-disks"
-"""The file with all decisions that a node had before `af cluster replace` gave its history up."""
+"""The file with all metadata that a node had before `af cluster replace` gave its history up."""
 DAMAGED_STORE = "damaged-store"
-"""The file that names a damaged store, which was rebuilt from the copy of the decisions."""
+"""The file that names a damaged store, which was rebuilt from the copy of the metadata."""
 
 _EXPLANATIONS = {
     EARLIER_DISKS: "most voting nodes started from old snapshots and lost acknowledged decisions. Those that this node "
@@ -47,7 +47,7 @@ def keep_conflicts(folder: Path, name: str, changes: Iterable[Mapping[str, objec
 
 def keep_entries(folder: Path, name: str, entries: Iterable[Entry]) -> Path:
     """Add entries of the consensus store durably to a file, and return its path."""
-    lines = [{"key": each.key, "value": each.value.decode(errors="replace")} for each in entries]
+    lines = [{"key": entry.key, "value": entry.value.decode(errors="replace")} for entry in entries]
     return keep_conflicts(folder, name, lines)
 
 

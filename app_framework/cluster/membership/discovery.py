@@ -31,9 +31,9 @@ NAMES_SHOWN_MAX = 5
 
 @dataclass(frozen=True, slots=True)
 class Greeting:
-    """The answer of a node to ``hello``."""
+    """The response of a node to ``hello``."""
 
-    url: str  # the URL that answered
+    url: str  # the URL that responded
     node: str = ""  # the name of the node
     uid: str = ""  # the id of its folder
     process: str = ""  # the id of its process
@@ -46,7 +46,7 @@ class Greeting:
 
     @classmethod
     def read(cls, url: str, response: Body) -> Greeting:
-        """Return the greeting from an answer. Missing fields are empty."""
+        """Return the greeting from a response. Missing fields are empty."""
         texts = {key: str(response.get(key) or "") for key in _TEXTS}
         expects = response.get("expects")
         encrypted = response.get("encrypted") is True
@@ -76,9 +76,9 @@ class Discovery:
         self._untrusted: dict[str, str] = {}
 
     async def greet(self, urls: Collection[str]) -> tuple[Greeting, ...]:
-        """Send greetings to several nodes at once, and return the valid answers."""
-        answers = await asyncio.gather(*(self._greeting(url) for url in dict.fromkeys(urls)))
-        return tuple(each for each in answers if each is not None)
+        """Send greetings to several nodes at once, and return the valid responses."""
+        responses = await asyncio.gather(*(self._greeting(url) for url in dict.fromkeys(urls)))
+        return tuple(greeting for greeting in responses if greeting is not None)
 
     async def check_folder(self, seeds: Collection[str]) -> list[Greeting]:
         """Check that this node may continue in the cluster of its folder, and return the greetings of its members.
@@ -94,24 +94,24 @@ class Discovery:
         identity = self._me.identity
         known = {*seeds, *(peer.url for peer in identity.peers if peer.url)}
         greetings = await self.greet(sorted(known))
-        for each in greetings:
-            if each.encrypted != self._is_encrypted and each.uid != identity.uid:
-                raise EncryptionDiffersError(identity.name, cluster_encrypts=each.encrypted)
-            if each.url in seeds and each.cluster_uid not in ("", identity.cluster_uid):
+        for greeting in greetings:
+            if greeting.encrypted != self._is_encrypted and greeting.uid != identity.uid:
+                raise EncryptionDiffersError(identity.name, cluster_encrypts=greeting.encrypted)
+            if greeting.url in seeds and greeting.cluster_uid not in ("", identity.cluster_uid):
                 advice = "Start it without that peer, or with an empty folder (app.data-dir), without its data"
-                if each.node in {peer.id for peer in identity.peers}:
+                if greeting.node in {peer.id for peer in identity.peers}:
                     # It lost its folder, and founded a cluster anew. This folder may have the only copy of the data.
                     advice = (
-                        f"Node {each.node!r} was in it, too, and seems to have a new folder. To keep the data of this "
-                        "one, start it without that peer, and do what 'af cluster status' says"
+                        f"Node {greeting.node!r} was in it, too, and seems to have a new folder. To keep the data of "
+                        "this one, start it without that peer, and do what 'af cluster status' says"
                     )
-                theirs, ours = cluster_names(each.cluster_id, each.cluster_uid, identity)
+                theirs, ours = cluster_names(greeting.cluster_id, greeting.cluster_uid, identity)
                 raise WrongClusterError(identity.name, theirs, ours, advice)
-        elsewhere = {each.caller_url for each in greetings if each.caller_url} - known
-        for each in (*greetings, *(await self.greet(sorted(elsewhere)))):
-            if each.uid == identity.uid and each.process != self._me.nonce:
-                raise CopiedFolderError(identity.name, each.url)
-        return [each for each in greetings if each.cluster_uid == identity.cluster_uid]
+        elsewhere = {greeting.caller_url for greeting in greetings if greeting.caller_url} - known
+        for greeting in (*greetings, *(await self.greet(sorted(elsewhere)))):
+            if greeting.uid == identity.uid and greeting.process != self._me.nonce:
+                raise CopiedFolderError(identity.name, greeting.url)
+        return [greeting for greeting in greetings if greeting.cluster_uid == identity.cluster_uid]
 
     async def _greeting(self, url: str) -> Greeting | None:
         identity = self._me.identity
@@ -144,8 +144,8 @@ def cluster_names(cluster_id: str, cluster_uid: str, ours: NodeIdentity) -> tupl
 class Bootstrap:
     """Decision of which of several new nodes founds their cluster.
 
-    All of them have the same list of peers and wait until every node in it has answered. So all of them choose from the
-    same nodes, and exactly one of them founds the cluster.
+    All of them have the same list of peers and wait until every node in it has responded. So all of them choose from
+    the same nodes, and exactly one of them founds the cluster.
     """
 
     founder: str = ""  # the name of the founding node; empty while it is not known
@@ -160,7 +160,7 @@ def bootstrap(me: NodeIdentity, expects: int, seeds: Sequence[str], greetings: C
         me: the node that decides.
         expects: how many nodes found the cluster together.
         seeds: the URLs of these nodes. That of the deciding node may be missing.
-        greetings: the answers from these URLs.
+        greetings: the responses from these URLs.
 
     >>> me, url = NodeIdentity("n2", "u2"), "http://n1:8080"
     >>> bootstrap(me, 2, [url], [])
@@ -168,17 +168,17 @@ def bootstrap(me: NodeIdentity, expects: int, seeds: Sequence[str], greetings: C
     >>> bootstrap(me, 2, [url], [Greeting(url, "n1", "u1", expects=2)])
     Bootstrap(founder='n1', founds=False, reason="node 'n1' is about to create it")
     """
-    silent = [seed for seed in seeds if seed not in {each.url for each in greetings}]
+    silent = [seed for seed in seeds if seed not in {greeting.url for greeting in greetings}]
     if silent:
         verb = "has" if len(silent) == 1 else "have"
         return Bootstrap(reason=f"{', '.join(silent[:NAMES_SHOWN_MAX])} {verb} not answered")
-    member = next((each for each in greetings if each.cluster_uid), None)
+    member = next((greeting for greeting in greetings if greeting.cluster_uid), None)
     if member is not None:
         return Bootstrap(
             reason=f"{member.url} is already in cluster {member.cluster_id!r}, and has not admitted this node yet "
             "('af cluster status' says there what it waits for)"
         )
-    nodes = {each.uid: each.node for each in greetings if each.expects} | {me.uid: me.name}
+    nodes = {greeting.uid: greeting.node for greeting in greetings if greeting.expects} | {me.uid: me.name}
     if len(nodes) < expects:
         return Bootstrap(reason=f"cluster.peers leads to {len(nodes)} of {expects} nodes that expect each other")
     uid = min(nodes, key=lambda uid: (nodes[uid], uid))

@@ -21,7 +21,7 @@ from app_framework.messaging.messenger import Messenger
 
 HEARTBEAT_BYTES_MAX = 4096
 ERROR_HEADER = "Trouble"
-"""The header with the trouble of the sender."""
+"""The header with the storage error of the sender."""
 HEARS = "Hears"
 """The header with the nodes whose heartbeats the sender receives."""
 CLOCKS = "Clocks"
@@ -46,7 +46,7 @@ class Heartbeat:
     founder_uid: str  # the uid of that node
     tolerates: int = 0  # the number of voters that may fail, from the leader; 0 from other nodes
     stopping: bool = False  # whether it is about to stop
-    error: str = ""  # why it cannot store decisions, with its disk
+    error: str = ""  # why it cannot store metadata, with its disk
     hears: tuple[str, ...] = ()  # the nodes whose heartbeats it receives
 
     def as_bytes(self) -> bytes:
@@ -81,8 +81,8 @@ def _encode(heartbeat: Heartbeat) -> bytes:
 def _decode(data: bytes, error: str, hears: str) -> Heartbeat | None:
     try:
         known = {name: value for name, value in json.loads(data).items() if name in _FIELDS}
-        heard = tuple(map(str, json.loads(hears)))
-        return Heartbeat(**{**known, "error": json.loads(error), "hears": heard})
+        senders = tuple(map(str, json.loads(hears)))
+        return Heartbeat(**{**known, "error": json.loads(error), "hears": senders})
     except (ValueError, TypeError, AttributeError):
         return None
 
@@ -107,14 +107,14 @@ class HeartbeatMonitor(Beacon[str]):
     def record_clock(self, node: str, headers: Mapping[str, str]) -> None:
         """Measure the clock of a node from the headers of its heartbeat."""
         try:
-            wall_s, monotonic_s = (int(each) / 1000 for each in headers[CLOCKS].split())
+            wall_s, monotonic_s = (int(millis) / 1000 for millis in headers[CLOCKS].split())
         except (KeyError, ValueError, OverflowError):
             self._clocks.pop(node, None)
         else:
             self._clocks.setdefault(node, RemoteClock()).add_sample(wall_s, monotonic_s, self._clock.monotonic_s())
 
     def clock_ahead_s(self, node: str) -> float | None:
-        """Return how far the clock of a node is ahead of this one; None if it has not told."""
+        """Return how far the clock of a node is ahead of this one; None if it has not reported its time."""
         remote = self._clocks.get(node)
         if remote is None or remote.origin_s is None:
             return None

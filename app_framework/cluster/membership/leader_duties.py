@@ -71,8 +71,8 @@ class LeaderDuties:
                 except Exception:  # a leader must not stop working because of one fault
                     _logger.exception("leader duties failed, retrying")
                     await asyncio.sleep(SETTLED_S)
-            pause_s = UNSETTLED_S if self._session.leads and not self._settled else CHECK_S
-            await wait_briefly(self._session.leader_event, pause_s)
+            delay_s = UNSETTLED_S if self._session.leads and not self._settled else CHECK_S
+            await wait_briefly(self._session.leader_event, delay_s)
             self._session.leader_event.clear()
 
     async def _once(self) -> None:
@@ -120,13 +120,13 @@ class LeaderDuties:
         if self._seen is None:
             return None
         if not self._session.backend.manages_servers:
-            return frozenset(each.id for each in wanted_voters(registry, self._session.rules.voters_max))
+            return frozenset(voter.id for voter in wanted_voters(registry, self._session.rules.voters_max))
         return frozenset(
             server.node for server in registry.servers if server.kind == "voter" and server.name in self._seen.group
         )
 
     async def _migrate_if_possible(self, registry: Registry) -> None:
-        """Move the decisions to voting servers as soon as three machines may vote. Until then they stay in SQLite."""
+        """Move the metadata to voting servers as soon as three machines may vote. Until then it stays in SQLite."""
         self._session.election.tolerates = 0
         self._settled = True
         enough = len(wanted_voters(registry, self._session.rules.voters_max)) >= 3
@@ -150,7 +150,7 @@ class LeaderDuties:
         first = self._seen is None
         self._seen = seen
         if not session.backend.manages_servers:
-            active = [each for each in wanted_voters(registry, session.rules.voters_max) if each.status == "ACTIVE"]
+            active = [voter for voter in wanted_voters(registry, session.rules.voters_max) if voter.status == "ACTIVE"]
             session.election.tolerates = max(0, len(active) - 1)
             self._settled = True
             return
@@ -203,11 +203,15 @@ class LeaderDuties:
         await asyncio.sleep(2 * UNSETTLED_S)
 
     async def _start(self, server: VoteServer, registry: Registry) -> None:
-        routes = [each.route for each in registry.servers if each.route and each.name != server.name]
-        answer = await self._send_command(
+        routes = [
+            other_server.route
+            for other_server in registry.servers
+            if other_server.route and other_server.name != server.name
+        ]
+        response = await self._send_command(
             server.node, registry, "run", server=server.name, kind=server.kind, routes=routes
         )
-        if answer is None or answer["route"] == server.route:
+        if response is None or response["route"] == server.route:
             await asyncio.sleep(START_POLL_S)  # unreachable, or not yet seen by the other servers
         else:
             await self._command(
@@ -216,7 +220,7 @@ class LeaderDuties:
                 name=server.name,
                 node=server.node,
                 kind=server.kind,
-                route=str(answer["route"]),
+                route=str(response["route"]),
             )
             _logger.info("started NATS server %s", server.name)
 

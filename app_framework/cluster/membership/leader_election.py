@@ -130,11 +130,11 @@ class LeaderElection:
                 changed = change(registry)
                 written = await self.registry.write(changed, revision, is_renewal=not taking)
         except (FrameworkError, UserError, TimeoutError) as error:
-            trouble = str(error) if isinstance(error, StoreWriteError) else ""
+            store_error = str(error) if isinstance(error, StoreWriteError) else ""
             # A full disk needs somebody; a busy store does not.
-            level = logging.WARNING if trouble and trouble != self.error else logging.DEBUG
+            level = logging.WARNING if store_error and store_error != self.error else logging.DEBUG
             _logger.log(level, "the leadership could not be taken or renewed: %s", brief(error))
-            self.error = trouble
+            self.error = store_error
             self.dispatch(LeaseFailed())
             return
         if not written:
@@ -160,9 +160,9 @@ class LeaderElection:
         assert registry is not None, "a node that leads has a registry"
         me = self.registry.me.identity.name
         now_s = self.registry.clock.monotonic_s()
-        heard = {each: now_s - self._heartbeats.heard_s[each] for each in self._heartbeats.last}
-        others = [each.id for each in eligible(registry.members) if each.id != me and each.id in heard]
-        alive = [each for each in others if heard[each] < self.registry.rules.leader.suspect_s]
+        silence_s = {node: now_s - self._heartbeats.heard_s[node] for node in self._heartbeats.last}
+        others = [member.id for member in eligible(registry.members) if member.id != me and member.id in silence_s]
+        alive = [node for node in others if silence_s[node] < self.registry.rules.leader.suspect_s]
         if not alive:
             return
         with contextlib.suppress(FrameworkError, UserError):

@@ -1,10 +1,10 @@
-"""Return of decisions that the consensus store of a small cluster has lost, because its disk is an earlier one.
+"""Restores metadata that the consensus store of a small cluster has lost, because its disk is from an earlier time.
 
-With one or two voting machines, one SQLite file has the decisions. A snapshot of its disk lacks the newest ones, and
+With one or two voting machines, one SQLite file has the metadata. A snapshot of its disk lacks the newest changes, and
 the node that has it cannot know that. The other nodes have copies. So the store lists its starts, each with the
-revision before it. A copy that has later revisions, and not this start, has decisions that are lost. The node with the
-copy writes them again before it uses the store. What was decided anew in the meantime stays, and the other decision is
-kept in a file.
+revision before it. A copy that has later revisions, and not this start, has changes that are lost. The node with the
+copy writes them again before it uses the store. What was decided anew in the meantime stays, and the other change is
+saved in a file.
 """
 
 from __future__ import annotations
@@ -54,8 +54,8 @@ DECIDED_BY_PEOPLE = ("query", "document", "settings", "replication_factor", "is_
 class Returned:
     """The result of `bring_back`."""
 
-    count: int = 0  # the number of decisions that the store has again
-    others: Sequence[Entry] = ()  # the lost decisions whose entries have other values since
+    count: int = 0  # the number of restored entries
+    others: Sequence[Entry] = ()  # the lost entries whose keys have other values now
 
 
 async def note_start(store: ConsensusStore, revision: int) -> None:
@@ -72,7 +72,7 @@ async def note_start(store: ConsensusStore, revision: int) -> None:
 
 
 async def bring_back(store: LocalConsensusStore | RemoteConsensusStore, known: Snapshot, node: str = "") -> Returned:
-    """Write the decisions again that a store has lost. After an error, another attempt continues.
+    """Write the metadata again that a store has lost. After an error, another attempt continues.
 
     Args:
         store: the store.
@@ -98,7 +98,7 @@ async def bring_back(store: LocalConsensusStore | RemoteConsensusStore, known: S
 
 
 async def mark_folders_ahead(store: ConsensusStore, known: Snapshot, node: str) -> None:
-    """Tell the tables and databases of a node that they may have acknowledged writes which the other nodes lack.
+    """Notify the tables and databases of a node that they may have acknowledged writes which the other nodes lack.
 
     They notice that by an age in the store that is below their own (see `FolderAge`). But an age grows only a few times
     a minute, so a store that has lost only the last seconds may still have the right one.
@@ -140,7 +140,7 @@ async def _restore_entries(
             # other nodes notice by a smaller age that the store is an earlier one.
             lost.discard(key)
             if key.endswith(f".{earlier_node.encode().hex()}"):
-                age = max(int(each.value) for each in (entry, present.get(key, entry))) + 1
+                age = max(int(version.value) for version in (entry, present.get(key, entry))) + 1
                 former[key] = Entry(key, str(age).encode(), entry.revision)
                 lost.add(key)
     count = 0
@@ -154,7 +154,7 @@ async def _restore_entries(
             lost.discard(deletion_key(id_))
             if key not in new:
                 others += [
-                    each for each in present.values() if each.revision > since and id_ in each.key.split(".")[2:]
+                    entry for entry in present.values() if entry.revision > since and id_ in entry.key.split(".")[2:]
                 ]
     for key in sorted(lost | {key for key, entry in present.items() if entry.revision > since}):
         there = present.get(key)
@@ -176,7 +176,7 @@ class StoreComparison:
         founder: the name of the founder.
         store: opens the store.
         known: returns the copy of this node.
-        keep: keeps lost decisions whose entries have other values since, and returns the path of their file.
+        keep: saves lost entries whose keys have other values now, and returns the path of their file.
     """
 
     def __init__(
@@ -188,7 +188,7 @@ class StoreComparison:
         keep: Callable[[Sequence[Entry]], Path],
     ) -> None:
         self.done = asyncio.Event()
-        """Set while the store has all decisions that this node knows."""
+        """Set while the store has all metadata that this node knows."""
         self._node = node
         self._founder = founder
         self._store = store
@@ -220,7 +220,7 @@ class StoreComparison:
         while True:
             store = self._store()
             try:
-                with suppress(StoreMovedError):  # voting servers have the decisions now
+                with suppress(StoreMovedError):  # voting servers have the metadata now
                     if (known := self._known()) is not None:
                         self._report(await bring_back(store, known, self._node))
             except (FrameworkError, UserError, OSError) as error:
@@ -327,20 +327,22 @@ def _merged(there: Entry, mine: Entry | None) -> bytes:
 
 def merged_registry(present: Registry, lost: Registry) -> Registry:
     """Return the registry with the members that it has lost, in a new term."""
-    known = {each.id: each for each in present.members}
-    tags = {each.tag for each in present.members}
+    known = {member.id: member for member in present.members}
+    tags = {member.tag for member in present.members}
     returned = [
-        replace(each, tag=UNTAGGED if each.tag in tags else each.tag) for each in lost.members if each.id not in known
+        replace(member, tag=UNTAGGED if member.tag in tags else member.tag)
+        for member in lost.members
+        if member.id not in known
     ]
     # A member with another folder has lost the former one.
-    newest: Mapping[str, str] = {each.id: each.uid for each in lost.members if each.id != present.founder}
-    kept = [replace(each, uid=newest.get(each.id, each.uid)) for each in present.members]
+    newest: Mapping[str, str] = {member.id: member.uid for member in lost.members if member.id != present.founder}
+    updated = [replace(member, uid=newest.get(member.id, member.uid)) for member in present.members]
     return replace(
         present,
         term=max(present.term, lost.term),
         lease=LeaderLease(successor=present.founder),
         epoch=max(present.epoch, lost.epoch) + 1,
-        members=(*kept, *returned),
+        members=(*updated, *returned),
         tags_given=max(present.tags_given, lost.tags_given),
         servers_named=max(present.servers_named, lost.servers_named),
     )

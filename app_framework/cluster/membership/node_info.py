@@ -76,8 +76,8 @@ async def is_fresh(store: LocalConsensusStore) -> bool:
     Such a store may be dropped to join another cluster.
     """
     entries = await store.entries()
-    registry = next((Registry.from_bytes(each.value) for each in entries if each.key == KEY), None)
-    return registry is not None and registry.is_fresh and all(_is_own(each.key) for each in entries)
+    registry = next((Registry.from_bytes(entry.value) for entry in entries if entry.key == KEY), None)
+    return registry is not None and registry.is_fresh and all(_is_own(entry.key) for entry in entries)
 
 
 def _is_own(key: str) -> bool:

@@ -36,7 +36,7 @@ _logger = logging.getLogger("app_framework.cluster.older_nodes")
 FIRST_HEARTBEAT_S = 5.0
 """The time that the messenger of a starting node gets to reach the others."""
 PULSES_HEARD = 3
-"""The number of periods of the heartbeats after which a node has heard all that run."""
+"""The number of periods of the heartbeats after which a node has heard from all running nodes."""
 
 
 def check_release(joining: str, url: str, version: str) -> None:
@@ -63,24 +63,24 @@ async def listen_for_older_nodes(
     Raises:
         OlderNodeError: a running member is too old.
     """
-    heard: dict[str, tuple[Heartbeat, str]] = {}
-    has_heard = asyncio.Event()
+    received: dict[str, tuple[Heartbeat, str]] = {}
+    any_received = asyncio.Event()
 
     async def receive(message: Message) -> None:
         if heartbeat := Heartbeat.from_bytes(message.data, message.headers):
-            heard[heartbeat.id] = heartbeat, read_version(message.headers)
-            has_heard.set()
+            received[heartbeat.id] = heartbeat, read_version(message.headers)
+            any_received.set()
 
     subscription = await messenger.subscribe(f"{identity.subject}.pulse", receive)
     try:
-        await wait_briefly(has_heard, FIRST_HEARTBEAT_S)
+        await wait_briefly(any_received, FIRST_HEARTBEAT_S)
         await asyncio.sleep(PULSES_HEARD * rules.pulse_s)
     finally:
         await subscription.unsubscribe()
-    older = {node: version for node, (last, version) in heard.items() if is_too_old(version) and not last.stopping}
+    older = {node: version for node, (last, version) in received.items() if is_too_old(version) and not last.stopping}
     if not older:
         return
-    leader = next((last for last, _ in heard.values() if last.state == "LEADER"), None)
+    leader = next((last for last, _ in received.values() if last.state == "LEADER"), None)
     if is_new and leader is not None:
         await _withdraw(messenger, identity, leader, rules.command_timeout_s)
     raise _explain(identity.name, f"node {min(older)!r}", older[min(older)])

@@ -30,7 +30,7 @@ _logger = logging.getLogger("app_framework.cluster.operations")
 
 ACTIVE_POLL_S = 0.02
 STOP_DELAY_S = 0.1
-"""Time that a node waits before it stops, so that its answer is sent."""
+"""Time that a node waits before it stops, so that its response is sent."""
 
 
 class ClusterOperations:
@@ -119,9 +119,9 @@ class ClusterOperations:
         """Return the routes by which a new member reaches the others.
 
         The route of this node is always among them: a founder that has just started is not yet in the registry with it,
-        and a member that joins at that moment could never reach the decisions.
+        and a member that joins at that moment could never reach the metadata.
         """
-        known = [each.route for each in registry.members if each.route and each.id != node]
+        known = [member.route for member in registry.members if member.route and member.id != node]
         return [route for route in dict.fromkeys([self._session.backend.route, *known]) if route]
 
     async def _register(self, url: str) -> Mapping[str, Any]:
@@ -139,12 +139,12 @@ class ClusterOperations:
         began_s = session.clock.monotonic_s()
         await self._check_majority(0.3 * timeout_s)
         try:
-            answer = await self._peers.call(url, "invite", invitation, timeout_s=0.5 * timeout_s)
+            response = await self._peers.call(url, "invite", invitation, timeout_s=0.5 * timeout_s)
         except UnreachableNodeError:
             await self._check_majority(0.3 * timeout_s)  # the node may be healthy and wait for the same majority
             raise
-        check_signature(answer, self._secret, f"invite/{invitation['nonce']}", url)
-        node = str(answer["node"])
+        check_signature(response, self._secret, f"invite/{invitation['nonce']}", url)
+        node = str(response["node"])
         deadline_s = began_s + 0.9 * timeout_s
         while session.clock.monotonic_s() < deadline_s:
             member = session.registry.member(node) if session.registry else None
@@ -176,7 +176,14 @@ class ClusterOperations:
             )
         document = self._document(registry, member.id)
         if member.id == session.me.identity.name:
-            successor = next((each.id for each in registry.members if each.votes and each.id != member.id), None)
+            successor = next(
+                (
+                    other_member.id
+                    for other_member in registry.members
+                    if other_member.votes and other_member.id != member.id
+                ),
+                None,
+            )
             if successor is None:
                 raise OperationRefusedError(member.id, "it is the last voting node; stop it instead")
             command = Command(op_id, "cluster_deregister", {"node": member.id}, "a user requested it")
@@ -206,17 +213,17 @@ class ClusterOperations:
         return registry
 
     def _document(self, registry: Registry, node: str) -> Mapping[str, Any]:
-        found = next((each for each in registry.documents() if each.id == node), None)
+        found = next((document for document in registry.documents() if document.id == node), None)
         if found is None:
-            raise UnknownNodeError(node, tuple(each.id for each in registry.members))
+            raise UnknownNodeError(node, tuple(member.id for member in registry.members))
         return found.as_json()
 
     async def _run_server(self, name: str, kind: str, routes: tuple[str, ...]) -> Mapping[str, Any]:
         """Run a voting server. It is stored in the identity first, so that it runs again after a crash."""
         identity = self._session.me.identity
         server = OwnServer(name, "witness" if kind == "witness" else "voter", routes)
-        others = tuple(each for each in identity.servers if each.kind != server.kind)
-        known = next((each for each in identity.servers if each.name == name), None)
+        others = tuple(other_server for other_server in identity.servers if other_server.kind != server.kind)
+        known = next((other_server for other_server in identity.servers if other_server.name == name), None)
         place = self._session.backend.quorum_place
         self._session.me.remember(replace(identity, servers=(*others, known or server), place=place))
         ported, route = await self._session.backend.run_server(self._session.me.identity, known or server)
@@ -226,13 +233,13 @@ class ClusterOperations:
         return {"route": route}
 
     async def _drop_server(self, name: str) -> Mapping[str, Any]:
-        kept = tuple(each for each in self._session.me.identity.servers if each.name != name)
-        self._session.me.remember(replace(self._session.me.identity, servers=kept))
-        await self._session.backend.drop_servers([each.name for each in kept])
+        remaining = tuple(server for server in self._session.me.identity.servers if server.name != name)
+        self._session.me.remember(replace(self._session.me.identity, servers=remaining))
+        await self._session.backend.drop_servers([server.name for server in remaining])
         return {}
 
     async def _stop_soon(self) -> None:
-        """Stop the node after its answer has been sent."""
+        """Stop the node after its response has been sent."""
         await asyncio.sleep(STOP_DELAY_S)
         _logger.info("the cluster stops this node")
         self._stop_node()

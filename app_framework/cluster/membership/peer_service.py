@@ -1,4 +1,4 @@
-"""Answers of a node to other nodes over HTTP, before there is a common messenger."""
+"""Responses of a node to other nodes over HTTP, before there is a common messenger."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class PeerService:
         self._secret = secret
 
     async def handle(self, operation: str, body: Mapping[str, Any]) -> Mapping[str, Any]:
-        """Answer one call.
+        """Handle one call.
 
         Raises:
             UserError: the call is refused.
@@ -44,7 +44,7 @@ class PeerService:
         raise UnknownOperationError(operation)
 
     async def _handle_join(self, body: Mapping[str, Any]) -> Mapping[str, Any]:
-        """Answer a node that requests to become a member. The leader admits it."""
+        """Handle a node that requests to become a member. The leader admits it."""
         node = _text(body, "node")
         nonce = _text(body, "nonce")
         check_signature(body, self._secret, "join", node)
@@ -61,7 +61,7 @@ class PeerService:
         return signed({**admission, "version": own_version()}, self._secret, f"join/{nonce}")
 
     def _handle_greeting(self, body: Mapping[str, Any]) -> Mapping[str, Any]:
-        """Answer a greeting with the identity of this node, its cluster, and the known URL of the caller."""
+        """Respond to a greeting with the identity of this node, its cluster, and the known URL of the caller."""
         node = _text(body, "node")
         nonce = _text(body, "nonce")
         check_signature(body, self._secret, "hello", node)
@@ -82,14 +82,14 @@ class PeerService:
         return signed(greeting, self._secret, f"hello/{nonce}")
 
     async def _handle_invitation(self, body: Mapping[str, Any]) -> Mapping[str, Any]:
-        """Answer the invitation of a cluster, and join it."""
+        """Respond to the invitation of a cluster, and join it."""
         leader = _text(body, "leader")
         nonce = _text(body, "nonce")
         identity = self._agent.identity
         check_signature(body, self._secret, "invite", identity.name, invited=True)
-        answer = signed({"node": identity.name, "uid": identity.uid}, self._secret, f"invite/{nonce}")
+        response = signed({"node": identity.name, "uid": identity.uid}, self._secret, f"invite/{nonce}")
         await self._agent.invited_by(leader, _text(body, "cluster_id"), _text(body, "cluster_uid"))
-        return answer
+        return response
 
 
 def check_joining(args: Mapping[str, Any]) -> None:

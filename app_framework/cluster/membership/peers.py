@@ -1,8 +1,8 @@
 """Calls to other nodes before there is a common messenger: over HTTP, signed with the cluster's secret.
 
-A call has a nonce and, if the cluster has a secret, a proof over its whole content. The answer has a proof over its own
-content and that nonce. So each side knows that the other one has the secret, and no part of an old call can be used in
-a new one.
+A call has a nonce and, if the cluster has a secret, a proof over its whole content. The response has a proof over its
+own content and that nonce. So each side knows that the other one has the secret, and no part of an old call can be used
+in a new one.
 """
 
 from __future__ import annotations
@@ -48,12 +48,12 @@ class PeerClient(Protocol):
     """Client for calls to other nodes by URL."""
 
     async def call(self, url: str, operation: str, body: Body, *, timeout_s: float) -> Body:
-        """Send a call to `POST /api/cluster/peer/{operation}` and return the answer.
+        """Send a call to `POST /api/cluster/peer/{operation}` and return the response.
 
         Raises:
-            UnreachableNodeError: no node answers at the URL.
+            UnreachableNodeError: no node responds at the URL.
             UserError: the node refuses.
-            ServiceUnavailableError: the node cannot answer now.
+            ServiceUnavailableError: the node cannot respond now.
         """
 
     async def read_version(self, url: str) -> str:
@@ -83,12 +83,12 @@ class HttpPeers:
         """Return the version of a node; see `PeerClient`."""
         try:
             view = await self._request(url, "/api/cluster", None, VIEW_TIMEOUT_S)
-            return next((str(each["version"]) for each in view["nodes"] if each["_id"] == view["nodeId"]), "")
+            return next((str(node["version"]) for node in view["nodes"] if node["_id"] == view["nodeId"]), "")
         except (FrameworkError, UserError, KeyError, TypeError):  # it needs a login, or names no version
             return ""
 
     async def _request(self, url: str, path: str, body: Body | None, timeout_s: float) -> Body:
-        """Send a POST with a body, or a GET without one, and return the answer."""
+        """Send a POST with a body, or a GET without one, and return the response."""
         import httpx
 
         try:
@@ -109,7 +109,7 @@ class HttpPeers:
     async def _send(
         self, url: str, path: str, body: Body | None, timeout_s: float, headers: Mapping[str, str]
     ) -> tuple[int, Body | None]:
-        """Send a call, and read the answer up to its largest size. Its content is None if no node sent it."""
+        """Send a call, and read the response up to its largest size. Its content is None if no node sent it."""
         import httpx
 
         target = url.rstrip("/") + path
@@ -122,9 +122,9 @@ class HttpPeers:
         received = bytearray()
         async with (
             httpx.AsyncClient(timeout=timeout_s, trust_env=False, verify=verify) as client,
-            client.stream(method, target, json=sent, headers=headers) as answer,
+            client.stream(method, target, json=sent, headers=headers) as response,
         ):
-            async for part in answer.aiter_bytes():
+            async for part in response.aiter_bytes():
                 received += part
                 if len(received) > RESPONSE_BYTES_MAX:
                     raise UnreachableNodeError(url, "its answer is too large", _CORRECT)
@@ -132,7 +132,7 @@ class HttpPeers:
             content = json.loads(received)
         except ValueError:
             content = None
-        return answer.status_code, content if isinstance(content, dict) else None
+        return response.status_code, content if isinstance(content, dict) else None
 
     def _refusal_of_tls(self, url: str, error: Exception, node: str) -> Exception | None:
         """Return the error for a failed encryption, or None if a call failed for another reason."""
@@ -155,7 +155,7 @@ class HttpPeers:
         return None
 
     async def close(self) -> None:
-        """Do nothing, because no connection is kept."""
+        """Do nothing, because no connection is left open."""
 
 
 class PeerRefusedError(NodeRefusedError):

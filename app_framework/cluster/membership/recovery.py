@@ -1,8 +1,8 @@
-"""The two commands of an operator for the folder of a stopped node. Both set stores aside, and delete none.
+"""The two commands of an operator for the folder of a stopped node. Both quarantine stores, and delete none.
 
-`recover` makes the node's decisions those of a cluster of one node, in a new term. It is a new cluster with the old
+`recover` makes the node's metadata that of a cluster of one node, in a new term. It is a new cluster with the old
 name. Nodes of the old one are refused until their folders are emptied, because their data may differ.
-`replace_store` gives the node's decisions up, so that it fetches those of the majority.
+`replace_store` gives the node's metadata up, so that it fetches that of the majority.
 """
 
 from __future__ import annotations
@@ -69,7 +69,7 @@ def recover(data_dir: Path, cluster_id: str, binary: Path | None = None) -> Reco
 
 
 def replace_store(data_dir: Path, binary: Path | None = None) -> Path:
-    """Set the stores of a node's voting servers aside, and return their new folder. See `recover` for the arguments."""
+    """Quarantine the stores of a node's voting servers, and return their new folder. See `recover` for arguments."""
     with closing(_open_folder(data_dir)) as folder:
         identity = folder.identity(None, "")
         if identity.place == "sqlite":
@@ -106,7 +106,7 @@ def _recover(folder: NodeFolder, identity: NodeIdentity, cluster_id: str, binary
             str(folder.path), f"node {identity.name!r} was not a member when the copy was made", "Recover on a member"
         )
     after = _alone(before, me)
-    known.save(folder.snapshot_path)  # an interrupted recovery is repeated from there
+    known.save(folder.snapshot_path)  # an interrupted recovery is retried from there
     draft = _write_draft(folder, known, after)
     former = sorted(folder.path.glob(f"{folder.store_path.name}*"))
     _quarantine(folder, [*_list_stores(folder, identity), *former, folder.diverged_path, folder.replaced_path])
@@ -121,12 +121,12 @@ def _recover(folder: NodeFolder, identity: NodeIdentity, cluster_id: str, binary
             founder_uid=identity.uid,
         )
     )
-    struck = tuple(each.id for each in before.members if each.id != identity.name)
+    struck = tuple(member.id for member in before.members if member.id != identity.name)
     return Recovery(identity.name, cluster_id, before.term, len(known.entries), known.revision, struck, source)
 
 
 def _read_metadata(folder: NodeFolder, identity: NodeIdentity, binary: Path | None) -> tuple[Snapshot, str]:
-    """Return the newest decisions of a node, and their source. Its copy may lag, and its store may have gaps."""
+    """Return the newest metadata of a node, and its source. Its copy may lag, and its store may have gaps."""
     if identity.has_metadata and not find_damage(folder.store_path, has_metadata=True):
         store = LocalConsensusStore(folder.store_path)
         try:
@@ -141,26 +141,30 @@ def _read_metadata(folder: NodeFolder, identity: NodeIdentity, binary: Path | No
 
     copy = find_snapshot(path, identity.cluster_uid)
     known = copy or EMPTY_SNAPSHOT
-    for each in stores:
+    for store_path in stores:
         try:
-            known = known.after(asyncio.run(read_voter_files(each.resolve(), find_binary(binary))).changes.values())
+            known = known.after(
+                asyncio.run(read_voter_files(store_path.resolve(), find_binary(binary))).changes.values()
+            )
         except (FrameworkError, OSError) as error:
-            raise ClusterDataError(str(each), brief(error), "Check its permissions and the free disk space") from error
+            raise ClusterDataError(
+                str(store_path), brief(error), "Check its permissions and the free disk space"
+            ) from error
     if copy is not None and path != folder.snapshot_path:
         # The copy has the store as of the node's start. If the server has met the majority since, later writes may
         # be of either history.
-        _keep_for_people(folder, DECISIONS, sorted({*known.entries} - {*copy.entries}, key=lambda each: each.key))
+        _keep_for_people(folder, DECISIONS, sorted({*known.entries} - {*copy.entries}, key=lambda entry: entry.key))
         known = copy
     return known, " and ".join(map(str, [*stores, path] if copy else stores))
 
 
 def _list_stores(folder: NodeFolder, identity: NodeIdentity) -> list[Path]:
-    return [path for each in identity.servers if (path := folder.path / "nats" / each.name).exists()]
+    return [path for server in identity.servers if (path := folder.path / "nats" / server.name).exists()]
 
 
 def _keep_for_people(folder: NodeFolder, name: str, entries: Iterable[Entry]) -> None:
-    if kept := [each for each in entries if each.key.partition(".")[0] not in (*PASSING, KEY)]:
-        keep_entries(conflicts_folder(folder.path.parent), name, kept)
+    if lasting := [entry for entry in entries if entry.key.partition(".")[0] not in (*PASSING, KEY)]:
+        keep_entries(conflicts_folder(folder.path.parent), name, lasting)
 
 
 def _quarantine(folder: NodeFolder, paths: Iterable[Path]) -> Path:
@@ -191,7 +195,7 @@ def _write_draft(folder: NodeFolder, known: Snapshot, registry: Registry) -> Pat
     draft = folder.store_path.with_suffix(".recovered")
     for stale in folder.path.glob(f"{draft.name}*"):
         stale.unlink()
-    rows = {each.key: each.value for each in known.entries if each.key.partition(".")[0] not in DROPPED}
+    rows = {entry.key: entry.value for entry in known.entries if entry.key.partition(".")[0] not in DROPPED}
     rows[RECOVERED] = b"%d" % (time.time_ns() // 1000)
     store = LocalConsensusStore(draft, first_revision=known.revision + REVISION_LEAP)
     store.import_rows([*rows.items(), (KEY, registry.as_bytes())])

@@ -35,12 +35,12 @@ class RegistryStore:
         rules: the times and limits.
         learned: called with each newer registry, and the one before it.
         changed: called when another entry of the store has changed.
-        moved: called when the decisions have moved to another store.
+        moved: called when the cluster metadata has moved to another store.
 
     Attributes:
         newest: the newest known registry; None before the first one.
         revision: its revision.
-        store: the store that has the decisions now.
+        store: the store that has the metadata now.
         follower: the node's copy of this store.
         leads: whether the node leads.
         writing: held while the registry is written, because an attempt names the revision that it replaces.
@@ -90,7 +90,7 @@ class RegistryStore:
             self._learned(registry, before)
 
     async def read(self) -> None:
-        """Read the registry, if the consensus store answers."""
+        """Read the registry, if the consensus store responds."""
         with suppress(FrameworkError, TimeoutError):
             async with asyncio.timeout(READ_S):
                 entry = await self.store.get(KEY)
@@ -102,7 +102,7 @@ class RegistryStore:
 
         Raises:
             NotLeaderError: this node does not lead, or no longer does.
-            NoQuorumError: the voters do not answer in time.
+            NoQuorumError: the voters do not respond in time.
             UserError: the change refuses the present registry.
         """
         try:
@@ -130,7 +130,7 @@ class RegistryStore:
     async def write(self, changed: Registry, revision: int, *, is_renewal: bool = False) -> bool:
         """Write the registry over a revision.
 
-        Returns False if the registry was read again and the change has to be repeated.
+        Returns False if the registry was read again and the change has to be retried.
         """
         update = self.store._renew if is_renewal else self.store.update
         try:

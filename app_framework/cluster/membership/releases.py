@@ -47,15 +47,15 @@ class MemberReleases:
         self._lacking: Mapping[Feature, tuple[str, ...]] = {}
 
     def headers(self) -> dict[str, str]:
-        """Return the headers of a heartbeat. They also list other nodes, because a restarted node has not heard all."""
+        """Return the headers of a heartbeat. They also list other nodes, because a restarted node may not know all."""
         if not self._headers:
-            others = sorted(self._known.items(), key=lambda each: len(each[1].features))[:OTHERS_MAX]
+            others = sorted(self._known.items(), key=lambda item: len(item[1].features))[:OTHERS_MAX]
             known = {node: [release.version, *release.features] for node, release in others}
             self._headers = {HEADER: json.dumps({"version": self.own, "features": self._features, "others": known})}
         return {**self._headers}
 
     def record(self, node: str, headers: Mapping[str, str], is_other: Callable[[str], bool]) -> None:
-        """Record the release of a member, and those that it knows of members that this node has not heard.
+        """Record the release of a member, and those that it reports for members whose release is unknown here.
 
         Args:
             node: the member.
@@ -63,16 +63,16 @@ class MemberReleases:
             is_other: returns whether a name is that of another member.
         """
         own, others = _read_header(headers.get(HEADER))
-        told = {other: release for other, release in others.items() if other not in self._known and is_other(other)}
-        if told or self._known.get(node) != own:
-            self._learn({**told, node: own})
+        reported = {other: release for other, release in others.items() if other not in self._known and is_other(other)}
+        if reported or self._known.get(node) != own:
+            self._learn({**reported, node: own})
 
     def forget(self, node: str) -> None:
         """Forget a node that is no longer a member."""
-        self._learn({}, {each: release for each, release in self._known.items() if each != node})
+        self._learn({}, {other_node: release for other_node, release in self._known.items() if other_node != node})
 
     def version(self, node: str) -> str | None:
-        """Return the version of another member; None if nothing has been heard of it."""
+        """Return the version of another member; None if it is unknown."""
         return self._known[node].version if node in self._known else None
 
     def lacking(self, feature: Feature) -> tuple[str, ...]:
@@ -111,7 +111,7 @@ def is_too_old(version: str) -> bool:
     >>> [is_too_old(version) for version in ("0.6.12", "0.7.0rc1", "0.10.0", "1.0")]
     [True, False, False, False]
     """
-    theirs, oldest = ([*map(int, re.findall(r"[0-9]{1,9}", each)[:2])] for each in (version, OLDEST_PEER))
+    theirs, oldest = ([*map(int, re.findall(r"[0-9]{1,9}", text)[:2])] for text in (version, OLDEST_PEER))
     return theirs < oldest
 
 

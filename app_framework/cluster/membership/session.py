@@ -133,7 +133,7 @@ class ClusterSession:
         """Follow the store, receive heartbeats and calls, and send heartbeats.
 
         Args:
-            diverged: the decisions of this node, if the majority is known to have another history.
+            diverged: the metadata of this node, if the majority is known to have another history.
         """
         messenger = self.backend.messenger
         if self.me.identity.has_metadata:
@@ -141,7 +141,7 @@ class ClusterSession:
         self._subscriptions.append(await messenger.subscribe(f"{self.me.identity.subject}.pulse", self._receive))
         self._subscriptions += await self.calls.serve()
         if self.me.identity.founder_uid == self.me.identity.uid:
-            # Also after the migration, so that callers learn that the decisions have moved.
+            # Also after the migration, so that callers learn that the metadata has moved.
             self._subscriptions.append(await serve_store(self.me.local, messenger, self.me.identity.uid))
         if diverged is not None:
             self.registry_store.store = self.backend.quorum_store(self.me.identity)
@@ -183,7 +183,7 @@ class ClusterSession:
 
     def run(self, work: Coroutine[Any, Any, None], name: str) -> None:
         """Run a coroutine in the background until it ends or the session does."""
-        # In its own context, without the deadline of the call that is being answered.
+        # In its own context, without the deadline of the call that is being handled.
         self._tasks.start(work, name, contextvars.Context())
 
     def _keep_running(self, work: Callable[[], Coroutine[Any, Any, None]], name: str) -> None:
@@ -211,7 +211,7 @@ class ClusterSession:
     def _learned(self, registry: Registry, before: Registry | None) -> None:
         """Process a newer registry."""
         me = self.me.identity
-        order = [each.id for each in eligible(registry.members)]
+        order = [member.id for member in eligible(registry.members)]
         self.election.dispatch(
             RegistryRead(
                 term=registry.term,
@@ -230,16 +230,16 @@ class ClusterSession:
 
     def _apply_members(self, registry: Registry, before: Registry | None) -> None:
         peers = tuple(
-            KnownPeer(each.id, each.url, each.route)
-            for each in registry.members
-            if each.route  # including this node: a process with a copy of its folder may run at its last URL
+            KnownPeer(member.id, member.url, member.route)
+            for member in registry.members
+            if member.route  # including this node: a process with a copy of its folder may run at its last URL
         )
         try:
             self.me.remember(replace(self.me.identity, peers=peers))
         except OSError as error:  # not fatal: peers only help to find the cluster, and the next change stores them
             _logger.error("the members could not be remembered: %s", brief(error))
         if before:
-            for gone in {each.id for each in before.members} - {each.id for each in registry.members}:
+            for gone in {member.id for member in before.members} - {member.id for member in registry.members}:
                 self.heartbeats.forget(gone)
                 self.releases.forget(gone)
         for member in registry.members:  # one without a heartbeat is not silent yet
@@ -268,7 +268,7 @@ class ClusterSession:
         self.changed()
 
     async def wait_for_comparison(self) -> None:
-        """Wait a moment until the voters' store is known to have all decisions that this node has.
+        """Wait a moment until the voters' store is known to have all metadata that this node has.
 
         Raises:
             NoQuorumError: that is not known yet.
@@ -288,7 +288,7 @@ class ClusterSession:
                 if is_start:  # until the comparison, the copy on the disk must not be replaced
                     self.run(self._follow_after_comparison(store, agreed), "follow")
                     return
-                agreed.set()  # the decisions have just moved there
+                agreed.set()  # the metadata has just moved there
         elif identity.has_metadata:
             self.registry_store.store = self.me.local
         else:
@@ -337,7 +337,7 @@ class ClusterSession:
         return RemoteConsensusStore(self.backend.messenger, identity.founder_uid, name=identity.founder, gate=gate)
 
     async def _note_start(self, revision: int) -> None:
-        """Record this start in the store of this node, so that others can tell whether it has lost decisions."""
+        """Record this start in the store of this node, so that others can tell whether it has lost metadata."""
         while True:
             try:
                 return await note_start(self.me.local, revision)
@@ -346,7 +346,7 @@ class ClusterSession:
                 await asyncio.sleep(MEND_EVERY_S)
 
     def known_metadata(self) -> Snapshot | None:
-        """Return the decisions that this node knows: those of its disk until it has received all."""
+        """Return the metadata that this node knows: the copy on its disk until it has received everything."""
         if self.registry_store.is_copied:
             copy = self.registry_store.follower
             return Snapshot(copy.entries(), copy.revision, {**copy.deleted}, copy.followed)
@@ -417,10 +417,12 @@ class ClusterSession:
             self.run(self.older_nodes.refuse(self, heartbeat, version), "refusal")
             return
         is_new = heartbeat.id not in self.heartbeats.last or heartbeat.stopping
-        if member is not None and (trouble := heartbeat.error) != self._logged_errors.get(member.id, ""):
-            self._logged_errors[member.id] = trouble
-            if trouble.startswith(STOPPED_VOTER):
-                _logger.warning("%s cannot store cluster metadata, because %s", member.id, _with_line_breaks(trouble))
+        if member is not None and (storage_error := heartbeat.error) != self._logged_errors.get(member.id, ""):
+            self._logged_errors[member.id] = storage_error
+            if storage_error.startswith(STOPPED_VOTER):
+                _logger.warning(
+                    "%s cannot store cluster metadata, because %s", member.id, _with_line_breaks(storage_error)
+                )
         self.heartbeats.record_clock(heartbeat.id, message.headers)
         self.heartbeats.record(heartbeat)
         if heartbeat.uid == identity.founder_uid:
@@ -447,23 +449,23 @@ class ClusterSession:
         while self.backend.manages_servers and not self.status.divergence:
             # A server that the cluster has removed must not come back.
             servers = self.status.registry.servers if self.status.registry else ()
-            names = [each.name for each in servers if each.node == self.me.identity.name]
-            trouble = await self.backend.mend_servers(names)
-            if trouble.startswith(STOPPED_VOTER) and trouble != self.status.disk_error:
-                _logger.warning("this node cannot store cluster metadata, because %s", _with_line_breaks(trouble))
-            elif trouble and not self.status.disk_error:
+            names = [server.name for server in servers if server.node == self.me.identity.name]
+            storage_error = await self.backend.mend_servers(names)
+            if storage_error.startswith(STOPPED_VOTER) and storage_error != self.status.disk_error:
+                _logger.warning("this node cannot store cluster metadata, because %s", _with_line_breaks(storage_error))
+            elif storage_error and not self.status.disk_error:
                 _logger.error(
                     "this node cannot store cluster metadata: %s. Free up disk space; it recovers automatically",
-                    trouble,
+                    storage_error,
                 )
-            self.status.disk_error = trouble
+            self.status.disk_error = storage_error
             self._prune_routes()
             await asyncio.sleep(MEND_EVERY_S)
 
     def _prune_routes(self) -> None:
         # Without a leader the registry may be outdated, and any route may be the way back into the cluster.
         if (registry := self.registry) is not None and self.status.is_active:
-            routes = {each.route for each in registry.members} | {each.route for each in registry.servers}
+            routes = {member.route for member in registry.members} | {server.route for server in registry.servers}
             self.backend.prune_routes(routes)
 
     def _is_other(self, node: str) -> bool:
@@ -473,7 +475,7 @@ class ClusterSession:
     # -- snapshot ------------------------------------------------------------------------------------------------------
 
     async def _write_snapshots(self) -> None:
-        """Keep a copy of the decisions on disk.
+        """Keep a copy of the metadata on disk.
 
         Large copies are written less often, so that writing takes at most a tenth of the time.
         """

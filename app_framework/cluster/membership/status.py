@@ -46,7 +46,7 @@ class ClusterStatus:
     Attributes:
         emptied: the silent nodes that run with a new data folder.
         running: the silent nodes that run all the same.
-        disk_error: the reason why the voting servers of this node cannot store decisions; empty if they can.
+        disk_error: the reason why the voting servers of this node cannot store metadata; empty if they can.
         divergence: the advice for a node that has stopped because of its history; empty for any other.
         links: the faults of the network. Any thread may read them.
     """
@@ -73,7 +73,7 @@ class ClusterStatus:
         self._remembered: Registry | None = None
         self._last = UNKNOWN
         self._whole: tuple[Registry | None, bool, Quorum] = None, False, UNKNOWN
-        """The last quorum without silent nodes, after its registry and whether the founder had the decisions."""
+        """The last quorum without silent nodes, after its registry and whether the founder had the metadata."""
 
     @property
     def registry(self) -> Registry | None:
@@ -88,7 +88,7 @@ class ClusterStatus:
 
     @property
     def storage_error(self) -> str:
-        """The reason why this node cannot store decisions, with its disk; empty if none is known."""
+        """The reason why this node cannot store metadata, with its disk; empty if none is known."""
         return self.divergence or self.election.error or self.disk_error
 
     @property
@@ -119,7 +119,7 @@ class ClusterStatus:
         identity = self._store.me.identity
         if registry is None:
             return UNKNOWN
-        others = (each.id for each in registry.members if each.id != identity.name)
+        others = (member.id for member in registry.members if member.id != identity.name)
         silent = frozenset(filter(self._heartbeats.is_silent, others))
         on_founder = identity.place == "sqlite"
         if not silent and self._whole[0] is registry and self._whole[1] == on_founder:
@@ -159,10 +159,10 @@ class ClusterStatus:
         if leader_id is None and registry is not None and member is not None and member.uid == identity.uid:
             state = "CANDIDATE" if member in eligible(registry.members) else "FOLLOWER"
         tolerates = self.election.tolerates if election.leads else heartbeat.tolerates if heartbeat else 0
-        troubles = self.list_storage_errors()
+        storage_errors = self.list_storage_errors()
         revision = self._store.follower.revision
         if quorum.votes:
-            working = replace(quorum, silent=quorum.silent | troubles.keys())
+            working = replace(quorum, silent=quorum.silent | storage_errors.keys())
             tolerates = min(tolerates, working.tolerates)
         view = ClusterView(
             enabled=True,
@@ -175,8 +175,8 @@ class ClusterStatus:
             epoch=registry.epoch if registry else 0,
             tolerates=tolerates if leader_id is not None else 0,
             nodes=tuple(
-                replace(each, version=self._version_of(each.id))
-                for each in _present_documents(registry.documents(), leader_id, quorum.silent, identity.name)
+                replace(node, version=self._version_of(node.id))
+                for node in _present_documents(registry.documents(), leader_id, quorum.silent, identity.name)
             )
             if registry
             else (),
@@ -187,7 +187,7 @@ class ClusterStatus:
             reason=self.divergence or self.election.error,
             quorum=quorum,
             is_electing=leader_id is None and self.is_electing(quorum),
-            troubles=troubles,
+            troubles=storage_errors,
             broken_links=self.links.broken,
             _clocks=self.compare_clocks(),
         )
@@ -201,7 +201,7 @@ class ClusterStatus:
         """Return how the clocks of the members differ now. Any thread may call this."""
         me = self._store.me.identity.name
         registry = self.registry
-        others = [each.id for each in registry.members if each.id != me] if registry else []
+        others = [member.id for member in registry.members if member.id != me] if registry else []
         ahead_s = {node: self._heartbeats.clock_ahead_s(node) for node in others}
         return compare_clocks(me, ahead_s, [*filter(self._heartbeats.is_silent, others)])
 
@@ -218,14 +218,14 @@ class ClusterStatus:
         return NoQuorumError(outlook=outlook)
 
     def list_storage_errors(self) -> Mapping[str, str]:
-        """Return why members cannot store decisions, as they last reported it, by node."""
+        """Return why members cannot store metadata, as they last reported it, by node."""
         found = {}
         if self.registry:
             for member in self.registry.members:
                 heartbeat = self._heartbeats.last.get(member.id)
                 is_here = member.id == self._store.me.identity.name
-                if trouble := self.storage_error if is_here else heartbeat.error if heartbeat else "":
-                    found[member.id] = trouble
+                if storage_error := self.storage_error if is_here else heartbeat.error if heartbeat else "":
+                    found[member.id] = storage_error
         return found
 
     def _version_of(self, node: str) -> str | None:
@@ -272,13 +272,15 @@ class ClusterStatus:
 
     def _watch_links(self, quorum: Quorum) -> None:
         """Compare whom the members hear."""
-        urls = {each.id: each.url for each in self.registry.members} if self.registry else {}
+        urls = {member.id: member.url for member in self.registry.members} if self.registry else {}
         if self.divergence:
             self.links = Links(majority=frozenset(urls) - {self._store.me.identity.name}, urls=urls, has_diverged=True)
             return
-        heard = self._heartbeats.heard()
+        senders = self._heartbeats.heard()
         before = self.links.broken
-        reports = {node: self._heartbeats.last[node].hears for node in heard} | {self._store.me.identity.name: heard}
+        reports = {node: self._heartbeats.last[node].hears for node in senders} | {
+            self._store.me.identity.name: senders
+        }
         broken, unreliable = self._link_watch.update(urls, reports, self._store.clock.monotonic_s())
         self._had_leader = self._had_leader or self.leader_id(quorum) is not None
         # A node that starts without a majority serves what it can alone.
@@ -304,8 +306,8 @@ def raft_status(view: ClusterView, registry: Registry | None) -> Mapping[str, An
         "tolerates": view.tolerates,
         "log": {"revision": view.revision, "leaderRevision": view.leader_revision, "lag": view.lag},
         "servers": [
-            {"name": each.name, "node": each.node, "kind": each.kind, "here": each.node == view.node_id}
-            for each in servers
+            {"name": server.name, "node": server.node, "kind": server.kind, "here": server.node == view.node_id}
+            for server in servers
         ],
         "nodes": [node.as_json() for node in view.nodes],
     }
@@ -348,11 +350,11 @@ def _present_documents(
 
     Without a leader, nobody can record that this node is ACTIVE.
     """
-    shown = tuple(replace(each, status="INACTIVE") if each.id in silent else each for each in documents)
+    shown = tuple(replace(node, status="INACTIVE") if node.id in silent else node for node in documents)
     if leader_id is not None:
         return shown
-    shown = tuple(replace(each, status="ACTIVE") if each.id == me else each for each in shown)
+    shown = tuple(replace(node, status="ACTIVE") if node.id == me else node for node in shown)
     return tuple(
-        replace(each, role="CANDIDATE" if each.type == "voter" and each.status == "ACTIVE" else "FOLLOWER")
-        for each in shown
+        replace(node, role="CANDIDATE" if node.type == "voter" and node.status == "ACTIVE" else "FOLLOWER")
+        for node in shown
     )

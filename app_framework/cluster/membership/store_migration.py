@@ -1,8 +1,8 @@
-"""Migration of the decisions from the founder's SQLite to a group of voting servers, once in the life of a cluster.
+"""Migration of the metadata from the founder's SQLite to a group of voting servers, once in the life of a cluster.
 
-Until the switch everything happens in one process and under one lock, and SQLite keeps the decisions. A crash at any
+Until the switch everything happens in one process and under one lock, and SQLite keeps the metadata. A crash at any
 step leaves servers whose stores are dropped at the next start, and the next attempt uses new names. The switch is one
-durable write of the node's identity. After it the voters have the decisions, and the planner in `voters` distributes
+durable write of the node's identity. After it the voters have the metadata, and the planner in `voters` distributes
 the servers over the members. SQLite stays frozen and refuses calls with `StoreMovedError`. Revisions continue.
 """
 
@@ -30,7 +30,7 @@ MIDCOPY = "midcopy"
 
 
 class StoreMigration:
-    """Migration of the decisions of one session.
+    """Migration of the metadata of one session.
 
     Args:
         session: the session of the founder, which leads.
@@ -42,10 +42,10 @@ class StoreMigration:
         self._clock = clock
 
     async def run(self) -> None:
-        """Migrate the decisions to the voters.
+        """Migrate the metadata to the voters.
 
         Raises:
-            NoQuorumError: the voters did not form a group. SQLite still has the decisions.
+            NoQuorumError: the voters did not form a group. SQLite still has the metadata.
         """
         session = self._session
         backend = self._session.backend

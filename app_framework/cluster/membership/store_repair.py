@@ -1,6 +1,6 @@
 """Opening of a node's own SQLite store, which is rebuilt if it is damaged.
 
-Only the founder of a cluster of one or two voting machines has decisions in it. Its copy of the decisions then takes
+Only the founder of a cluster of one or two voting machines has metadata in it. Its copy of the metadata then takes
 the place of the file. That is an earlier state at worst, and the other nodes bring back the rest (`lost_decisions`).
 """
 
@@ -70,7 +70,7 @@ def _last_revision(path: Path) -> int:
 
 
 def _rebuild(folder: NodeFolder, known: Snapshot | None, damage: str) -> None:
-    """Set the files of the store aside, and write a new one from a copy of the decisions, if the node needs any."""
+    """Quarantine the files of the store, and write a new one from a copy of the metadata, if the node needs any."""
     path = folder.store_path
     draft = folder.store_path.with_suffix(".rebuilt")
     if known is not None:

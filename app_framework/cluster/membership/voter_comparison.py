@@ -1,4 +1,4 @@
-"""Comparison of the voters' store with the copy of a node, which finds decisions that a majority has forgotten.
+"""Comparison of the voters' store with the copy of a node, which finds metadata that a majority has forgotten.
 
 Raft assumes that no disk goes back in time. If most voters return from snapshots of their machines, they continue from
 an earlier state and give out its revisions again. Only a node that kept its disk can notice that. So every node records
@@ -48,7 +48,7 @@ async def wait_for_fork(store: ConsensusStore, known: Callable[[], Snapshot | No
         try:
             is_forked = await has_forked(store, copy := known())
         except UNREACHABLE:
-            # Once the store answers again, the copy follows it, and another history would replace the own one.
+            # Once the store responds again, the copy follows it, and another history would replace the own one.
             is_forked = await retry(partial(has_forked, store, copy := known()))
         if is_forked and copy is not None:
             return copy
@@ -89,10 +89,10 @@ async def has_forked(store: ConsensusStore, known: Snapshot | None) -> bool:
         return (
             any(revision <= known.followed and f"{VOTER_STARTS}.{id_}" not in seen for id_, revision in starts.items())
             or any(id_ not in starts and revision > oldest for id_, revision in own_starts.items())
-            or any(each.revision < mine.get(each.key, 0) for each in found if each is not None)
+            or any(entry.revision < mine.get(entry.key, 0) for entry in found if entry is not None)
         )
 
-    # A former leader may give outdated answers. Only a difference is worth the writes that confirm them.
+    # A former leader may give outdated responses. Only a difference is worth the writes that confirm them.
     return differs([await store.get(key) for key in keys]) and differs(await store.read(keys))
 
 
@@ -102,7 +102,7 @@ def _starts(entry: Entry | None) -> dict[str, int]:
 
 
 async def retry(work: Callable[[], Awaitable[T]]) -> T:
-    """Call a function until the store answers."""
+    """Call a function until the store responds."""
     while True:
         try:
             return await work()

@@ -56,20 +56,20 @@ def compare_clocks(me: str, ahead_s: Mapping[str, float | None], silent: Collect
 
     Args:
         me: the name of this node.
-        ahead_s: how far the clock of each other member is ahead of that of this node; None if it has not told.
+        ahead_s: how far the clock of each other member is ahead of that of this node; None if it is unknown.
         silent: the members whose heartbeats do not arrive. Their last known clocks only break a tie.
     """
-    known = {me: 0.0} | {node: each for node, each in ahead_s.items() if each is not None}
-    running = {node: each for node, each in known.items() if node not in silent}
+    known = {me: 0.0} | {node: offset_s for node, offset_s in ahead_s.items() if offset_s is not None}
+    running = {node: offset_s for node, offset_s in known.items() if node not in silent}
     is_complete = all(node in known or node in silent for node in ahead_s)
     agreed_s = _find_majority(running.values())
     if agreed_s is None:
         agreed_s = _find_majority(known.values())
     if agreed_s is None:
         return ClockComparison(running, me, 0.0, max(running.values()) if is_complete else math.inf, is_unanimous=False)
-    agreeing = [each for each in running.values() if abs(each - agreed_s) <= TOLERANCE_S]
+    agreeing = [offset_s for offset_s in running.values() if abs(offset_s - agreed_s) <= TOLERANCE_S]
     return ClockComparison(
-        {node: each - agreed_s for node, each in running.items()},
+        {node: offset_s - agreed_s for node, offset_s in running.items()},
         correction_s=agreed_s if abs(agreed_s) > TOLERANCE_S else 0.0,
         latest_s=max(0.0, agreed_s, *agreeing) if is_complete else math.inf,
         is_unanimous=is_complete and len(agreeing) == len(running) > (len(ahead_s) + 1) / 2,
@@ -119,7 +119,7 @@ class RemoteClock:
 
 def _find_majority(times_s: Collection[float]) -> float | None:
     middle_s = median_low(times_s)
-    return middle_s if sum(abs(each - middle_s) <= TOLERANCE_S for each in times_s) > len(times_s) / 2 else None
+    return middle_s if sum(abs(time_s - middle_s) <= TOLERANCE_S for time_s in times_s) > len(times_s) / 2 else None
 
 
 def _describe_time(seconds: float) -> str:

@@ -4,11 +4,11 @@ Safety does not depend on this machine. Taking the leadership and every decision
 so the machine only decides how long a node waits.
 
 A voter takes the leadership at once if it was given up, or if the registry names this node as the leader although it
-does not lead. It takes it after `suspect_s` without a heartbeat of the leader if the leader's route does not answer
+does not lead. It takes it after `suspect_s` without a heartbeat of the leader if the leader's route does not respond
 either and a renewal of the lease is overdue. It takes it after `ttl_s` without a renewal of the lease in any case.
 
 Before a node takes the leadership, it reads the registry again. So a node that was paused or cut off does not judge the
-leader by what it saw before. And while the store does not answer, nobody can renew the lease, so that does not count.
+leader by what it saw before. And while the store does not respond, nobody can renew the lease, so that does not count.
 
 Clocks are never compared. A lease is over when its entry has not changed for that long on this node's own monotonic
 clock.
@@ -81,7 +81,7 @@ class NodeStopped:
 
 @dataclass(frozen=True, slots=True)
 class ProbeFinished:
-    """The route of a node answered or did not answer."""
+    """The route of a node responded or did not respond."""
 
     node: str
     reachable: bool
@@ -100,7 +100,7 @@ class LeaseConfirmed:
 class LeaseFailed:
     """An attempt to take or renew the leadership failed."""
 
-    conflict: bool = False  # whether another node wrote first; otherwise the store did not answer
+    conflict: bool = False  # whether another node wrote first; otherwise the store did not respond
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,7 +113,7 @@ Event = RegistryRead | LeaderReported | NodeStopped | ProbeFinished | LeaseConfi
 
 @dataclass(frozen=True, slots=True)
 class ProbeLeader:
-    """Check whether the route of the leader's messenger answers."""
+    """Check whether the route of the leader's messenger responds."""
 
     node: str
 
@@ -170,7 +170,7 @@ class ElectionState:
     leaders_seen: int = 0
     led_term: int = 0  # the last term in which this process led
     reason: str = ""  # the reason of the last attempt to take the leadership
-    store_away_s: float = -1e9  # the last time at which the store did not answer
+    store_away_s: float = -1e9  # the last time at which the store did not respond
 
     @property
     def leads(self) -> bool:
@@ -323,7 +323,7 @@ def _why_again(state: ElectionState) -> str:
         return "this node was the leader before it restarted"
     if state.term == state.led_term:
         return "this node was the leader and could not renew its lease in time"
-    return state.reason  # an earlier attempt has taken it, and the answer was lost
+    return state.reason  # an earlier attempt has taken it, and the response was lost
 
 
 def _may_try(state: ElectionState, now_s: float) -> bool:

@@ -37,7 +37,7 @@ class Links:
     has_diverged: bool = False  # whether this node keeps away from the majority, which has another history
 
     def unreachable_from(self, node: str) -> set[str]:
-        """Return the running nodes from which a node gets no answers."""
+        """Return the running nodes from which a node gets no responses."""
         return {end for link in self.broken if node in link for end in link} - {node}
 
     def excluded(self, nodes: Collection[str], leader: str) -> frozenset[str]:
@@ -74,9 +74,11 @@ class LinkWatch:
             reports: for this node and those that it hears, the nodes that they hear.
             now_s: the present time.
         """
-        told = {node: heard for node, heard in reports.items() if node in members}
-        running = {*reports}.union(*told.values()).intersection(members)
-        missing = [(sender, node) for node, heard in told.items() for sender in running.difference(heard, [node])]
+        member_reports = {node: senders for node, senders in reports.items() if node in members}
+        running = {*reports}.union(*member_reports.values()).intersection(members)
+        missing = [
+            (sender, node) for node, senders in member_reports.items() for sender in running.difference(senders, [node])
+        ]
         self._missing_since_s = {link: self._missing_since_s.get(link, now_s) for link in missing}
         if not missing and not self._faults:
             return (), ()

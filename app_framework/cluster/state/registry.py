@@ -26,7 +26,7 @@ COMMANDS = "cmd"
 """The prefix of the logged commands in the consensus store."""
 MEMBERS_MAX = 1000
 APPLIED_MAX = 128
-"""The number of operations whose ids are kept, so that a repeated one is not applied twice."""
+"""The number of operations whose ids are retained, so that a retried one is not applied twice."""
 
 FORMAT = 1
 
@@ -52,7 +52,7 @@ class Member:
     route: str  # the address ``host:port`` on which its messenger server accepts other servers
     wants: NodeType = "voter"  # the configured type: voter (may vote), watcher or witness
     status: NodeStatus = "ACTIVE"  # ACTIVE while its heartbeats arrive
-    votes: bool = False  # whether one of its servers votes, or the node itself has the decisions
+    votes: bool = False  # whether one of its servers votes, or the node itself has the metadata
     tag: str = UNTAGGED  # A, B, C …
     epoch: int = 0  # the epoch in which it last changed
     # Whether it was stopped by the cluster. It becomes ACTIVE again when it joins, not by a late heartbeat.
@@ -108,7 +108,7 @@ class Registry:
     epoch: int = 0  # a number that grows with every change of members and of their URLs, states and votes
     members: tuple[Member, ...] = ()  # the members in the order in which they joined
     servers: tuple[VoteServer, ...] = ()  # the voting servers, including those that are being added or removed
-    founder: str = ""  # the node whose SQLite file has the decisions before the migration
+    founder: str = ""  # the node whose SQLite file has the metadata before the migration
     applied: tuple[str, ...] = ()  # the ids of the last applied operations
     tags_given: int = 0  # the number of used tags. None is used twice.
     servers_named: int = 0  # the number of used server names
@@ -123,9 +123,9 @@ class Registry:
 
     def member(self, node: str) -> Member | None:
         """Return a member by id or URL."""
-        exact = next((each for each in self.members if node in (each.id, each.url)), None)
+        exact = next((member for member in self.members if node in (member.id, member.url)), None)
         url = place_of(node)
-        return exact or next((each for each in self.members if place_of(each.url) == url), None)
+        return exact or next((member for member in self.members if place_of(member.url) == url), None)
 
     def existing(self, node: str) -> Member:
         """Return a member by id or URL.
@@ -135,7 +135,7 @@ class Registry:
         """
         found = self.member(node)
         if found is None:
-            raise UnknownNodeError(node, tuple(each.id for each in self.members))
+            raise UnknownNodeError(node, tuple(member.id for member in self.members))
         return found
 
     @property
@@ -151,13 +151,15 @@ class Registry:
     def documents(self) -> tuple[NodeDocument, ...]:
         """Return the documents of the members in the order of their tags."""
         return tuple(
-            NodeDocument(each.id, each.url, self.role_of(each), each.status, each.tag, each.type, each.epoch)
-            for each in self.members_by_tag()
+            NodeDocument(
+                member.id, member.url, self.role_of(member), member.status, member.tag, member.type, member.epoch
+            )
+            for member in self.members_by_tag()
         )
 
     def members_by_tag(self) -> list[Member]:
         """Return the members in the order of their tags."""
-        return sorted(self.members, key=lambda each: (len(each.tag), each.tag))
+        return sorted(self.members, key=lambda member: (len(member.tag), member.tag))
 
     def role_of(self, member: Member) -> NodeRole:
         """Return LEADER, FOLLOWER, or CANDIDATE for a voter while there is no leader."""
@@ -212,8 +214,8 @@ class Registry:
                 **{
                     **fields,
                     "lease": LeaderLease(**fields["lease"]),
-                    "members": tuple(Member(**each) for each in fields["members"]),
-                    "servers": tuple(VoteServer(**each) for each in fields["servers"]),
+                    "members": tuple(Member(**stored) for stored in fields["members"]),
+                    "servers": tuple(VoteServer(**stored) for stored in fields["servers"]),
                     "applied": tuple(fields["applied"]),
                 }
             )
@@ -221,7 +223,7 @@ class Registry:
             raise ClusterDataError(KEY, f"it is not a registry ({error})", "Restore it from another node") from error
 
     def __repr__(self) -> str:
-        names = ", ".join(f"{each.id}:{each.type}:{each.status}" for each in self.members)
+        names = ", ".join(f"{member.id}:{member.type}:{member.status}" for member in self.members)
         return f"<Registry {self.cluster_id!r} term {self.term} leader {self.lease.node} epoch {self.epoch} [{names}]>"
 
 
@@ -234,10 +236,17 @@ def _register(
     registry: Registry, *, node: str, uid: str, url: str, route: str, wants: NodeType, active: bool = False
 ) -> Registry:
     """Add a member, or update the addresses of one."""
-    there = next((each for each in registry.members if each.id == node), None)
+    there = next((other_member for other_member in registry.members if other_member.id == node), None)
     if there is not None and there.uid != uid:
         raise NodeNameInUseError(node, there.url)
-    same_url = next((each for each in registry.members if each.url == url and each.id != node and url), None)
+    same_url = next(
+        (
+            other_member
+            for other_member in registry.members
+            if other_member.url == url and other_member.id != node and url
+        ),
+        None,
+    )
     if same_url is not None and same_url.status == "ACTIVE":
         raise NodeRefusedError(
             node, f"its URL {url} is that of the member {same_url.id!r}; give each node its own port"
@@ -255,15 +264,15 @@ def _register(
 def _disown_voter(registry: Registry, node: str) -> Registry:
     """Keep a new member from inheriting the voting server of a former one with its name, which it would never run."""
     servers = (
-        replace(each, node=f"{node} (former)") if (each.node, each.kind) == (node, "voter") else each
-        for each in registry.servers
+        replace(server, node=f"{node} (former)") if (server.node, server.kind) == (node, "voter") else server
+        for server in registry.servers
     )
     return replace(registry, servers=tuple(servers))
 
 
 def _deregister(registry: Registry, *, node: str) -> Registry:
     gone = registry.existing(node)
-    left = tuple(each for each in registry.members if each.id != gone.id)
+    left = tuple(member for member in registry.members if member.id != gone.id)
     return _tagged(replace(registry, members=left, epoch=registry.epoch + 1))
 
 
@@ -282,13 +291,13 @@ def _tag(registry: Registry, *, node: str) -> Registry:
 
 
 def _server_add(registry: Registry, *, name: str, node: str, kind: ServerKind, route: str = "") -> Registry:
-    others = tuple(each for each in registry.servers if each.name != name)
+    others = tuple(server for server in registry.servers if server.name != name)
     named = registry.servers_named + (len(others) == len(registry.servers))
     return replace(registry, servers=(*others, VoteServer(name, node, kind, route)), servers_named=named)
 
 
 def _server_remove(registry: Registry, *, name: str) -> Registry:
-    return replace(registry, servers=tuple(each for each in registry.servers if each.name != name))
+    return replace(registry, servers=tuple(server for server in registry.servers if server.name != name))
 
 
 _CHANGES: Mapping[CommandType, Any] = {
@@ -304,12 +313,12 @@ _CHANGES: Mapping[CommandType, Any] = {
 
 def _with(registry: Registry, member: Member) -> Registry:
     """Add or replace a member. If it has changed, the epoch grows."""
-    before = next((each for each in registry.members if each.id == member.id), None)
+    before = next((other_member for other_member in registry.members if other_member.id == member.id), None)
     if before is not None and replace(member, epoch=before.epoch) == before:
         return registry
     epoch = registry.epoch + 1
     now = replace(member, epoch=epoch)
-    members = tuple(now if each.id == member.id else each for each in registry.members)
+    members = tuple(now if other_member.id == member.id else other_member for other_member in registry.members)
     return replace(registry, epoch=epoch, members=members if before else (*members, now))
 
 
@@ -353,5 +362,5 @@ def eligible(members: Iterable[Member]) -> Iterator[Member]:
     Members that were stopped come last. If no other one is left and one of them is back, it leads and admits the
     others.
     """
-    voters = (each for each in members if each.votes and each.wants == "voter")
-    yield from sorted(voters, key=lambda each: (each.stopped, len(each.tag), each.tag))
+    voters = (member for member in members if member.votes and member.wants == "voter")
+    yield from sorted(voters, key=lambda voter: (voter.stopped, len(voter.tag), voter.tag))

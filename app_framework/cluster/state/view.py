@@ -23,7 +23,7 @@ COLLECTION = "_system._clusternodes"
 """The collection of the membership documents."""
 
 STOPPED_VOTER = "its voting server cannot use its files"
-"""The beginning of a trouble that has its own advice, because room on the disk does not help."""
+"""The beginning of a storage error that has its own advice, because room on the disk does not help."""
 DIVERGED = f"{STOPPED_VOTER}: they have another history than those of the majority"
 UNTAGGED = "?"
 """The tag of a node before the first operation of its cluster."""
@@ -37,11 +37,11 @@ class NodeDocument:
         id: the node's name, which it keeps for life.
         url: its URL.
         role: LEADER for one of them, FOLLOWER or CANDIDATE for the others.
-        status: ACTIVE, or INACTIVE while it is stopped or does not answer.
+        status: ACTIVE, or INACTIVE while it is stopped or does not respond.
         tag: A, B, C …; ``?`` before the first operation of the cluster.
         type: the present type: voter, watcher or witness.
         epoch: the epoch in which it last changed.
-        version: the version of app-framework that it runs; None if nothing has been heard of it.
+        version: the version of app-framework that it runs; None if it is unknown.
     """
 
     id: str
@@ -85,14 +85,14 @@ class ClusterView:
             it.
         tolerates: how many more voting nodes may fail before the cluster can no longer decide.
         nodes: the members in the order of their tags.
-        place: the place of the decisions: ``sqlite`` or ``jetstream``, or ``memory`` in tests.
+        place: the place of the metadata: ``sqlite`` or ``jetstream``, or ``memory`` in tests.
         revision: the newest write of the store that this node has received.
         leader_revision: the newest write that the leader has reported.
         elections: the number of changes of the leader that this node has seen.
         reason: why this node is not a member, or does not lead although it may; empty if that is not known.
         quorum: the votes, and the silent nodes.
         is_electing: whether a majority of the voting nodes is there and will soon have a leader.
-        troubles: why nodes cannot store decisions, with their disks, by node.
+        troubles: why nodes cannot store metadata, with their disks, by node.
         advice: what restores the majority, in sentences; empty if nothing is known to be missing.
         broken_links: the pairs of running nodes in which the second one receives nothing from the first.
     """
@@ -131,7 +131,7 @@ class ClusterView:
 
     @property
     def trouble(self) -> str:
-        """The nodes that cannot store decisions, each with the reason; empty if all can."""
+        """The nodes that cannot store metadata, each with the reason; empty if all can."""
         return "; ".join(f"{node} cannot store decisions, because {why}" for node, why in self.troubles.items())
 
     def nodes_to_start(self) -> str:

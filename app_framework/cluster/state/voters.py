@@ -1,7 +1,7 @@
 """Planner of the voting servers: which servers should vote, and the one next step towards that. All functions are pure.
 
 It is used once voting servers have the consensus store. When a node joins or leaves, other servers should vote than
-before. The leader requests the next step, takes it and checks again. Every step can be repeated safely and only one
+before. The leader requests the next step, takes it and checks again. Every step can be retried safely and only one
 runs at a time, so after a crash the leader simply continues.
 
 An empty server is added only while all others are current, because two empty ones could found a group of their own. A
@@ -116,11 +116,11 @@ def wanted_voters(registry: Registry, voters_max: int = defaults.VOTERS_MAX) -> 
     A member that votes already keeps its vote even while it is down, because moving copies while a node is away loses
     data.
     """
-    may = [each for each in registry.members if each.wants in ("voter", "witness")]
+    may = [member for member in registry.members if member.wants in ("voter", "witness")]
     holding = {server.node for server in registry.servers if server.kind == "voter"}
-    up_or_in = [each for each in may if each.id in holding or (each.status == "ACTIVE" and not each.stopped)]
+    up_or_in = [member for member in may if member.id in holding or (member.status == "ACTIVE" and not member.stopped)]
     # Present voters come first, then nodes with data before witnesses, then the order of joining.
-    ranked = sorted(up_or_in, key=lambda each: (each.id not in holding, each.wants == "witness"))
+    ranked = sorted(up_or_in, key=lambda member: (member.id not in holding, member.wants == "witness"))
     most = 5 if len(ranked) >= 5 and voters_max >= 5 else min(3, len(ranked))
     return tuple(ranked[:most])
 
@@ -130,7 +130,7 @@ def next_step(registry: Registry, seen: Observation, voters_max: int = defaults.
     wanted = wanted_voters(registry, voters_max)
     voters = {server.node: server for server in registry.servers if server.kind == "voter"}
     witness = _witness(registry) if len(wanted) < 3 else None
-    target = [voters[each.id] for each in wanted if each.id in voters] + ([witness] if witness else [])
+    target = [voters[voter.id] for voter in wanted if voter.id in voters] + ([witness] if witness else [])
     absent = next((server for server in target if server.name not in seen.meta), None)
     if absent is not None:
         member = registry.member(absent.node)
@@ -140,7 +140,7 @@ def next_step(registry: Registry, seen: Observation, voters_max: int = defaults.
     behind = [server.name for server in target if not seen.meta[server.name]]
     if behind:
         return Wait(f"{' and '.join(behind)} {'is' if len(behind) == 1 else 'are'} not current")
-    newcomer = next((each for each in wanted if each.id not in voters), None)
+    newcomer = next((voter for voter in wanted if voter.id not in voters), None)
     if newcomer is not None:
         return AddVoter(newcomer.id, "voter", f"{len(wanted)} nodes are eligible to vote")
     if len(wanted) < 3 and witness is None:
@@ -181,7 +181,7 @@ def _copies(registry: Registry, seen: Observation, target: list[str]) -> Step:
 
 
 def _witness(registry: Registry) -> VoteServer | None:
-    return next((each for each in registry.servers if each.kind == "witness"), None)
+    return next((server for server in registry.servers if server.kind == "witness"), None)
 
 
 def tolerates(registry: Registry, seen: Observation) -> int:

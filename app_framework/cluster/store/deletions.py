@@ -30,7 +30,7 @@ async def record_deletion(store: ConsensusStore, id_: str) -> None:
     """Record a deletion, unless it is recorded or revoked already, and forget the oldest ones."""
     with suppress(ConflictError):  # another node does the same
         await write_record(store, deletion_key(id_), DELETED)
-        for entry in sorted(await store.entries(PREFIX), key=lambda each: each.revision)[:-DELETIONS_RETAINED]:
+        for entry in sorted(await store.entries(PREFIX), key=lambda entry: entry.revision)[:-DELETIONS_RETAINED]:
             await write_record(store, entry.key, None, entry.revision)
 
 

@@ -12,7 +12,7 @@ from app_framework.cluster.store.sqlite import LocalConsensusStore
 
 
 class ExclusiveStore(LocalConsensusStore):
-    """The decisions of a folder with databases or tables, which no other process may open meanwhile.
+    """The metadata of a folder with databases or tables, which no other process may open meanwhile.
 
     Raises:
         StorageInUseError: another process uses the folder.

@@ -1,6 +1,6 @@
 """Copy of the consensus store in the memory of a node.
 
-The node follows the store once. All other parts of the node read this copy, and are told of changes by it.
+The node follows the store once. All other parts of the node read this copy, and are notified of changes by it.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ class StoreFollower:
 
     Args:
         changed: called with every change.
-        moved: called when the decisions have moved to another store.
+        moved: called when the cluster metadata has moved to another store.
 
     Attributes:
         revision: the newest received revision.

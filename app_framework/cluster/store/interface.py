@@ -18,7 +18,7 @@ KEY_CHARS_MAX = 512
 RECOVERED = "folders.recovered"
 """The key of the time of the last `af cluster recover`, in microseconds since 1970."""
 VALUE_BYTES_MAX = 768 * 1024
-"""The largest value. It leaves space for headers and base64 in answers of at most 1 MiB: 768 KiB become 1 MiB."""
+"""The largest value. It leaves space for headers and base64 in responses of at most 1 MiB: 768 KiB become 1 MiB."""
 
 _KEY = re.compile(r"[A-Za-z0-9_=/-]+(\.[A-Za-z0-9_=/-]+)*\Z")
 
@@ -62,7 +62,7 @@ class ConsensusStore(Protocol):
     """
 
     async def get(self, key: str) -> Entry | None:
-        """Return an entry from the place of the decisions. It may be outdated until a write confirms it."""
+        """Return an entry from the place of the metadata. It may be outdated until a write confirms it."""
 
     async def create(self, key: str, value: bytes, *, op_id: str = "") -> int:
         """Write an entry that must not exist yet, and return its revision.
@@ -107,9 +107,9 @@ class ConsensusStore(Protocol):
         """
 
     async def barrier(self) -> int:
-        """Write a mark through the majority and return its revision.
+        """Write a sentinel through the majority and return its revision.
 
-        Later reads are not older than the mark. This takes 2.6 ms.
+        Later reads are not older than the sentinel. This takes 2.6 ms.
         """
 
     async def read(self, keys: Sequence[str]) -> tuple[Entry | None, ...]:

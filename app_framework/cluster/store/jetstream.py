@@ -1,8 +1,8 @@
 """Consensus store of several voters: one replicated stream of NATS JetStream with one message for each entry.
 
-The servers implement Raft. This module interprets their answers: which failures mean that nothing was written, which
-leave that open, and how a repeated call finds its result. Answers of the stream's leader alone may be outdated, because
-a leader without followers still answers for a while. So `read` lets the majority confirm its result.
+The servers implement Raft. This module interprets their responses: which failures mean that nothing was written, which
+leave that open, and how a retried call finds its result. Responses of the stream's leader alone may be outdated,
+because a leader without followers still responds for a while. So `read` lets the majority confirm its result.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ TIMEOUT_S = 5.0
 """The time after which a call gives up."""
 DUPLICATE_WINDOW_S = 120
 DELETIONS_RETAINED_S = 24 * 3600
-"""Time for which deletions are kept. A watcher that was away for longer finds them by its next listing."""
+"""Time for which deletions are retained. A watcher that was away for longer finds them by its next listing."""
 RELIST_S = 300.0
 CONFIRMED_S = 0.02
 """The time after a confirmed write in which the next one does not ask for the majority first."""
@@ -94,7 +94,7 @@ class JetStreamConsensusStore(ConsensusStore):
         stream: the name of the stream.
         prefix: the first tokens of its subjects.
         timeout_s: the time after which a call gives up.
-        deletions_retained_s: how long the stream keeps the mark of a deleted entry.
+        deletions_retained_s: how long the stream keeps the tombstone of a deleted entry.
         relist_s: how often a watch compares its reported changes with a full listing.
     """
 
@@ -134,7 +134,9 @@ class JetStreamConsensusStore(ConsensusStore):
         # All entries are of one moment after the call began.
         listing, _ = await self._listing(prefix, await self.barrier())
         return tuple(
-            Entry(key, each.data, each.revision) for key, each in sorted(listing.items()) if not each.is_deletion
+            Entry(key, message.data, message.revision)
+            for key, message in sorted(listing.items())
+            if not message.is_deletion
         )
 
     @override
@@ -169,18 +171,22 @@ class JetStreamConsensusStore(ConsensusStore):
 
     @override
     async def read(self, keys: Sequence[str]) -> tuple[Entry | None, ...]:
-        # The answer of the leader is confirmed by a mark: a message that the majority accepts only if the entry still
+        # A sentinel confirms the leader's response. It is a message that the majority accepts only if the entry still
         # has the revision that was read. So the result does not depend on which server leads, or believes to lead. With
-        # several keys, all marks come after all reads. Just before the first mark, every entry had the returned
+        # several keys, all sentinels come after all reads. Just before the first sentinel, every entry had the returned
         # revision.
         subjects = {key: self._subject(key) for key in keys}
         backoff = self._backoff()
         while True:
             found = dict(
-                zip(subjects, await _gathered([self._last(each, backoff) for each in subjects.values()]), strict=True)
+                zip(
+                    subjects,
+                    await _gathered([self._last(subject, backoff) for subject in subjects.values()]),
+                    strict=True,
+                )
             )
             marks = await _gathered([self._confirm(subjects[key], found[key], backoff) for key in subjects])
-            newest = max((each.revision for each in found.values() if each), default=0)
+            newest = max((message.revision for message in found.values() if message), default=0)
             if all(sentinel > newest for sentinel in marks):
                 return tuple(self._entry(key, found[key]) for key in keys)
             await backoff.wait(NoQuorumError("the entries change faster than they can be read"))
@@ -248,13 +254,13 @@ class JetStreamConsensusStore(ConsensusStore):
         Raises:
             NoQuorumError: the stream has no leader or does not exist.
         """
-        answer = await self._admin(f"STREAM.INFO.{self.stream}")
-        cluster = answer.get("cluster") or {}
+        response = await self._admin(f"STREAM.INFO.{self.stream}")
+        cluster = response.get("cluster") or {}
         leader = str(cluster.get("leader") or "")
         if not leader:
             raise NoQuorumError("the stream has no leader")
         group = group_members(cluster, servers)
-        return StreamInfo(int(answer["config"]["num_replicas"]), leader, group, int(answer["state"]["last_seq"]))
+        return StreamInfo(int(response["config"]["num_replicas"]), leader, group, int(response["state"]["last_seq"]))
 
     async def scale(self, replicas: int) -> None:
         """Change the number of copies of the stream. Does nothing if it has that number.
@@ -283,12 +289,12 @@ class JetStreamConsensusStore(ConsensusStore):
 
     @override
     async def _renew(self, key: str, value: bytes, revision: int) -> int:
-        # It needs no mark before it, which would double the writes of an idle cluster.
+        # It needs no sentinel before it, which would double the writes of an idle cluster.
         return await self._write("renew", key, check_value(key, value), revision, "")
 
     @override
     async def _write(self, action: str, key: str, value: bytes | None, expected: int, op_id: str) -> int:
-        # The attempt is repeated until its result is known.
+        # The attempt is retried until its result is known.
         call = WriteCall(key, expected, operation_id(action, key, expected, op_id), last=expected)
         subject = self._subject(key)
         backoff = self._backoff()
@@ -328,7 +334,7 @@ class JetStreamConsensusStore(ConsensusStore):
                     raise call.failure(NoQuorumError(error.reason)) from error
 
     async def _write_sentinel(self, backoff: RetryBackoff) -> int:
-        """Write a mark through the majority, and return its revision."""
+        """Write a sentinel through the majority, and return its revision."""
         return (await backoff.retry(lambda: self._publish(self._sentinel_subject, b"", {}, backoff))).revision
 
     async def _resolve(self, call: WriteCall, subject: str, backoff: RetryBackoff) -> int | None:
@@ -399,10 +405,10 @@ class JetStreamConsensusStore(ConsensusStore):
 
     async def _read_from_leader(self, subjects: Sequence[str]) -> list[Stored | None]:
         backoff = self._backoff()
-        return await _gathered([self._last(each, backoff) for each in subjects])
+        return await _gathered([self._last(subject, backoff) for subject in subjects])
 
     async def _confirm(self, subject: str, found: Stored | None, backoff: RetryBackoff) -> int:
-        """Write a mark that is accepted only if a subject still has the message that was read.
+        """Write a sentinel that is accepted only if a subject still has the message that was read.
 
         Returns 0 if it has another one.
         """
@@ -415,14 +421,14 @@ class JetStreamConsensusStore(ConsensusStore):
             except RefusedError as error:
                 if error.number == WRONG_LAST_SEQUENCE:
                     return 0
-                # Another mark for the same entry is being written. Without a majority that does not end.
+                # Another sentinel for the same entry is being written. Without a majority that does not end.
                 await backoff.wait(NoQuorumError("the voting servers do not confirm what was read"))
 
     async def _listing(self, prefix: str, sentinel: int) -> tuple[dict[str, Stored], int]:
-        """Return the newest message of every key at one moment not before a mark, and the position of that moment.
+        """Return the newest message of every key at one moment not before a sentinel, and the position of that moment.
 
-        Any replica with the history of the leader may answer. The listing is complete when no message is pending, and
-        new enough when it contains the mark.
+        Any replica with the history of the leader may respond. The listing is complete when no message is pending, and
+        new enough when it contains the sentinel.
         """
         found: dict[str, Stored] = {}
         follower = self._follower((*self._subjects(prefix), self._sentinel_subject))
@@ -507,11 +513,11 @@ async def _gathered(work: Sequence[Coroutine[Any, Any, T]]) -> list[T]:
     """
     gate = asyncio.Semaphore(READS_IN_FLIGHT)
 
-    async def gated(each: Coroutine[Any, Any, T]) -> T:
+    async def gated(coroutine: Coroutine[Any, Any, T]) -> T:
         async with gate:
-            return await each
+            return await coroutine
 
-    tasks = [asyncio.ensure_future(gated(each)) for each in work]
+    tasks = [asyncio.ensure_future(gated(coroutine)) for coroutine in work]
     try:
         return await asyncio.gather(*tasks)
     finally:

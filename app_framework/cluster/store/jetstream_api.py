@@ -26,9 +26,9 @@ DELETION = "Af-Deleted"
 MARKER = "Nats-Marker-Reason"
 HISTORY = "Af-Before"
 """Header with the earlier writes of an entry. The stream keeps only the newest message of a subject and forgets the ids
-of the others when a server starts. With this header, a repeated call still finds its result."""
+of the others when a server starts. With this header, a retried call still finds its result."""
 HISTORY_MAX = 48
-"""The number of writes in that header. After more writes and a restart of all servers, a repeated call gets a
+"""The number of writes in that header. After more writes and a restart of all servers, a retried call gets a
 conflict."""
 
 WRONG_LAST_SEQUENCE = 10071
@@ -81,8 +81,8 @@ class Stored:
 
     def revision_of(self, operation: str) -> int | None:
         """Return the revision that a call has written; None if it is not among the last writes of this entry."""
-        for each in self.history.split():
-            written_by, _, revision = each.partition(":")
+        for item in self.history.split():
+            written_by, _, revision = item.partition(":")
             if written_by == operation:
                 return int(revision)
         return None
@@ -112,8 +112,8 @@ class JetStreamApi:
             NoAnswerError: it may have been written.
             PayloadTooLargeError: nothing was written.
         """
-        answer = await self._ask(subject, data, headers, timeout_s)
-        return Ack(int(answer["seq"]), bool(answer.get("duplicate")))
+        response = await self._ask(subject, data, headers, timeout_s)
+        return Ack(int(response["seq"]), bool(response.get("duplicate")))
 
     async def request(
         self, operation: str, body: Mapping[str, object] | None = None, *, timeout_s: float
@@ -123,7 +123,7 @@ class JetStreamApi:
         Raises:
             NotSentError: no server with JetStream can be reached.
             RefusedError: the request was refused.
-            NoAnswerError: no leader answered in time.
+            NoAnswerError: no leader responded in time.
         """
         data = json.dumps(body).encode() if body is not None else b""
         return await self._ask(f"$JS.API.{operation}", data, {}, timeout_s)
@@ -138,12 +138,12 @@ class JetStreamApi:
 
     async def _get(self, which: Mapping[str, object], timeout_s: float) -> Stored | None:
         try:
-            answer = await self.request(f"STREAM.MSG.GET.{self.stream}", which, timeout_s=timeout_s)
+            response = await self.request(f"STREAM.MSG.GET.{self.stream}", which, timeout_s=timeout_s)
         except RefusedError as error:
             if error.number == NO_MESSAGE:
                 return None
             raise
-        message = answer["message"]
+        message = response["message"]
         return Stored(
             message["subject"],
             int(message["seq"]),
@@ -155,8 +155,8 @@ class JetStreamApi:
         if not self.messenger.connected:
             raise NotSentError("this node has no connection to the voting servers")
         try:
-            answer = await self.messenger.ask(subject, data, timeout_s=timeout_s, headers=headers)
-            content: Mapping[str, Any] = json.loads(answer.data)
+            response = await self.messenger.ask(subject, data, timeout_s=timeout_s, headers=headers)
+            content: Mapping[str, Any] = json.loads(response.data)
         except NoRespondersError as error:
             raise NotSentError("the voting servers have no leader") from error
         except (DeadlineExceededError, DisconnectedError, ValueError) as error:
@@ -186,7 +186,7 @@ def group_members(group: Mapping[str, Any], servers: Collection[str] = ()) -> Ma
     After a restart, the leader knows servers that it has not met since then only by id. They still belong to the group.
 
     Args:
-        group: the fields ``leader`` and ``replicas`` of an answer.
+        group: the fields ``leader`` and ``replicas`` of a response.
         servers: names of possible members of the group. A server with another name may appear as ``#id``.
 
     >>> unmet = {"name": "Server name unknown at this time (peerID: hS1FUNMF)", "peer": "hS1FUNMF", "offline": True}

@@ -16,10 +16,10 @@ class WriteCall:
 
     key: str  # the key of the entry
     expected: int  # the revision that the caller expects; 0 if the entry must not exist
-    operation: str  # the id by which the stream recognises repeated attempts
-    # The revision that the subject must have: `expected`, or that of a deletion mark if the entry must not exist.
+    operation: str  # the id by which the stream recognises retried attempts
+    # The revision that the subject must have: `expected`, or that of a tombstone if the entry must not exist.
     last: int
-    is_doubtful: bool = False  # whether an attempt got no answer
+    is_doubtful: bool = False  # whether an attempt got no response
 
     def failure(self, otherwise: Exception) -> Exception:
         """Return the error for the caller.
@@ -42,7 +42,7 @@ class WriteCall:
 
 
 def operation_id(action: str, key: str, expected: int, op_id: str) -> str:
-    """Return the id by which the stream recognises repeated attempts of a call.
+    """Return the id by which the stream recognises retried attempts of a call.
 
     With the same `op_id`, another action, key or revision is still another call. Without `op_id`, only the attempts
     within one call are recognised.

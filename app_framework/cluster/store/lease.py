@@ -152,7 +152,7 @@ class Lease:
                 await write_record(self._store, self.key, None, revision)
             except ConflictError:
                 entry = await self._store.get(self.key)
-                if entry is not None and _read(entry.value).get("nonce") == nonce:  # a renewal without an answer
+                if entry is not None and _read(entry.value).get("nonce") == nonce:  # a renewal without a response
                     with suppress(ConflictError):
                         await write_record(self._store, self.key, None, entry.revision)
 
@@ -174,7 +174,7 @@ class Lease:
     async def _look_again(self) -> bool:
         """Return whether the lease is held after a conflict.
 
-        A renewal without an answer may have been written after all.
+        A renewal without a response may have been written after all.
         """
         entry = await self._store.get(self.key)
         if entry is not None and _read(entry.value).get("nonce") == self._nonce:

@@ -8,11 +8,11 @@ from app_framework.cluster.errors import NoQuorumError
 from app_framework.cluster.store.interface import ConsensusStore
 
 STORE_TIMEOUT_S = 5.0
-"""The time in which the consensus store has to answer."""
+"""The time in which the consensus store has to respond."""
 
 
 async def check_majority(store: ConsensusStore) -> None:
-    """Raise `NoQuorumError` unless a majority of the voters answers in time."""
+    """Raise `NoQuorumError` unless a majority of the voters responds in time."""
     try:
         async with asyncio.timeout(STORE_TIMEOUT_S):
             await store.barrier()

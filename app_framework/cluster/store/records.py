@@ -41,7 +41,7 @@ async def write_record(
         key: the key of the record.
         value: its new content, None to delete it.
         revision: the revision that was read, 0 if there was no record.
-        op_id: the id with which the call may be repeated after `UnknownOutcomeError`; by default a new one.
+        op_id: the id with which the call may be retried after `UnknownOutcomeError`; by default a new one.
 
     Raises:
         ConflictError: another node has changed the record.

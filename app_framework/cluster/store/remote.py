@@ -1,7 +1,7 @@
 """Consensus store of another node, over the messenger.
 
 The members of a small cluster use the SQLite store of the node that holds it. The caller gets the same errors as the
-holder. If the holder does not answer, there is no quorum.
+holder. If the holder does not respond, there is no quorum.
 """
 
 from __future__ import annotations
@@ -48,15 +48,15 @@ logger = logging.getLogger("app_framework.cluster.remote_store")
 TIMEOUT_S = 5.0
 """The time after which a call gives up."""
 HEARD_S = 0.02
-"""The time after an answer in which a write does not ask first whether the holder is there."""
+"""The time after a response in which a write does not ask first whether the holder is there."""
 LISTING_S = 3.0
 WATCH_S = 3600.0
 """The longest time of one watch. Then it begins again, because a stream over the messenger has an end."""
 WATCHES_MAX = 256
 CALLS_MAX = 64
-"""The number of calls that the holder answers at once. Further calls wait."""
+"""The number of calls that the holder handles at once. Further calls wait."""
 BACKOFF_S = (0.05, 1.0)
-"""The first and the longest pause between two attempts to watch. Each pause is twice the one before."""
+"""The first and the longest delay between two attempts to watch. Each delay is twice the one before."""
 
 
 class StoreService:
@@ -69,7 +69,7 @@ class StoreService:
 
     async def unsubscribe(self) -> None:
         """Finish the waiting calls, accept no more, and end the watches."""
-        endings = [asyncio.ensure_future(each.unsubscribe()) for each in (self._calls, self._watches)]
+        endings = [asyncio.ensure_future(subscription.unsubscribe()) for subscription in (self._calls, self._watches)]
         while not endings[1].done():
             await self._watches.stop()
             await asyncio.wait(endings[1:], timeout=0.05)
@@ -122,7 +122,7 @@ class RemoteConsensusStore(ConsensusStore):
         self._messenger = messenger
         self._watches: set[StoreWatch] = set()
         self._heard_s = float("-inf")
-        """The time at which this node sent the last call that the holder has answered."""
+        """The time at which this node sent the last call that the holder has responded to."""
         self._closed = False
 
     @override
@@ -136,7 +136,7 @@ class RemoteConsensusStore(ConsensusStore):
 
     @override
     async def watch(self, prefix: str = "", *, after: int = 0) -> AsyncGenerator[Change, None]:
-        # A watch ends with `StoreMovedError` when the decisions have moved to another store.
+        # A watch ends with `StoreMovedError` when the cluster metadata has moved to another store.
         if prefix:
             check_key(prefix)
         self._check_open()
@@ -181,15 +181,15 @@ class RemoteConsensusStore(ConsensusStore):
 
     @override
     async def _write(self, action: str, key: str, value: bytes | None, revision: int, op_id: str) -> int:
-        # The attempt is repeated until its result is known. The holder recognises repeated attempts by the op_id.
+        # The attempt is retried until its result is known. The holder recognises retried attempts by the op_id.
         head = {"do": action, "key": check_key(key), "revision": revision, "op_id": op_id or secrets.token_hex(8)}
         request = Record(head, value).encoded()
         backoff = self._backoff()
         doubtful = False
         if asyncio.get_running_loop().time() > self._heard_s + HEARD_S:
             # A holder that stands still would find the write later, and make it although the caller has given up.
-            question = Record({"do": "get", "key": key}).encoded()
-            await backoff.retry(lambda: self._ask(question, backoff))
+            payload = Record({"do": "get", "key": key}).encoded()
+            await backoff.retry(lambda: self._ask(payload, backoff))
         while True:
             try:
                 return int((await self._ask(request, backoff)).head["revision"])
@@ -197,7 +197,7 @@ class RemoteConsensusStore(ConsensusStore):
                 doubtful = True
                 await backoff.wait(UnknownOutcomeError(key))
             except (NotSentError, ConflictError, NoQuorumError, StoreMovedError, StoreWriteError) as error:
-                # An earlier attempt without an answer may still be executed, so the result is unknown.
+                # An earlier attempt without a response may still be executed, so the result is unknown.
                 failure = UnknownOutcomeError(key) if doubtful else error
                 if not isinstance(error, NotSentError):
                     raise failure from error
@@ -264,13 +264,13 @@ class RemoteConsensusStore(ConsensusStore):
 
 
 class _StoreEndpoints:
-    """Answers the requests of other nodes on the holder."""
+    """Handles the requests of other nodes on the holder."""
 
     def __init__(self, store: LocalConsensusStore) -> None:
         self._store = store
 
     def handle(self, call: Call) -> Awaitable[bytes] | AsyncIterator[bytes]:
-        """Answer a request: a listing as a stream, anything else in one message."""
+        """Handle a request: a listing as a stream, anything else in one message."""
         request = next(records(bytearray(call.data)))
         return self._list(request.head) if request.head["do"] in ("entries", "read") else self._do(request)
 

@@ -43,7 +43,7 @@ class ReplicaCheck:
         if listed != self._listed:
             # A store that was recovered from a node's copy may list a start without having its entry.
             found = await self._read([f"{self._subject}.{id_}" for id_ in json.loads(listed or b"{}")])
-            subjects = tuple(each.subject for each in found if each and not each.is_deletion)
+            subjects = tuple(message.subject for message in found if message and not message.is_deletion)
             self._listed = listed
             self._starts = RecordedStarts(subjects)
         return self._starts

@@ -1,4 +1,4 @@
-"""Time limit and pauses of a call that is tried several times."""
+"""Time limit and delays of a call that is tried several times."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ LONGEST_BACKOFF_S = 0.2
 
 
 class RetryBackoff:
-    """The time limit of a call, and the growing pauses between its attempts.
+    """The time limit of a call, and the growing delays between its attempts.
 
     Args:
         timeout_s: the time for all attempts together.
-        timeout_reason: the reason for a refusal if no answer came. The last failure is added to it.
+        timeout_reason: the reason for a refusal if no response came. The last failure is added to it.
     """
 
     def __init__(self, timeout_s: float, timeout_reason: str) -> None:
@@ -40,7 +40,7 @@ class RetryBackoff:
         return min(ATTEMPT_S, max(0.001, self._began_s + self._timeout_s - self._loop.time()))
 
     async def retry(self, call: Callable[[], Awaitable[T]]) -> T:
-        """Repeat a call that may be done twice until it succeeds, is refused, or the time is over."""
+        """Retry a call that may be done twice until it succeeds, is refused, or the time is over."""
         while True:
             try:
                 return await call()

@@ -1,6 +1,6 @@
-"""Copy of the decisions that every node keeps on its disk, for the recovery of a cluster that has lost its majority.
+"""Copy of the metadata that every node keeps on its disk, for the recovery of a cluster that has lost its majority.
 
-It is written completely or not at all, and has a checksum. The previous copy is kept until the new one is in place.
+It is written completely or not at all, and has a checksum. The previous copy is retained until the new one is in place.
 
 >>> from tempfile import TemporaryDirectory
 >>> with TemporaryDirectory() as folder:
@@ -28,7 +28,7 @@ from app_framework.cluster.state.registry import KEY, Registry
 from app_framework.cluster.store.interface import Change, Entry
 
 VOTER_STARTS = "starts"
-"""The key of the list of starts once voters have the decisions, and the prefix of an entry for each start."""
+"""The key of the list of starts once voters have the metadata, and the prefix of an entry for each start."""
 PASSING = ("cmd", "distribution", "folders", "task", VOTER_STARTS)
 """The prefixes of entries that nodes write again by themselves, so nobody misses the other one."""
 FORMAT = 1
@@ -41,7 +41,7 @@ _ACTION = "Recover on another member, or from a backup of its folder"
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
-    """The decisions at one moment."""
+    """The metadata at one moment."""
 
     entries: tuple[Entry, ...]  # the entries in the order of their keys
     revision: int  # the newest revision that they contain
@@ -54,8 +54,8 @@ class Snapshot:
         return next((entry for entry in self.entries if entry.key == key), None)
 
     def after(self, changes: Iterable[Change]) -> Snapshot:
-        """Return the decisions with the later writes of a store that has the same history."""
-        entries = {each.key: each for each in self.entries}
+        """Return the metadata with the later writes of a store that has the same history."""
+        entries = {entry.key: entry for entry in self.entries}
         deleted = {**self.deleted}
         followed = self.followed
         for change in changes:

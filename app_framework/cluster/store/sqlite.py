@@ -39,9 +39,9 @@ from app_framework.cluster.store.interface import Change, Entry, FollowedStore, 
 from app_framework.cluster.store.watch import StoreWatch
 
 DELETIONS_RETAINED = 10_000
-"""The number of deletions that are kept. Watchers that resume from an earlier revision miss older ones."""
+"""The number of deletions that are retained. Watchers that resume from an earlier revision miss older ones."""
 OPERATIONS_RETAINED = 10_000
-"""The number of last writes that can be repeated safely."""
+"""The number of last writes that can be retried safely."""
 SWEEP_EVERY = 1_000
 BUSY_TIMEOUT_S = 5.0
 
@@ -185,7 +185,7 @@ class LocalConsensusStore(FollowedStore):
     def import_entries(self, entries: Iterable[Entry | Change]) -> None:
         """Write entries with their own revisions into an empty store, all or none."""
         with self._writing("import") as db:
-            rows = [(each.revision, each.key, each.value) for each in entries]
+            rows = [(entry.revision, entry.key, entry.value) for entry in entries]
             db.executemany("INSERT INTO entry (revision, key, value) VALUES (?, ?, ?)", rows)
 
     async def continue_after(self, revision: int) -> None:

@@ -40,7 +40,7 @@ FILTERED_MAX = 200
 IDLE_TIMEOUT_S = 30.0
 """Time for which a server keeps a consumer without requests."""
 BACKOFF_S = (0.02, 2.0)
-"""The first and the longest pause between two consumers. Each pause is twice the one before."""
+"""The first and the longest delay between two consumers. Each delay is twice the one before."""
 
 _NANOSECONDS = 1_000_000_000
 _HEARTBEAT = "100"
@@ -72,7 +72,7 @@ class StreamFollower:
         after: the sequence number before the first wanted message.
         all_subjects: a subject that includes them all. With many messages it is faster to receive those of other
             subjects, too.
-        check: tells which servers may deliver the messages. Without it, any may.
+        check: decides which servers may deliver the messages. Without it, any may.
 
     Attributes:
         last: the sequence number of the last yielded message.
@@ -172,7 +172,7 @@ class StreamFollower:
 
     async def _request_state(self, operation: str, body: Mapping[str, object]) -> Mapping[str, Any]:
         state = await self._api.request(operation, body, timeout_s=CREATE_TIMEOUT_S)
-        if "num_pending" not in state:  # while the voters change, a server can answer with neither state nor error
+        if "num_pending" not in state:  # while the voters change, a server can respond with neither state nor error
             raise _BrokenError("the server has sent no state of the consumer")
         return state
 

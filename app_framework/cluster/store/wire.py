@@ -1,7 +1,7 @@
 """Messages between two nodes when one uses the other's store.
 
 A record has the length of a JSON head, the head, and the bytes of a value if the head announces some. A request is one
-record. An answer is one record or a stream of them.
+record. A response is one record or a stream of them.
 """
 
 from __future__ import annotations
@@ -107,7 +107,7 @@ def refusal(
 
 
 def checked(record: Record) -> Record:
-    """Return an answer, or raise the error that it contains."""
+    """Return a response, or raise the error that it contains."""
     head = record.head
     match head.get("error"):
         case None:
@@ -128,7 +128,7 @@ def checked(record: Record) -> Record:
 
 @contextmanager
 def reaching(messenger: Messenger, node_id: str) -> Iterator[None]:
-    """Distinguish requests that no node received from those without an answer."""
+    """Distinguish requests that no node received from those without a response."""
     if not messenger.connected:
         raise NotSentError("this node has no connection to the others")
     try:
