@@ -1,4 +1,4 @@
-"""Communication between nodes: messages, requests with a deadline and streamed answers, in memory or over NATS.
+"""Communication between nodes: messages, requests with a deadline and streamed responses, in memory or over NATS.
 
 `message`, `on_message` and `Messages` are for typed messages and durable events. The `Messenger` sends bytes:
 

@@ -228,7 +228,7 @@ class MessagingAutoConfiguration:
     @configuration_check
     def check_type(self, environment: Environment, definitions: Definitions) -> None:
         """Check that a component connects the node's messenger."""
-        known = tuple(protocol_of(each.provided_class) for each in definitions.providing(Bus))
+        known = tuple(protocol_of(definition.provided_class) for definition in definitions.providing(Bus))
         if canonical_name(wanted := messenger_type(environment)) not in known:
             raise UnknownMessengerError(wanted, known)
 

@@ -41,7 +41,7 @@ class BaseBus(Bus, Generic[S]):
         self._inboxes = itertools.count(1)
 
     def new_inbox(self) -> str:
-        """Return a unique subject for answers."""
+        """Return a unique subject for responses."""
         return f"{self._inbox_prefix}.{next(self._inboxes)}"
 
     def listen(self, listener: Callable[[BusEvent], None]) -> None:
@@ -50,7 +50,7 @@ class BaseBus(Bus, Generic[S]):
 
     async def drain(self, timeout_s: float = defaults.DRAIN_TIMEOUT_S) -> None:
         """End all subscriptions, handle waiting messages within the time limit, and close; see `Bus.drain`."""
-        ends = [asyncio.ensure_future(each.unsubscribe()) for each in tuple(self._subscriptions)]
+        ends = [asyncio.ensure_future(subscription.unsubscribe()) for subscription in tuple(self._subscriptions)]
         try:
             if ends and (await asyncio.wait(ends, timeout=timeout_s))[1]:
                 raise DeadlineExceededError("drain", timeout_s)

@@ -1,4 +1,4 @@
-"""Announcements by which nodes, data cubes and table files tell each other that they are alive."""
+"""Announcements by which nodes, data cubes and table files notify each other that they are alive."""
 
 from __future__ import annotations
 

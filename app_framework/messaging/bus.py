@@ -1,7 +1,7 @@
 """The protocol `Bus`: the basic operations of a connection to other nodes, such as one in memory or on NATS.
 
 Messages are delivered asynchronously and at most once, in the order of each publisher. They are not stored. Deadlines,
-answers, streams and back-pressure are implemented once for all buses, in `Rpc`. Subscriptions survive a reconnect.
+responses, streams and back-pressure are implemented once for all buses, in `Rpc`. Subscriptions survive a reconnect.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ class Message:
         subject: the subject to which it was sent.
         data: the payload.
         headers: the headers by name.
-        reply: the subject on which the sender expects an answer; empty if it expects none.
+        reply: the subject on which the sender expects a response; empty if it expects none.
     """
 
     subject: str
@@ -81,7 +81,7 @@ class Bus(Protocol):
     ) -> None:
         """Send a message, without waiting for its delivery.
 
-        If a reply subject is given and the subject has no subscriber, an answer with the header ``Status: 503`` is
+        If a reply subject is given and the subject has no subscriber, a response with the header ``Status: 503`` is
         received.
 
         Raises:
@@ -112,11 +112,11 @@ class Bus(Protocol):
 
         Raises:
             DisconnectedError: when there is no connection.
-            DeadlineExceededError: when the server does not answer in time.
+            DeadlineExceededError: when the server does not respond in time.
         """
 
     def new_inbox(self) -> str:
-        """Return a unique subject for answers."""
+        """Return a unique subject for responses."""
 
     def listen(self, listener: Callable[[BusEvent], None]) -> None:
         """Call `listener` with every event of the connection."""

@@ -109,7 +109,7 @@ async def server_info(url: str, timeout_s: float = 5.0, *, login: NatsConnection
         login: the credentials to test; None for no test. Servers that require TLS are not tested.
 
     Raises:
-        NatsServerError: when there is no answer in time, or not one of a nats-server.
+        NatsServerError: when there is no response in time, or not one of a nats-server.
         DisconnectedError: when the server refuses the credentials.
     """
     hint = ""
@@ -168,7 +168,7 @@ async def read_early_greeting(reader: asyncio.StreamReader) -> bytes | None:
 async def _read_greeting_or_encrypt(
     reader: asyncio.StreamReader, writer: asyncio.StreamWriter, url: str, login: NatsConnection
 ) -> bytes | None:
-    """Return the first line of a server, after a handshake if it is silent; None if it then answers without TLS."""
+    """Return the first line of a server, after a handshake if it is silent; None if it then responds without TLS."""
     context = create_context(login)
     if (line := await read_early_greeting(reader)) is not None:
         return line
@@ -209,7 +209,7 @@ def _info(url: str, line: bytes) -> tuple[ServerInfo, bool]:
 
 
 def _hello(login: NatsConnection) -> bytes:
-    """Return the message that logs in and requests an answer.
+    """Return the message that logs in and requests a response.
 
     Sending more with it could lose the refusal when the server closes the connection.
     """

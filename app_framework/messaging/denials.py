@@ -9,7 +9,7 @@ from dataclasses import dataclass
 PUBLISH_RETAINED_S = 60.0
 """The time for which a denied message counts. No server reports that it would accept the next one."""
 SHOWN_MAX = 8
-"""The number of denials that a text names, and of denied messages that are kept."""
+"""The number of denials that a text names, and of denied messages that are retained."""
 
 _VIOLATION = re.compile(r'Permissions Violation for (Publish|Subscription)\b[^"]*"((?:[^"\\]|\\.)*)"')
 
@@ -36,7 +36,7 @@ class Denial:
 
 
 def describe_denials(bus: object) -> str:
-    """Return the permissions that a bus lacks, or an empty text. Only some kinds of bus have permissions."""
+    """Return the permissions that a bus lacks, or an empty string. Only some kinds of bus have permissions."""
     return str(getattr(bus, "trouble", ""))
 
 
@@ -59,8 +59,8 @@ class Denials:
             del self._published_s[next(iter(self._published_s))]
 
     def describe(self) -> str:
-        """Return the missing permissions, or an empty text."""
+        """Return the missing permissions, or an empty string."""
         since_s = time.monotonic() - PUBLISH_RETAINED_S
-        found = [*self.subscriptions, *(each for each, at_s in self._published_s.items() if at_s > since_s)]
+        found = [*self.subscriptions, *(denied for denied, at_s in self._published_s.items() if at_s > since_s)]
         more = f", and {len(found) - SHOWN_MAX} more" if len(found) > SHOWN_MAX else ""
         return f"NATS denies this user permission to {', '.join(map(str, found[:SHOWN_MAX]))}{more}" if found else ""

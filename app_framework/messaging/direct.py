@@ -1,7 +1,7 @@
 """Direct streams: large payloads are sent over TCP connections of their own, and only a ticket is sent over the bus.
 
 Above 1 MB, a message on the bus costs three to six times as much as TCP. The ticket contains host, port, and a random
-token that is valid once and for a short time. The receiver sends the claim (magic, id, token). The sender answers with
+token that is valid once and for a short time. The receiver sends the claim (magic, id, token). The sender responds with
 frames, each after its length, with beats while there is no data, and finally with the number of frames or an error. A
 broken connection can thus be distinguished from a complete payload.
 """
@@ -158,7 +158,7 @@ class DirectStreams:
                 self._connections.discard(task)
 
     async def _admit(self, reader: asyncio.StreamReader) -> PendingPayload | None:
-        """Return the payload that a connection claims, or None for an invalid claim, which receives no answer."""
+        """Return the payload that a connection claims, or None for an invalid claim, which receives no response."""
         try:
             async with asyncio.timeout(CLAIM_TIMEOUT_S):
                 claim = await reader.readexactly(CLAIM_BYTES)
@@ -366,7 +366,7 @@ class TooManyTicketsError(MessengerError):
 class BadTicketError(UserError):
     """Raised when bytes are not a valid ticket."""
 
-    reason: str  # the mistake
+    reason: str  # the error
 
     def __str__(self) -> str:
         return f"invalid download ticket: {self.reason}"

@@ -4,10 +4,10 @@ ServiceUnavailableError
 └── MessengerError
     ├── DisconnectedError          there is no connection; nothing was sent
     ├── NoRespondersError          the subject has no subscriber; nothing was done
-    ├── DeadlineExceededError      there was no answer in time; the outcome is unknown
-    ├── StreamBrokenError          a streamed answer is incomplete, because a frame or its producer was lost
+    ├── DeadlineExceededError      there was no response in time; the outcome is unknown
+    ├── StreamBrokenError          a streamed response is incomplete, because a frame or its producer was lost
     └── NatsServerError            the server's process did not start, or has ended
-        └── NatsServerTooOldError  its version does not store decisions safely
+        └── NatsServerTooOldError  its version does not store metadata safely
 UserError
 ├── InvalidSubjectError            the subject cannot be published to or subscribed to
 ├── PayloadTooLargeError           the message exceeds the maximum size
@@ -22,7 +22,7 @@ from app_framework.errors import ServiceUnavailableError, UserError
 
 
 class MessengerError(ServiceUnavailableError):
-    """Raised when a message could not be delivered, or was not answered."""
+    """Raised when a message could not be delivered, or got no response."""
 
     code = "UNAVAILABLE"
 
@@ -50,7 +50,7 @@ class NoRespondersError(MessengerError):
 
 @dataclass(eq=False)
 class DeadlineExceededError(MessengerError):
-    """Raised when there is no answer in time. The other node may have acted or not."""
+    """Raised when there is no response in time. The other node may have acted or not."""
 
     code = "TIMEOUT"
     subject: str  # the subject of the request
@@ -62,7 +62,7 @@ class DeadlineExceededError(MessengerError):
 
 @dataclass(eq=False)
 class StreamBrokenError(MessengerError):
-    """Raised when a streamed answer ended before it was complete."""
+    """Raised when a streamed response ended before it was complete."""
 
     subject: str  # the subject of the request
     reason: str  # a missing frame, a silent producer, or a lost connection

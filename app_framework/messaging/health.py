@@ -21,8 +21,8 @@ class MessagingHealth(HealthIndicator):
         details: dict[str, object] = {"default": self._messengers.default.protocol, "connected": connected}
         if lost:
             return Health.down(f"not connected: {', '.join(lost)}", **details)
-        troubles = [trouble for messenger in self._messengers if (trouble := describe_denials(messenger.bus))]
-        return Health.down("; ".join(troubles), **details) if troubles else Health.up(**details)
+        problems = [problem for messenger in self._messengers if (problem := describe_denials(messenger.bus))]
+        return Health.down("; ".join(problems), **details) if problems else Health.up(**details)
 
 
 class NatsHealth(HealthIndicator):

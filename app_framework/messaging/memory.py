@@ -1,8 +1,8 @@
 """Messengers without a server: a network in memory that several nodes of one process share.
 
 It has the same guarantees as NATS: only bytes are sent, `publish` never calls a handler itself, messages arrive at most
-once, queues are bounded, and requests without a subscriber are answered. Tests can delay, drop, duplicate, reorder and
-hold messages, and split the network. The same seed gives the same faults.
+once, queues are bounded, and requests without a subscriber get a response. Tests can delay, drop, duplicate, reorder
+and hold messages, and split the network. The same seed gives the same faults.
 
 >>> async def talk() -> None:
 ...     network = MemoryNetwork()
@@ -224,7 +224,7 @@ class MemoryBus(BaseBus["MemorySubscription"]):
         await asyncio.sleep(0)
 
     def new_inbox(self) -> str:
-        """Return a unique subject for answers."""
+        """Return a unique subject for responses."""
         return f"_INBOX.{next(self._router.inboxes)}"
 
     def disconnect(self) -> None:
@@ -238,8 +238,8 @@ class MemoryBus(BaseBus["MemorySubscription"]):
         if self._connected or self._closed:
             return
         self._connected = True
-        kept, self._buffer, self._buffer_bytes = self._buffer, [], 0
-        for message in kept:
+        buffered, self._buffer, self._buffer_bytes = self._buffer, [], 0
+        for message in buffered:
             self._router.route(self, message)
         self._emit("reconnected")
 

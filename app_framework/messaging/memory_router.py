@@ -121,7 +121,7 @@ class MemoryRouter:
                 buses.remove(bus)
 
     def route(self, sender: MemoryBus, message: Message) -> None:
-        """Deliver a message to the subscribers of its subject. If there are none, answer the sender."""
+        """Deliver a message to the subscribers of its subject. If there are none, respond to the sender."""
         with self.lock:
             now_s = asyncio.get_running_loop().time()
             self._note(now_s, "sent", sender.name, "", message)
@@ -131,9 +131,9 @@ class MemoryRouter:
             for receiver in receivers:
                 self._send(sender, receiver, message, now_s)
             if not receivers and message.reply:
-                answer = Message(message.reply, b"", NO_RESPONDERS)
-                for receiver in self._receivers(sender, answer.subject, now_s):
-                    receiver.offer(answer)
+                response = Message(message.reply, b"", NO_RESPONDERS)
+                for receiver in self._receivers(sender, response.subject, now_s):
+                    receiver.offer(response)
 
     def _receivers(self, sender: MemoryBus, subject: str, now_s: float) -> list[MemorySubscription]:
         plain: list[MemorySubscription] = []

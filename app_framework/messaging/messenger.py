@@ -102,7 +102,7 @@ class Messenger:
 
     @property
     def requests_open(self) -> int:
-        """The number of requests and streams that wait for answers."""
+        """The number of requests and streams that wait for responses."""
         return len(self._rpc.open)
 
     @property
@@ -144,7 +144,7 @@ class Messenger:
     async def request(
         self, subject: str, data: bytes = b"", *, timeout_s: float, headers: Mapping[str, str] = NO_HEADERS
     ) -> Reply:
-        """Send a request to the service of a subject, and return its answer.
+        """Send a request to the service of a subject, and return its response.
 
         Within a handler, the deadline of the current call also applies. Cancelling the task also cancels the remote
         handler.
@@ -152,7 +152,7 @@ class Messenger:
         Raises:
             NoRespondersError: when the subject has no service. Nothing was done.
             RemoteError: when the handler refused or failed. It contains the error code.
-            DeadlineExceededError: when there is no answer in time. The service may have acted or not.
+            DeadlineExceededError: when there is no response in time. The service may have acted or not.
             DisconnectedError: when there is no connection. Nothing was sent.
             TooManyRequestsError: when `requests_open_max` requests are waiting already.
         """
@@ -168,7 +168,7 @@ class Messenger:
         idle_s: float | None = None,
         headers: Mapping[str, str] = NO_HEADERS,
     ) -> AsyncGenerator[bytes, None]:
-        """Send a request to the service of a subject, and yield its answer while it is produced.
+        """Send a request to the service of a subject, and yield its response while it is produced.
 
         The request is sent with the first iteration. To stop early, call ``aclose`` (or use `contextlib.aclosing`),
         which also stops the producer. After an error, the bytes read so far are incomplete.
@@ -176,7 +176,7 @@ class Messenger:
         Args:
             subject: the subject of the service.
             data: the payload of the request.
-            timeout_s: the time limit for the whole answer.
+            timeout_s: the time limit for the whole response.
             window_bytes: the maximum number of bytes that the producer may send ahead of the reader.
             idle_s: the time without any frame after which the stream counts as broken. The first has at least 60 s.
             headers: the headers of the request.
@@ -210,7 +210,7 @@ class Messenger:
         waiting_max: int | None = None,
         direct: bool = False,
     ) -> Service:
-        """Answer the requests to a subject.
+        """Handle the requests to a subject.
 
         The handler returns bytes, or is an asynchronous generator of bytes. `request` receives the joined chunks,
         `stream` receives them one by one. The handler is cancelled at the caller's deadline, and when the caller is
@@ -222,8 +222,8 @@ class Messenger:
             handler: called with each `Call`, several at the same time.
             queue: a queue group. Each call goes to only one service of the group.
             concurrency_max: the maximum number of calls that run at the same time.
-            waiting_max: the maximum number of waiting calls. Further ones are answered with OVERLOADED.
-            direct: whether streamed answers use direct connections, if this messenger supports them.
+            waiting_max: the maximum number of waiting calls. Further ones are refused with OVERLOADED.
+            direct: whether streamed responses use direct connections, if this messenger supports them.
         """
         service = Service(
             self._rpc,
@@ -249,7 +249,7 @@ class Messenger:
 
         Raises:
             NoRespondersError: when the subject has no subscriber.
-            DeadlineExceededError: when there is no answer in time.
+            DeadlineExceededError: when there is no response in time.
             DisconnectedError: when there is no connection. Nothing was sent.
         """
         return await self._rpc.ask(subject, data, timeout_s, headers)
@@ -298,7 +298,7 @@ class Messenger:
 
         Raises:
             DisconnectedError: when there is no connection.
-            DeadlineExceededError: when the server does not answer in time.
+            DeadlineExceededError: when the server does not respond in time.
         """
         await self.bus.flush(timeout_s)
 
@@ -342,8 +342,8 @@ class Messenger:
         if event.kind == "slow-consumer":
             self._rpc.count_loss(event.detail, "too many were waiting for their handler (messaging.max-pending)")
             # The event names only the subject. Services that share it get the same messages, and overflow in turn.
-            if services := [each for each in self._services if each.subject == event.detail]:
-                service = min(services, key=lambda each: each._overflows)
+            if services := [candidate for candidate in self._services if candidate.subject == event.detail]:
+                service = min(services, key=lambda candidate: candidate._overflows)
                 service._overflows += 1
                 service._on_skipped()
         elif event.kind == "error" and event.detail.lower().startswith("nats: permissions violation"):
@@ -354,7 +354,7 @@ class Messenger:
         """Wait until the messages and calls that have arrived are handled."""
         while True:
             await asyncio.sleep(0)  # a handler whose message has just arrived begins now
-            if not any(each._is_busy for each in self._list_handlers()):
+            if not any(handler._is_busy for handler in self._list_handlers()):
                 return
             await asyncio.sleep(IDLE_POLL_S)
 
@@ -364,7 +364,7 @@ class Messenger:
         The others are cancelled. The messenger can still send.
         """
         ending = self._list_handlers() if handlers is None else handlers
-        ends = {asyncio.ensure_future(each.unsubscribe()): each for each in ending}
+        ends = {asyncio.ensure_future(handler.unsubscribe()): handler for handler in ending}
         try:
             busy = (await asyncio.wait(ends, timeout=timeout_s))[1] if ends else set()
             for end in busy:
@@ -420,7 +420,7 @@ class Messenger:
 
 
 def _subject_of(ticket: bytes) -> str:
-    """Return the subject in a ticket for a download over the bus, or an empty text for a direct connection."""
+    """Return the subject in a ticket for a download over the bus, or an empty string for a direct connection."""
     try:
         body = json.loads(ticket)
     except ValueError as error:

@@ -62,7 +62,7 @@ class NatsBus(BaseBus["NatsSubscription"]):
 
     @classmethod
     async def connect(cls, connection: NatsConnection, *, name: str, timeout_s: float = CONNECT_TIMEOUT_S) -> NatsBus:
-        """Connect to the first server that answers.
+        """Connect to the first server that responds.
 
         Args:
             connection: the addresses and credentials.
@@ -70,7 +70,7 @@ class NatsBus(BaseBus["NatsSubscription"]):
             timeout_s: the time limit of this first connection. Later reconnections have none.
 
         Raises:
-            DisconnectedError: when no server answers in time, or the server refuses the credentials.
+            DisconnectedError: when no server responds in time, or the server refuses the credentials.
         """
         bus = cls(connection, name=name)
         bus._client = await bus._connect(connection, timeout_s)
@@ -179,7 +179,7 @@ class NatsBus(BaseBus["NatsSubscription"]):
             timeout_s: the time limit.
 
         Raises:
-            DisconnectedError: when the new servers do not answer. The bus keeps its old connection.
+            DisconnectedError: when the new servers do not respond. The bus keeps its old connection.
         """
         if self._closed:
             raise DisconnectedError(self.name, "it is closed")

@@ -1,6 +1,6 @@
 """A NATS client that corrects nats-py: it closes abandoned connections and does not restore ended subscriptions.
 
-With every attempt to reconnect, nats-py leaves a connection open if the server did not answer properly. It also loses
+With every attempt to reconnect, nats-py leaves a connection open if the server did not respond properly. It also loses
 some cancellations of such attempts, because `asyncio.wait_for` of Python 3.11 prefers a result to a cancellation.
 """
 
@@ -46,7 +46,7 @@ class NatsClient(Client):
             subscription._stop_processing()
 
     async def give_up(self, subscription: Subscription) -> None:
-        """Tell the server to end a subscription. Messages already sent still arrive, until `forget` or a reconnect.
+        """Ask the server to end a subscription. Messages already sent still arrive, until `forget` or a reconnect.
 
         nats-py's `drain` subscribes again after a reconnect. Its `unsubscribe` does not reach the server for a
         subscription that was made during an interruption.
@@ -123,7 +123,7 @@ class NatsClient(Client):
             await super()._process_err(err_msg)
 
     async def _process_pong(self) -> None:
-        """Accept the answer to a flush that was cancelled. nats-py would stop reading the connection."""
+        """Accept the response to a flush that was cancelled. nats-py would stop reading the connection."""
         if self._pongs and self._pongs[0].done():
             self._pongs[0] = asyncio.get_running_loop().create_future()
         await super()._process_pong()

@@ -35,7 +35,7 @@ class EmbeddedNats:
     binary: Path  # the nats-server program
     _: KW_ONLY
     name: str  # the name of the server
-    port: int = 0  # the port for clients; 0 for a free one, which is then kept
+    port: int = 0  # the port for clients; 0 for a free one, which is then reused
     message_bytes_max: int = defaults.NATS_MESSAGE_BYTES_MAX  # the maximum size of a message
     _server: NatsServer | None = field(default=None, init=False)
     _tasks: BackgroundTasks = field(default_factory=lambda: BackgroundTasks("the nats-server"), init=False)
@@ -107,7 +107,7 @@ class ExternalNats:
 
     Args:
         connection: the addresses and credentials.
-        timeout_s: the time limit for an answer, after which the node does not start.
+        timeout_s: the time limit for a response, after which the node does not start.
         minimum: the oldest version that is accepted.
     """
 
@@ -127,18 +127,18 @@ class ExternalNats:
 
         Raises:
             NatsServerTooOldError: when a server is too old.
-            NatsServerError: when no server answers.
-            DisconnectedError: when the answering servers refuse the user.
+            NatsServerError: when no server responds.
+            DisconnectedError: when the responding servers refuse the user.
         """
-        answers = await asyncio.gather(
+        responses = await asyncio.gather(
             *(server_info(url, self._timeout_s, login=self._connection) for url in self._connection.servers),
             return_exceptions=True,
         )
-        for url, answer in zip(self._connection.servers, answers, strict=True):
-            if isinstance(answer, ServerInfo):
-                check_version(answer.version, self._minimum, name=url)
-        failures = [answer for answer in answers if isinstance(answer, BaseException)]
-        if len(failures) == len(answers):
+        for url, info in zip(self._connection.servers, responses, strict=True):
+            if isinstance(info, ServerInfo):
+                check_version(info.version, self._minimum, name=url)
+        failures = [info for info in responses if isinstance(info, BaseException)]
+        if len(failures) == len(responses):
             raise failures[0]
         for failure in failures:
             _logger.warning("%s", failure)
@@ -151,7 +151,7 @@ class ExternalNats:
 
     @property
     def trouble(self) -> str:
-        """An empty text, because the messenger reports problems with the connection to external servers."""
+        """An empty string, because the messenger reports problems with the connection to external servers."""
         return ""
 
     def __repr__(self) -> str:
@@ -169,8 +169,8 @@ class _StoredValues:
     def read(cls, path: Path) -> _StoredValues:
         """Return the stored values. New ones replace a damaged file, because only the server's own clients use them."""
         try:
-            kept = json.loads(path.read_text(encoding="utf-8"))
-            return cls(bytes.fromhex(kept["key"]), int(kept["client-port"]))
+            stored = json.loads(path.read_text(encoding="utf-8"))
+            return cls(bytes.fromhex(stored["key"]), int(stored["client-port"]))
         except FileNotFoundError:
             pass
         except (OSError, ValueError, LookupError, TypeError) as error:

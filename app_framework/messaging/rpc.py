@@ -1,4 +1,4 @@
-"""The client side of requests over any bus: an inbox for answers, deadlines, typed errors, cancellation."""
+"""The client side of requests over any bus: an inbox for responses, deadlines, typed errors, cancellation."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ class HeaderExchange(Protocol):
 
 @dataclass(eq=False)
 class TooManyRequestsError(MessengerError):
-    """Raised when a messenger waits for the maximum number of answers."""
+    """Raised when a messenger waits for the maximum number of responses."""
 
     code = "OVERLOADED"
     messenger: str  # the name of the messenger
@@ -80,11 +80,11 @@ class TooManyRequestsError(MessengerError):
 
 @dataclass(frozen=True, slots=True)
 class Reply:
-    """The answer to a request.
+    """The response to a request.
 
     Args:
         data: the payload.
-        headers: the headers that the answering node adds to all its messages.
+        headers: the headers that the responding node adds to all its messages.
     """
 
     data: bytes
@@ -107,10 +107,10 @@ class MessengerLimits:
     """The limits of a messenger.
 
     Args:
-        requests_open_max: the maximum number of requests that wait for answers.
-        streams_open_max: the maximum number of streamed answers that are read at the same time.
+        requests_open_max: the maximum number of requests that wait for responses.
+        streams_open_max: the maximum number of streamed responses that are read at the same time.
         concurrency_max: the default maximum number of calls of one service that run at the same time.
-        waiting_max: the default maximum number of its waiting calls. Further ones are answered with OVERLOADED.
+        waiting_max: the default maximum number of its waiting calls. Further ones are refused with OVERLOADED.
         pending_max: the maximum number of waiting messages of a subscription. Further ones are dropped.
         window_bytes: the maximum number of bytes that a producer may send ahead of the reader.
         frame_bytes_max: the maximum size of a frame in a stream.
@@ -149,7 +149,7 @@ class Receiver(Protocol):
 
 @dataclass(eq=False, repr=False)
 class Rpc:
-    """The inbox of one messenger, with everything that waits for answers."""
+    """The inbox of one messenger, with everything that waits for responses."""
 
     bus: Bus  # the connection that transports the messages
     _: KW_ONLY
@@ -169,7 +169,7 @@ class Rpc:
         self.frame_bytes_max = max(1, min(self.limits.frame_bytes_max, self.bus.message_bytes_max - 4096))
 
     async def request(self, subject: str, data: bytes, timeout_s: float, headers: Mapping[str, str]) -> Reply:
-        """Send a request, and return its answer. An error of the other node is raised here."""
+        """Send a request, and return its response. An error of the other node is raised here."""
         message = await self._exchange(subject, data, timeout_s, headers, ours=True)
         self.report_headers(message.headers)
         if message.headers:
@@ -198,7 +198,7 @@ class Rpc:
         headers: Mapping[str, str],
         download: Download,
     ) -> AsyncGenerator[bytes, None]:
-        """Send a request, and yield its streamed answer. Closing the generator stops the producer."""
+        """Send a request, and yield its streamed response. Closing the generator stops the producer."""
         timeout_s = self._time_left(subject, timeout_s)
         if self.streams_open >= self.limits.streams_open_max:
             raise TooManyRequestsError(self.bus.name, "streams_open_max", self.limits.streams_open_max)
@@ -280,7 +280,7 @@ class Rpc:
         self.traffic.bytes_sent += len(data)
 
     async def open_inbox(self) -> None:
-        """Subscribe to the subject of all answers, once for the messenger."""
+        """Subscribe to the subject of all responses, once for the messenger."""
         if self._inbox:
             return
         async with self._inbox_lock:
@@ -304,22 +304,22 @@ class Rpc:
     async def _exchange(
         self, subject: str, data: bytes, timeout_s: float, headers: Mapping[str, str], *, ours: bool
     ) -> Message:
-        """Send one message and return its answer. This most frequent operation avoids a task of its own."""
+        """Send one message and return its response. This most frequent operation avoids a task of its own."""
         timeout_s = self._time_left(subject, timeout_s)
         if len(self.open) >= self.limits.requests_open_max:
             raise TooManyRequestsError(self.bus.name, "requests_open_max", self.limits.requests_open_max)
         if not self._inbox:
             await self.open_inbox()
         loop = asyncio.get_running_loop()
-        answer = PendingRequest(loop)
-        token, reply = self.new_token(answer)
-        timer = loop.call_later(timeout_s, answer.expire, subject, timeout_s)
+        pending = PendingRequest(loop)
+        token, reply = self.new_token(pending)
+        timer = loop.call_later(timeout_s, pending.expire, subject, timeout_s)
         try:
             if ours:
                 headers = self.outgoing(headers)
                 headers[TIMEOUT_HEADER] = _write_timeout(timeout_s)
             await self.send(subject, data, reply=reply, headers=headers)
-            return await answer.future
+            return await pending.future
         except asyncio.CancelledError:
             if ours:
                 await self._cancel(subject, reply)
@@ -351,7 +351,7 @@ class Rpc:
 
 
 class PendingRequest:
-    """A request that waits for its answer in the inbox."""
+    """A request that waits for its response in the inbox."""
 
     __slots__ = ("future",)
 
@@ -359,7 +359,7 @@ class PendingRequest:
         self.future: asyncio.Future[Message] = loop.create_future()
 
     def receive(self, message: Message) -> None:
-        """Set the answer. Further ones are ignored."""
+        """Set the response. Further ones are ignored."""
         if not self.future.done():
             self.future.set_result(message)
 

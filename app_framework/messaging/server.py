@@ -32,7 +32,7 @@ from app_framework.messaging.server_config import NatsServerSettings, configurat
 _logger = logging.getLogger(__name__)
 
 RESTART_BACKOFF_S, RESTART_BACKOFF_MAX_S = 0.2, 5.0
-"""The first and the longest pause before a server that has ended is started again."""
+"""The first and the longest delay before a server that has ended is started again."""
 
 PORTS = range(20_000, 32_000)
 """The range for automatic ports, below the ephemeral ones. Otherwise an outgoing connection could take the port
@@ -86,7 +86,7 @@ class NatsServer:
         check_version(self._version, MESSAGING_VERSION if is_plain else MINIMUM_VERSION, name=name)
         try:
             async with self._folder.locked() as lock:
-                # The port is kept for later starts, because clients know only this one.
+                # The port is reused for later starts, because clients know only this one.
                 self._client_port = self._client_port or free_port(host=self.settings.host)
                 self._folder.prepare(
                     configuration(replace(self.settings, client_port=self._client_port), self._version)
@@ -138,11 +138,11 @@ class NatsServer:
         Raises:
             OSError: the configuration cannot be written.
         """
-        kept = tuple(route for route in self.settings.routes if route in routes)
-        if self.running and self._dialled not in (None, kept) and CAN_RELOAD:
-            text = configuration(replace(self.settings, client_port=self._client_port, routes=kept))
+        remaining = tuple(route for route in self.settings.routes if route in routes)
+        if self.running and self._dialled not in (None, remaining) and CAN_RELOAD:
+            text = configuration(replace(self.settings, client_port=self._client_port, routes=remaining))
             replace_file(self._folder.configuration, text.encode(), is_durable=False)
-            self._dialled = kept
+            self._dialled = remaining
             self.reload()
 
     def kill(self) -> None:
@@ -222,21 +222,21 @@ class NatsServer:
 async def keep_running(server: NatsServer, start_timeout_s: float = defaults.NATS_START_TIMEOUT_S) -> None:
     """Start a server again whenever it ends, until cancelled.
 
-    The pauses grow while it does not stay. It is never given up, because the cause may be a full disk.
+    The delays grow while it does not stay. It is never given up, because the cause may be a full disk.
     """
     now_s = asyncio.get_running_loop().time
     delays = backoff(RESTART_BACKOFF_S, RESTART_BACKOFF_MAX_S)
-    said = ""
+    reason = ""
     while True:
         since_s = now_s()
         await server.exited()
         stayed = now_s() - since_s > RESTART_BACKOFF_MAX_S
         if stayed:
             delays = backoff(RESTART_BACKOFF_S, RESTART_BACKOFF_MAX_S)
-        if stayed or server.reason != said:
-            said = server.reason
+        if stayed or server.reason != reason:
+            reason = server.reason
             _logger.warning(
-                "nats-server %r exited and will be restarted until it is running: %s", server.settings.name, said
+                "nats-server %r exited and will be restarted until it is running: %s", server.settings.name, reason
             )
         await asyncio.sleep(next(delays))
         with contextlib.suppress(NatsServerError):  # it has ended, and this is the next round
@@ -328,7 +328,7 @@ class ServerFolder:
         start = max(self._log_start if size >= self._log_start else 0, size - _TAIL_BYTES)
         lines = _LOG_LINE.findall(_read(self._log, start))
         logged = [str(line) for level, line in lines if level == "FTL"] or [str(line) for _, line in lines]
-        # Errors before the log is open, such as mistakes in the configuration, are plain lines on standard error.
+        # Errors before the log is open, such as an invalid configuration, are plain lines on standard error.
         messages = logged or [line for line in _read(self.errors, 0).splitlines() if line.strip()]
         return messages[-1].removeprefix("nats-server: ")[:_REASON_CHARS_MAX] if messages else ""
 

@@ -32,7 +32,7 @@ class NatsServerSettings:
         credentials: the users, which are the same on every server of the cluster.
         cluster_name: the name of the cluster; None for a single server.
         host: the address to listen on for clients and routes.
-        client_port: the port for clients; 0 for a free one, which is then kept.
+        client_port: the port for clients; 0 for a free one, which is then reused.
         route_port: the port for the other servers of the cluster.
         routes: the addresses of other servers, ``host:port``. With JetStream, their number decides the size of the
             first quorum.

@@ -1,4 +1,4 @@
-"""The server side of requests and streamed answers over any bus: the services that `Messenger.serve` returns."""
+"""The server side of requests and streamed responses over any bus: the services that `Messenger.serve` returns."""
 
 from __future__ import annotations
 
@@ -78,15 +78,15 @@ class Job:
 
 
 class Service:
-    """A handler that answers requests. The numbers of running and waiting calls are limited, and so is their time.
+    """A handler that handles requests. The numbers of running and waiting calls are limited, and so is their time.
 
     Args:
         rpc: the client side of the messenger, whose inbox it shares.
         subject: the subject, which may have wildcards.
-        handler: returns the answer, or yields it in chunks.
+        handler: returns the response, or yields it in chunks.
         concurrency_max: the maximum number of running calls.
         waiting_max: the maximum number of waiting calls.
-        direct: sends large streamed answers outside of the bus; None to send them as frames.
+        direct: sends large streamed responses outside of the bus; None to send them as frames.
         on_end: called when the service accepts no more calls and has finished the last one.
     """
 
@@ -220,7 +220,7 @@ class Service:
             self._idle.set()
 
     async def _run(self, job: Job) -> None:
-        """Run the handler until its deadline or a cancellation by the caller. In both cases no answer is sent."""
+        """Run the handler until its deadline or a cancellation by the caller. In both cases no response is sent."""
         deadline = enter_deadline(job.call.deadline_s)
         headers = job.message.headers
         if trace := headers.get(TRACEPARENT):
@@ -310,7 +310,7 @@ class Service:
 
 
 async def _collect(chunks: AsyncIterator[bytes], limit_bytes: int) -> bytes:
-    """Return a streamed answer as a whole, for a caller that did not request a stream."""
+    """Return a streamed response as a whole, for a caller that did not request a stream."""
     parts: list[bytes] = []
     size = 0
     async for chunk in chunks:

@@ -1,12 +1,12 @@
-"""Streamed answers over a bus: numbered frames, flow control by bytes, and beats that show that the producer is alive.
+"""Streamed responses over a bus: numbered frames, flow control by bytes, and heartbeats of the producer.
 
 Each frame has a reply subject of the producer. To it the reader sends the total number of bytes read, so that a lost
-message does no harm, and its cancellation. If the reader has disappeared, the server answers the producer instead.
+message does no harm, and its cancellation. If the reader has disappeared, the server responds to the producer instead.
 
 ==============  =====================================================================================
 ``Af-Timeout``  milliseconds that the caller still waits; clocks of two nodes are never compared
-``Af-Window``   bytes that a streamed answer may be ahead of its reader; without it, a single answer is expected
-``Af-Frame``    of a streamed answer: its number, ``end N``, ``beat N``, or ``ticket`` for a direct stream
+``Af-Window``   bytes that a streamed response may be ahead of its reader; without it, a single response is expected
+``Af-Frame``    of a streamed response: its number, ``end N``, ``beat N``, or ``ticket`` for a direct stream
 ``Af-Error``    code of an error; the payload is JSON with the message and the facts
 ``Af-Cancel``   reply subject of a cancelled request
 ==============  =====================================================================================
@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 
 
 class StreamReader:
-    """Receives one streamed answer.
+    """Receives one streamed response.
 
     Attributes:
         control: the subject of the producer; known after the first frame.
@@ -154,7 +154,7 @@ class StreamReader:
 
 @dataclass(eq=False, repr=False)
 class Producer:
-    """Sends one streamed answer in numbered frames, limited by the window of the reader."""
+    """Sends one streamed response in numbered frames, limited by the window of the reader."""
 
     rpc: Rpc  # the client side of the messenger, whose inbox receives the messages of the reader
     reply: str  # the subject of the reader
@@ -184,7 +184,7 @@ class Producer:
             self.rpc.open.pop(self._token, None)
 
     def receive(self, message: Message) -> None:
-        """Receive the progress or cancellation of the reader, or the server's answer that the reader has gone."""
+        """Receive the progress or cancellation of the reader, or the server's response that the reader has gone."""
         if message.data == CANCEL_FRAME or is_no_responders(message):
             self.cancel()
         elif message.data.isdigit():
@@ -246,12 +246,12 @@ FACT_CHARS_MAX = 1_000
 
 
 def is_no_responders(message: Message) -> bool:
-    """Return whether a message is the server's answer that a subject has no subscriber."""
+    """Return whether a message is the server's response that a subject has no subscriber."""
     return not message.data and message.headers.get("Status") == "503"
 
 
 def is_error(message: Message) -> bool:
-    """Return whether an answer is the error of a node, or of another NATS service."""
+    """Return whether a response is the error of a node, or of another NATS service."""
     headers = message.headers
     return ERROR_HEADER in headers or SERVICE_ERROR_HEADER in headers or SERVICE_CODE_HEADER in headers
 

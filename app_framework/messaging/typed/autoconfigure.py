@@ -48,7 +48,9 @@ lazy_exports(globals(), {"app_framework.messaging.typed.listeners": ["Listeners"
 
 def list_markers(definitions: Iterable[Definition]) -> list[MessageMarker]:
     """Return the options of all methods with `@on_message`."""
-    return [mark for each in definitions for _, mark in marked_attributes(each.provided_class, MessageMarker)]
+    return [
+        mark for definition in definitions for _, mark in marked_attributes(definition.provided_class, MessageMarker)
+    ]
 
 
 def has_listeners(context: ConditionContext) -> Outcome:
@@ -73,9 +75,9 @@ class MessagesAutoConfiguration:
     ) -> Messages:
         """The publisher of typed messages."""
         declarations = _check(context.environment, core_of(context).assembly.definitions)
-        heard = {each.kind.subject for each in declarations if not each.options.durable}
-        messages = Messages(messenger, context.events, store, heard)
-        if heard and core_of(context).is_node:
+        subjects = {declaration.kind.subject for declaration in declarations if not declaration.options.durable}
+        messages = Messages(messenger, context.events, store, subjects)
+        if subjects and core_of(context).is_node:
             messages._held = []
         context.events.listen(Started, lambda _: _refuse_hidden_listeners(context))
         return messages
@@ -102,42 +104,44 @@ class MessagesAutoConfiguration:
 
     @failure_analyzer
     def explain_listeners(self, error: ListenerError) -> FailureAnalysis:
-        """Show each mistake with its file and line."""
-        mistakes, cures = zip(*error.problems, strict=True)
-        return FailureAnalysis("\n".join(mistakes), "\n".join(dict.fromkeys(cures)))
+        """Show each error with its file and line."""
+        descriptions, hints = zip(*error.problems, strict=True)
+        return FailureAnalysis("\n".join(descriptions), "\n".join(dict.fromkeys(hints)))
 
 
 def _check(environment: Environment, definitions: Definitions) -> list[Declaration]:
-    """Return the marked methods, or raise the mistakes in them and in the settings."""
+    """Return the marked methods, or raise the errors in them and in the settings."""
     properties = environment.bind(MessagingProperties)
     deliver = properties.durable.deliver
     if not (properties.forward or properties.streams or deliver is not None or list_markers(definitions.values())):
         return []
-    cure = ""
+    hint = ""
     if not definitions.providing(EventStore):
-        cure = "Set sql.url, for example to sqlite:///app.db"
+        hint = "Set sql.url, for example to sqlite:///app.db"
         if not environment.contains("sql.url"):
-            cure += f". It needs the starter sql: {install_command('app-framework-starter-sql')}"
-    declarations = read_declarations(definitions.values(), cure)
+            hint += f". It needs the starter sql: {install_command('app-framework-starter-sql')}"
+    declarations = read_declarations(definitions.values(), hint)
     problems = []
 
     def refuse(key: str, message: str, action: str, near: tuple[str, ...] = ()) -> None:
         problems.append(ConfigProblem("bad-value", f"{key} {message}", environment.origin(key), near, action, key=key))
 
-    if properties.forward and cure:
-        refuse("messaging.forward", "needs SQLite or PostgreSQL, where events wait for their receivers", f"{cure}.")
-    for subject in sorted({each for listed in properties.forward.values() for each in listed} - DECLARED_SUBJECTS):
+    if properties.forward and hint:
+        refuse("messaging.forward", "needs SQLite or PostgreSQL, where events wait for their receivers", f"{hint}.")
+    for subject in sorted(
+        {subject for listed in properties.forward.values() for subject in listed} - DECLARED_SUBJECTS
+    ):
         action = "Write the subject as in @message, and let the application import that class."
         message = f"names {subject!r}, which is not the subject of a message class"
         refuse("messaging.forward", message, action, near_matches(subject, DECLARED_SUBJECTS))
-    names = {each.options.durable for each in declarations if each.options.durable}
-    if deliver is not None and cure:
-        refuse("messaging.durable.deliver", "needs SQLite or PostgreSQL, where events wait", f"{cure}.")
+    names = {declaration.options.durable for declaration in declarations if declaration.options.durable}
+    if deliver is not None and hint:
+        refuse("messaging.durable.deliver", "needs SQLite or PostgreSQL, where events wait", f"{hint}.")
     for name in sorted(set(deliver or ()) - names):
         message = f"names {name!r}, which is not a durable listener of this process"
         action = 'Write the name as in @on_message(durable="NAME"), and activate its component.'
         refuse("messaging.durable.deliver", message, action, near_matches(name, names))
-    has_workers = not cure and (deliver is not None or not properties.forward)  # they may share these settings
+    has_workers = not hint and (deliver is not None or not properties.forward)  # they may share these settings
     if properties.streams and not (names or has_workers):
         refuse("messaging.streams", "is only read for durable listeners", 'Add one: @on_message(durable="NAME").')
     is_nats = canonical_name(messenger_type(environment)) == "nats"
@@ -150,15 +154,15 @@ def _check(environment: Environment, definitions: Definitions) -> list[Declarati
 
 def _refuse_hidden_listeners(context: ApplicationContext) -> None:
     """Refuse listeners that the declared type of a bean does not show. Publishers in scripts could not know them."""
-    declared = {each.provided_class for each in context.definitions.values()}
+    declared = {definition.provided_class for definition in context.definitions.values()}
     problems = []
     for name in context.wiring.order:
         cls = type(context.store.get(name))
         if cls not in declared and name not in context.overridden:
             known = dict(marked_attributes(context.definitions[name].provided_class, MessageMarker))
             message = f"is hidden by the return type of the bean {name!r}"
-            cure = f"Declare it as `-> {cls.__name__}`"
+            hint = f"Declare it as `-> {cls.__name__}`"
             hidden = (method for method, _ in marked_attributes(cls, MessageMarker) if method not in known)
-            problems += [describe_declaration_error(cls, method, message, cure) for method in hidden]
+            problems += [describe_declaration_error(cls, method, message, hint) for method in hidden]
     if problems:
         raise ListenerError(problems)

@@ -63,14 +63,14 @@ def on_message(
     """Mark a component's method that receives the messages of its first parameter's type, which may be a union.
 
     Each call is a unit of work, and further parameters receive components. A method without `async` runs in a thread.
-    With a return type other than None, the method answers `Messages.request`.
+    With a return type other than None, the method handles `Messages.request`.
 
     Args:
         method: the method, when used without parentheses.
         durable: the name under which its events wait in the database of `sql.url` until it has succeeded. Methods with
             the same name share one order. Without a name, it gets each message at most once.
         attempts: the number of failed attempts after which a durable event becomes a dead letter.
-        backoff: the seconds before the second attempt. The pause doubles each time, up to ten minutes.
+        backoff: the seconds before the second attempt. The delay doubles each time, up to ten minutes.
         every_node: whether each node and worker of the application gets the message, and not just one.
         formerly: the previous `durable` name of a renamed listener, whose events it takes over.
         timeout: the seconds that one attempt may take; by default `messaging.durable.timeout`.
@@ -89,7 +89,7 @@ class Delivery:
     """The event that a durable listener is handling. The listener can receive it as a parameter.
 
     Args:
-        id: the id of the event. It is the same in each attempt, so other systems can recognize a repetition by it.
+        id: the id of the event. It is the same in each attempt, so other systems can recognize a duplicate by it.
         attempt: the number of this attempt, from 1.
     """
 
@@ -99,7 +99,7 @@ class Delivery:
 
 @dataclass(frozen=True, slots=True)
 class MessageMarker(MethodMarker):
-    """Mark of a method that receives messages."""
+    """Marker of a method that receives messages."""
 
     given = 1
     decorator = "@on_message"
@@ -133,16 +133,16 @@ class Declaration:
 
 @dataclass(eq=False)
 class ListenerError(FrameworkError):
-    """Raised when methods with `@on_message` have mistakes."""
+    """Raised when methods with `@on_message` have errors."""
 
-    problems: list[tuple[str, str]]  # each mistake with its file and line, and its cure
+    problems: list[tuple[str, str]]  # each error with its file and line, and its hint
 
     def __str__(self) -> str:
-        return "\n".join(f"{mistake} {hint}" for mistake, hint in self.problems)
+        return "\n".join(f"{problem} {hint}" for problem, hint in self.problems)
 
 
 class _DeclarationError(Exception):
-    """Raised with the mistake of one method, and its cure."""
+    """Raised with the error of one method, and its hint."""
 
 
 def read_declarations(definitions: Iterable[Definition], database_hint: str = "") -> list[Declaration]:
@@ -153,7 +153,7 @@ def read_declarations(definitions: Iterable[Definition], database_hint: str = ""
         database_hint: the way to get a database for durable listeners; empty if there is one.
 
     Raises:
-        ListenerError: with all mistakes.
+        ListenerError: with all errors.
     """
     found: list[Declaration] = []
     problems = []
@@ -162,10 +162,10 @@ def read_declarations(definitions: Iterable[Definition], database_hint: str = ""
             try:
                 _check_options(options, database_hint)
                 _check_job_options(options)
-                for each in _read_method(component, method, options):
-                    _refuse_rivals(each, found)
-                    _refuse_contradictions(each, found)
-                    found.append(each)
+                for declaration in _read_method(component, method, options):
+                    _refuse_rivals(declaration, found)
+                    _refuse_contradictions(declaration, found)
+                    found.append(declaration)
             except _DeclarationError as error:
                 problems.append(describe_declaration_error(component.provided_class, method, *error.args))
     if problems:
@@ -178,10 +178,10 @@ def read_switched_off(context: ConditionContext, *, by_profile: bool = False) ->
     found: list[Declaration] = []
     for component, conditions in context._conditional:
         with suppress(Exception):  # code that is switched off must not stop the start
-            durable = [each for each in read_declarations([component]) if each.options.durable]
-            if durable and not any(each.target is component.target for each in context.definitions):
-                others = (each for each in conditions if not each.name.startswith("on_profile("))
-                found += durable if not by_profile or all(each(context).matched for each in others) else []
+            durable = [declaration for declaration in read_declarations([component]) if declaration.options.durable]
+            if durable and not any(definition.target is component.target for definition in context.definitions):
+                others = (condition for condition in conditions if not condition.name.startswith("on_profile("))
+                found += durable if not by_profile or all(condition(context).matched for condition in others) else []
     return found
 
 
@@ -229,44 +229,46 @@ def _read_method(component: Definition, name: str, options: MessageMarker) -> li
     method = getattr(cls, name)
     if inspect.isgeneratorfunction(method) or inspect.isasyncgenfunction(method):
         raise _DeclarationError("is a generator", "Return one answer, or stream it with `Messenger.serve`")
-    first = [each.name for each in method_parameters(cls, name)[:1] if each.kind is not each.KEYWORD_ONLY]
+    first = [
+        parameter.name for parameter in method_parameters(cls, name)[:1] if parameter.kind is not parameter.KEYWORD_ONLY
+    ]
     try:
         hints = dict(read_hints(method, [*first, "return"], cls))
     except UnresolvableHintError as error:
-        mistake = f"has a type hint that cannot be resolved at run time: {error.reason}"
-        raise _DeclarationError(mistake, "Import the class outside of `if TYPE_CHECKING:`") from None
+        problem = f"has a type hint that cannot be resolved at run time: {error.reason}"
+        raise _DeclarationError(problem, "Import the class outside of `if TYPE_CHECKING:`") from None
     returned = hints.pop("return", None)
-    members = [unwrap(each)[0] for hint in hints.values() for each in alternatives(unwrap(hint)[0])]
-    kinds = [kind for each in members if (kind := find_message_type(each))]
+    members = [unwrap(alternative)[0] for hint in hints.values() for alternative in alternatives(unwrap(hint)[0])]
+    kinds = [kind for member_type in members if (kind := find_message_type(member_type))]
     if not kinds or len(kinds) < len(members):
         hint = 'Give that parameter the type of a pydantic model or dataclass with @message("its.subject")'
         raise _DeclarationError("does not take a message as its first parameter", hint)
-    answer = None if returned in (None, NoneType) else JsonCodec(returned)
-    if answer and (options.durable or options.every_node):
+    response_codec = None if returned in (None, NoneType) else JsonCodec(returned)
+    if response_codec and (options.durable or options.every_node):
         option = "durable" if options.durable else "every_node"
         raise _DeclarationError(f"answers requests, so it cannot have `{option}`", "Remove the option, or return None")
     required = method_requirements(component, cls, name, options)
-    if not options.durable and any(Delivery in each.parameter.types for each in required):
+    if not options.durable and any(Delivery in requirement.parameter.types for requirement in required):
         raise _DeclarationError("takes a Delivery, which only durable listeners have", 'Add durable="NAME"')
-    for codec in filter(None, (*kinds, answer)):
+    for codec in filter(None, (*kinds, response_codec)):
         try:
             codec.adapter.rebuild()
         except (PydanticUserError, NameError) as error:
-            mistake = f"uses a type that has no JSON form: {str(error).splitlines()[0].partition('. ')[0]}"
-            raise _DeclarationError(mistake, "Use types that pydantic can validate") from None
-    return [Declaration(component, name, options, kind, answer) for kind in kinds]
+            problem = f"uses a type that has no JSON form: {str(error).splitlines()[0].partition('. ')[0]}"
+            raise _DeclarationError(problem, "Use types that pydantic can validate") from None
+    return [Declaration(component, name, options, kind, response_codec) for kind in kinds]
 
 
 def _refuse_rivals(new: Declaration, earlier: list[Declaration]) -> None:
     subject = new.kind.subject
-    for other in (each for each in earlier if each.kind.subject == subject):
+    for other in (declaration for declaration in earlier if declaration.kind.subject == subject):
         if other.name == new.name:
             raise _DeclarationError(f"takes two classes with the subject {subject!r}", "Give each its own subject")
         if new.response_codec and other.response_codec:
             raise _DeclarationError(f"answers {subject!r}, and so does {other.name}", "Remove one of them")
         if new.options.durable and new.options.durable == other.options.durable:
-            mistake = f"has durable={new.options.durable!r} for {subject!r}, and so has {other.name}"
-            raise _DeclarationError(mistake, "Give each its own name")
+            problem = f"has durable={new.options.durable!r} for {subject!r}, and so has {other.name}"
+            raise _DeclarationError(problem, "Give each its own name")
 
 
 def _refuse_contradictions(new: Declaration, earlier: list[Declaration]) -> None:
@@ -276,8 +278,8 @@ def _refuse_contradictions(new: Declaration, earlier: list[Declaration]) -> None
         if ours.durable == theirs.durable:
             for option in ("formerly", "concurrency"):
                 if len({getattr(ours, option), getattr(theirs, option)} - {None}) > 1:
-                    mistake = f"shares durable={ours.durable!r} with {other.name}, but has a different `{option}`"
-                    raise _DeclarationError(mistake, "Give both the same value")
+                    problem = f"shares durable={ours.durable!r} with {other.name}, but has a different `{option}`"
+                    raise _DeclarationError(problem, "Give both the same value")
         elif shared := ({ours.durable, ours.formerly} & {theirs.durable, theirs.formerly}) - {None}:
-            mistake = f"would take the events of {shared.pop()!r}, and so would {other.name}"
-            raise _DeclarationError(mistake, "Remove `formerly`, or one of the listeners")
+            problem = f"would take the events of {shared.pop()!r}, and so would {other.name}"
+            raise _DeclarationError(problem, "Remove `formerly`, or one of the listeners")

@@ -60,7 +60,7 @@ class Listener:
         self._owner = Binding(Parameter("self", cls), (component.name,))
         self._parameters = method_parameters(cls, self._method, 1)
         required = method_requirements(component, cls, self._method, self.options)
-        self._bindings = [each for each in (context.bind(one.parameter) for one in required) if each.is_given]
+        self._bindings = [binding for binding in (context.bind(one.parameter) for one in required) if binding.is_given]
         self._span = f"process {self.kind.subject}"
         self._attributes = {"messaging.destination.name": self.kind.subject, "messaging.consumer.group.name": self.name}
 
@@ -73,7 +73,7 @@ class Listener:
         method = getattr(await scope.value_of(self._owner), self._method)
         is_async = inspect.iscoroutinefunction(method)
         if self._bindings:
-            components = {each.parameter.name: await scope.value_of(each) for each in self._bindings}
+            components = {binding.parameter.name: await scope.value_of(binding) for binding in self._bindings}
             method = partial(by_keywords(method, self._parameters), **components)
         if is_async:
             return await method(message)
@@ -83,7 +83,11 @@ class Listener:
 
 def bind_listeners(declarations: Iterable[Declaration], context: ApplicationContext) -> list[Listener]:
     """Return the listeners of a node whose components exist. A bean that has returned None has none."""
-    return [Listener(each, context) for each in declarations if each.component.name not in context.store.absent]
+    return [
+        Listener(declaration, context)
+        for declaration in declarations
+        if declaration.component.name not in context.store.absent
+    ]
 
 
 class Listeners(Lifecycle):
@@ -100,7 +104,7 @@ class Listeners(Lifecycle):
         drain_timeout_s: float,
     ) -> None:
         self.observers: list[Callable[[Exception], None]] = []  # tests learn of failures here
-        self._declarations = [each for each in declarations if not each.options.durable]
+        self._declarations = [declaration for declaration in declarations if not declaration.options.durable]
         self._context = context
         self._messages = messages
         self._messenger = messenger
@@ -111,16 +115,20 @@ class Listeners(Lifecycle):
     async def start(self) -> None:
         """Subscribe. The nodes of one application form a queue group for each method."""
         messenger = self._messenger
-        for each in bind_listeners(self._declarations, self._context):
-            subject = each.kind.subject
-            if each.response_codec:  # one group for all applications, because a request has one answer
+        for listener in bind_listeners(self._declarations, self._context):
+            subject = listener.kind.subject
+            if listener.response_codec:  # one group for all applications, because a request has one response
                 self._subscriptions.append(
-                    await messenger.serve(subject, partial(self._call_listener, each), queue=subject)
+                    await messenger.serve(subject, partial(self._call_listener, listener), queue=subject)
                 )
             else:
-                queue = "" if each.options.every_node else quote(f"{self._context.application_name}.{each.name}")
-                self._subscriptions.append(await messenger.subscribe(subject, partial(self._hear, each), queue=queue))
-        if self._subscriptions:  # a ready node answers at once; after an outage, the connection subscribes again
+                queue = (
+                    "" if listener.options.every_node else quote(f"{self._context.application_name}.{listener.name}")
+                )
+                self._subscriptions.append(
+                    await messenger.subscribe(subject, partial(self._hear, listener), queue=queue)
+                )
+        if self._subscriptions:  # a ready node responds at once; after an outage, the connection subscribes again
             with suppress(DisconnectedError, DeadlineExceededError):
                 await messenger.flush()
         if type(self._messages) is Messages:  # a test may have replaced it
@@ -136,7 +144,7 @@ class Listeners(Lifecycle):
 
     def list_busy(self) -> list[str]:
         """Return the subjects whose messages are being handled."""
-        return [each.subject for each in self._subscriptions if each._is_busy]
+        return [subscription.subject for subscription in self._subscriptions if subscription._is_busy]
 
     async def _hear(self, listener: Listener, arrived: Message) -> None:
         if REPEATED_HEADER in arrived.headers:
@@ -161,8 +169,8 @@ class Listeners(Lifecycle):
             async with self._context.unit() as scope:
                 result = await contain_exit(listener.call(message, scope))
                 if listener.response_codec is not None:
-                    check_size(answer := listener.response_codec.encode(result), self._messenger)  # before the commit
-                    return answer
+                    check_size(response := listener.response_codec.encode(result), self._messenger)  # before the commit
+                    return response
         if result is not None:
             _logger.warning("the result of %s is ignored. To reply to requests, give it a return type", listener.name)
         return b""

@@ -67,7 +67,7 @@ def message(subject: str, *, key: str = "") -> Callable[[C], C]:
         if issubclass(cls, BaseModel):
             fields = list(cls.__pydantic_fields__)
         elif dataclasses.is_dataclass(cls):
-            fields = [each.name for each in dataclasses.fields(cls)]
+            fields = [field.name for field in dataclasses.fields(cls)]
         else:
             raise TypeError(f"{cls.__name__} must be a pydantic model or a dataclass. Put @message above @dataclass")
         if key and key not in fields and not isinstance(getattr(cls, key, None), property | cached_property):
@@ -114,7 +114,7 @@ class JsonCodec:
             return self._round_trip.validator.validate_json(data, by_name=True)
         except ValidationError as error:
             found = error.errors()[:PROBLEMS_SHOWN]
-            problems = (f"{'.'.join(map(str, each['loc']))}: {each['msg']}".removeprefix(": ") for each in found)
+            problems = (f"{'.'.join(map(str, detail['loc']))}: {detail['msg']}".removeprefix(": ") for detail in found)
             field = str(found[0]["loc"][0]) if found[0]["loc"] else ""
             raise InvalidMessageError(f"{INVALID_PAYLOAD}{self._name}: {'; '.join(problems)}", field=field) from None
 
@@ -144,7 +144,7 @@ class MessageType(JsonCodec):
     def json_key(self) -> str | None:
         """The name of the key in JSON, if the value there is its text."""
         hint = read_field_types(self.hint).get(self.key)
-        is_plain = any(hint in (each, each | None) for each in (str, int, UUID))
+        is_plain = any(hint in (key_type, key_type | None) for key_type in (str, int, UUID))
         return self._round_trip.json_names.get((self.hint, self.key)) if is_plain else None
 
     @cached_property
@@ -170,10 +170,10 @@ class MessageType(JsonCodec):
                 "an excluded field a default"
             ) from None
         if path is not None:
-            cure = "Declare its exact type, let its serializer and validator agree, or set Field(exclude=True)"
+            hint = "Declare its exact type, let its serializer and validator agree, or set Field(exclude=True)"
             if path and contains_secret(read_field_types(self.hint).get(path[0]), set()):
-                cure = "Secrets are written as asterisks. Send an id instead, or reveal it with a @field_serializer"
-            raise TypeError(f"{'.'.join([self._name, *path])} would reach its listeners with another value. {cure}")
+                hint = "Secrets are written as asterisks. Send an id instead, or reveal it with a @field_serializer"
+            raise TypeError(f"{'.'.join([self._name, *path])} would reach its listeners with another value. {hint}")
         return payload
 
     def find_key(self, payload: bytes) -> str | None:
@@ -232,5 +232,5 @@ def list_fields(subject: str, *, are_optional: bool) -> set[str]:
 
 @lru_cache(maxsize=1_024)
 def find_codec(hint: Any) -> JsonCodec:
-    """Return the converter for the type of an answer."""
+    """Return the converter for the type of a response."""
     return JsonCodec(hint)

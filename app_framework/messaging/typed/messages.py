@@ -30,7 +30,7 @@ _logger = logging.getLogger(__name__)
 
 SPANS = Spans("app_framework.messaging")
 HEADER_BYTES = 2_048
-"""The space in a message that is kept for its id, type and trace."""
+"""The space in a message that is reserved for its id, type and trace."""
 MESSAGE_BYTES_MAX = 1 << 20
 """The limit where no messenger has one: the default of NATS."""
 
@@ -69,23 +69,23 @@ class Messages:
         delay_s = read_seconds("delay", delay) if delay != 0 else 0.0
         running = asyncio._get_running_loop()
         if running is self._loop or (running is None and not self._loop.is_running() and not self._loop.is_closed()):
-            return self._publish(message, delay_s)  # the loop of a simulated node rests while the test prepares a call
+            return self._publish(message, delay_s)  # a simulated node's loop is idle while the test prepares a call
         if running is not None:
             return asyncio.to_thread(self._publish_in_thread, message, delay_s)
         self._publish_in_thread(message, delay_s)
         return _Finished()
 
     async def request(self, message: object, answer: type[T], *, timeout_s: float | None = None) -> T:
-        """Send a message to its request handler at once, and return the answer.
+        """Send a message to its request handler at once, and return the response.
 
         Args:
             message: the request.
-            answer: the type of the answer, such as ``Price`` or ``list[Price]``.
+            answer: the type of the response, such as ``Price`` or ``list[Price]``.
             timeout_s: the time limit; by default `messaging.request-timeout`.
 
         Raises:
             RemoteError: when the handler has refused or failed. `Messenger.request` lists the other errors.
-            InvalidMessageError: when the answer does not have this type.
+            InvalidMessageError: when the response does not have this type.
         """
         kind = _read_type(message)
         messenger = self._require_messenger(kind.subject)
@@ -139,8 +139,8 @@ class Messages:
         if envelope.id and self._store is not None:
             self._store.add_in_thread(envelope)
         for kind, listener in list(self._events._listeners):  # those without `async` may use the caller's `Session`
-            if not delay_s and isinstance(message, kind) and inspect.isawaitable(answer := listener(message)):
-                self._wait_for(answer)
+            if not delay_s and isinstance(message, kind) and inspect.isawaitable(result := listener(message)):
+                self._wait_for(result)
         if not self._defer(envelope):
             self._wait_for(self._send(envelope))
 
@@ -202,7 +202,7 @@ class Messages:
         try:
             await messenger.publish(subject, envelope.payload, headers=headers)
         except MessengerError as error:
-            if not (is_committed or envelope.id):  # otherwise, the caller would repeat work that is done
+            if not (is_committed or envelope.id):  # otherwise, the caller would retry work that is done
                 raise
             messenger._rpc.count_loss(subject, str(error))
 

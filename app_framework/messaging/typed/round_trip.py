@@ -64,7 +64,7 @@ class RoundTrip:
 
     def _copy_schema(self, node: Any, owner: type, name: str = "") -> Any:
         if type(node) in (list, tuple):
-            return type(node)(self._copy_schema(each, owner) for each in node)
+            return type(node)(self._copy_schema(item, owner) for item in node)
         if type(node) is not dict:
             return node
         kind = node.get("type")
@@ -90,7 +90,7 @@ class RoundTrip:
 def read_field_types(cls: type) -> dict[str, Any]:
     """Return the types of the fields of a class, as far as they can be resolved."""
     if hasattr(cls, "__pydantic_fields__"):
-        return {name: each.annotation for name, each in cls.__pydantic_fields__.items()}
+        return {name: field.annotation for name, field in cls.__pydantic_fields__.items()}
     try:
         return get_type_hints(cls)
     except (NameError, TypeError):
@@ -107,7 +107,7 @@ def contains_secret(hint: Any, seen: set[int]) -> bool:
         seen.add(id(origin))
         inner += read_field_types(origin).values() if isinstance(origin, type) else ()
         inner += [getattr(origin, name) for name in ("__value__", "__supertype__") if hasattr(origin, name)]
-    return any(contains_secret(each, seen) for each in inner)
+    return any(contains_secret(argument, seen) for argument in inner)
 
 
 def _find_origin(value: object) -> object:
@@ -118,7 +118,7 @@ def _read_fields(value: Any) -> dict[str, Any]:
     if isinstance(value, BaseModel):
         values = vars(value)
         return {name: values.get(name) for name in value.__pydantic_fields__} | (value.__pydantic_extra__ or {})
-    return {each.name: getattr(value, each.name, None) for each in dataclasses.fields(value)}
+    return {field.name: getattr(value, field.name, None) for field in dataclasses.fields(value)}
 
 
 def _is_equal(sent: Any, read: Any) -> bool:
