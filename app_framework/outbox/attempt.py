@@ -128,7 +128,7 @@ class Attempt:
 
     def watch(self, connection: PoolProxiedConnection) -> None:
         """Remember a connection, to cut it if the thread hangs."""
-        self._connections = [*(each for each in self._connections if each.is_valid), connection]
+        self._connections = [*(watched for watched in self._connections if watched.is_valid), connection]
 
     def _describe_end(self) -> str:
         return f"this attempt of {self._name!r} was given up, so it cannot use a database"

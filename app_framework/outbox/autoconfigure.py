@@ -53,7 +53,9 @@ def has_durable_events(context: ConditionContext) -> Outcome:
     """Match if the application has durable events, and a database for them."""
     environment = context.environment
     is_wanted = environment.get("messaging.forward") or environment.contains("messaging.durable.deliver")
-    if not (is_wanted or any(each.durable for each in list_markers(context.definitions)) or read_switched_off(context)):
+    if not (
+        is_wanted or any(marker.durable for marker in list_markers(context.definitions)) or read_switched_off(context)
+    ):
         return Outcome(False, "found no durable listener, and no messaging.forward")
     is_supported = str(environment.get("sql.url")).startswith(("sqlite", "postgres"))
     if not (is_supported and context.find("app_framework.sql.database:SqlDatabase")):
@@ -86,9 +88,9 @@ class OutboxAutoConfiguration:
         if (properties.durable.connections or 0) > (size := database.settings.pool_size):
             key = "messaging.durable.connections"
             action = "Lower it, or raise sql.pool-size."
-            mistake = f"{key} is {properties.durable.connections}, but the pool has only {size} connections"
+            description = f"{key} is {properties.durable.connections}, but the pool has only {size} connections"
             raise ConfigurationError(
-                [ConfigProblem("bad-value", mistake, context.environment.origin(key), (), action, key=key)]
+                [ConfigProblem("bad-value", description, context.environment.origin(key), (), action, key=key)]
             )
         sessions = Sessions(database)
         try:

@@ -77,18 +77,18 @@ def list_dead_letters(
 ) -> list[dict[str, Any]]:
     """Return the first dead letters after an id with the start of their payloads, or one with all of it."""
     body = sa.func.substr(_row.body, 1, PAYLOAD_BYTES_SHOWN, type_=sa.LargeBinary) if only is None else _row.body
-    columns = (each for each in _row if each is not _row.body)
+    columns = (column for column in _row if column is not _row.body)
     query = sa.select(*columns, body.label("payload"), sa.func.length(_row.body).label("size"))
     query = query.where(_row.application == application, _IS_DEAD, _row.id > after if only is None else _row.id == only)
     return [
         {
-            **{name: each._mapping[name] for name in ("id", "target", "event", "type", "key", "attempts", "error")},
-            "publishedAt": _format_time(each.created),
-            "failedAt": _format_time(each.dead_since),
-            "payload": (each.payload or b"").decode(errors="replace"),
-            "payloadBytes": each.size,
+            **{name: row._mapping[name] for name in ("id", "target", "event", "type", "key", "attempts", "error")},
+            "publishedAt": _format_time(row.created),
+            "failedAt": _format_time(row.dead_since),
+            "payload": (row.payload or b"").decode(errors="replace"),
+            "payloadBytes": row.size,
         }
-        for each in connection.execute(query.order_by(_row.id).limit(LETTERS_SHOWN))
+        for row in connection.execute(query.order_by(_row.id).limit(LETTERS_SHOWN))
     ]
 
 
@@ -110,8 +110,8 @@ def discard_dead_letters(connection: sa.Connection, application: str, chosen: in
 
 def discard_target(connection: sa.Connection, application: str, target: str) -> int:
     """Delete all deliveries of a target that no longer exists. Return their number."""
-    removals = (each.delete().filter_by(application=application, target=target) for each in (delayed, deliveries))
-    return sum(connection.execute(each).rowcount for each in removals)
+    removals = (table.delete().filter_by(application=application, target=target) for table in (delayed, deliveries))
+    return sum(connection.execute(removal).rowcount for removal in removals)
 
 
 def _choose(application: str, chosen: int | str) -> sa.ColumnElement[bool]:

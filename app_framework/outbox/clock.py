@@ -32,9 +32,9 @@ class DatabaseClock:
         return time.monotonic()
 
     def adjust(self, connection: sa.Connection) -> None:
-        """Ask the server. The clock moves only as far as the answer proves it wrong, so a slow one does no harm."""
+        """Ask the server. The clock moves only as far as the response proves it wrong, so a slow one does no harm."""
         if connection.dialect.name == "postgresql":
-            asked_s = time.monotonic()
+            requested_s = time.monotonic()
             server_s = connection.scalar(_NOW)
-            answered_s = time.monotonic()
-            self._offset_s = min(max(self.now_s() - time.monotonic(), server_s - answered_s), server_s - asked_s)
+            responded_s = time.monotonic()
+            self._offset_s = min(max(self.now_s() - time.monotonic(), server_s - responded_s), server_s - requested_s)

@@ -26,7 +26,7 @@ class Delays:
         self._trusted_clock = RetentionClock(queue.clock)
         self._is_ours = _row.application == queue.application
         limits = (sa.func.min(_row.due), sa.func.max(_row.created))
-        self._select_limits = sa.select(*(sa.select(each).where(self._is_ours).scalar_subquery() for each in limits))
+        self._select_limits = sa.select(*(sa.select(limit).where(self._is_ours).scalar_subquery() for limit in limits))
         self._ahead: tuple[float, float] | None = None  # the latest `created` in the future, and when it was seen
 
     def has_due(self, connection: sa.Connection) -> bool:

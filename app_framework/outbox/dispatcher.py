@@ -32,9 +32,9 @@ WINDOW_MAX = 512
 BATCH_S = 0.5
 """A process claims about as many deliveries as it can begin in this time, and leaves the rest to others."""
 GATHER_S = 0.05
-"""The pause after a claim that has found all there is. Events that arrive in it share the next claim."""
+"""The delay after a claim that has found all there is. Events that arrive in it share the next claim."""
 GATHER_FACTOR = 40
-"""While events keep arriving, the pause is this many times as long as the claim, up to `BATCH_S`."""
+"""While events keep arriving, the delay is this many times as long as the claim, up to `BATCH_S`."""
 MARGIN_S_MAX = 6.0
 """The longest time for which a claimed delivery waits for a worker, before other processes can have it."""
 SUSPECT_S = 1.0
@@ -125,7 +125,7 @@ class Dispatcher:
                 self._returned += claims
                 raise
             except Exception as error:
-                self._returned += [each for each in claims if each.claimed_until > self._clock.now_s()]
+                self._returned += [claim for claim in claims if claim.claimed_until > self._clock.now_s()]
                 _logger.warning("events for %s cannot be released now: %s", self.target.name, describe_error(error))
 
     async def attempt(self, claim: Claim, *, claims_next: bool = False) -> Claim | None:
@@ -319,7 +319,7 @@ class Dispatcher:
             text = "%s: attempt %d for event %s has failed, the next is in %.3g s: %s"
             trace = unexpected if claim.error is None else None
             _logger.warning(text, name, claim.attempts, claim.event, backoff_s, reason, exc_info=trace)
-        if backoff_s is not None and backoff_s < 10 * self._poll_s:  # for longer pauses, polling is exact enough
+        if backoff_s is not None and backoff_s < 10 * self._poll_s:  # for longer delays, polling is exact enough
             asyncio.get_running_loop().call_later(backoff_s, self.wake)
 
     def _back_off(self, seconds: float) -> None:

@@ -34,7 +34,7 @@ class MessagesHealth(HealthIndicator):
     @override
     async def health(self) -> Health:
         backlogs = self._outbox.backlogs.values()
-        is_cheap = sum(each.total for each in backlogs) < COUNTED_PER_S
+        is_cheap = sum(backlog.total for backlog in backlogs) < COUNTED_PER_S
         if is_cheap and not self._outbox.sessions.is_in_test:
             with suppress(ServiceUnavailableError):  # the health of the database reports it
                 backlogs = (await self._outbox.count_backlogs()).values()
@@ -47,11 +47,11 @@ class MessagesHealth(HealthIndicator):
         }
         return Health.up(
             **{kind: list(map(find_name, targets)) for kind, targets in problems.items() if targets},
-            waiting=sum(each.waiting for each in backlogs),
-            running=sum(each.running for each in backlogs),
-            delayed=sum(each.delayed for each in backlogs),
-            dead=sum(each.dead for each in backlogs),
-            oldestAgeSeconds=round(max((each.age_s for each in backlogs), default=0.0), 3),
+            waiting=sum(backlog.waiting for backlog in backlogs),
+            running=sum(backlog.running for backlog in backlogs),
+            delayed=sum(backlog.delayed for backlog in backlogs),
+            dead=sum(backlog.dead for backlog in backlogs),
+            oldestAgeSeconds=round(max((backlog.age_s for backlog in backlogs), default=0.0), 3),
         )
 
 
@@ -82,15 +82,15 @@ class MessagesEndpoint(Endpoint):
                 "name": self._outbox.subscriptions.find_name(name),
                 "known": name in self._outbox.names or name in self._outbox.served,
                 "served": name in self._outbox.served,
-                "waiting": each.waiting,
-                "running": each.running,
-                "delayed": each.delayed,
-                "dead": each.dead,
-                **({"setAside": each.set_aside} if each.set_aside else {}),
-                "oldestAgeSeconds": round(each.age_s, 3),
-                "error": "an attempt is running beyond its timeout" if self._outbox.overdue[name] else each.error,
+                "waiting": backlog.waiting,
+                "running": backlog.running,
+                "delayed": backlog.delayed,
+                "dead": backlog.dead,
+                **({"setAside": backlog.set_aside} if backlog.set_aside else {}),
+                "oldestAgeSeconds": round(backlog.age_s, 3),
+                "error": "an attempt is running beyond its timeout" if self._outbox.overdue[name] else backlog.error,
             }
-            for name, each in (await self._outbox.count_backlogs()).items()
+            for name, backlog in (await self._outbox.count_backlogs()).items()
         ]
         letters = await self._outbox.list_dead_letters(after=after)
         return EndpointResponse({"targets": targets, "dead": letters})
@@ -145,16 +145,17 @@ class MessagesEndpoint(Endpoint):
         if chosen and not types:
             raise InvalidBodyError(
                 f"the application still has the listener {name!r} for {', '.join(sorted(chosen))}, on "
-                f"{', '.join(sorted({users[each] for each in chosen}))}. Deploy a version without it, then retire it"
+                f"{', '.join(sorted({users[subject] for subject in chosen}))}. "
+                "Deploy a version without it, then retire it"
             )
-        expected = [subscriptions.expected_types, *(each.expected for each in self._outbox.running)]
-        unwanted = {subject for each in expected for subject in each.get(target, ())}
+        expected = [subscriptions.expected_types, *(process.expected for process in self._outbox.running)]
+        unwanted = {subject for by_target in expected for subject in by_target.get(target, ())}
         changed = len(types & subscriptions.list_unretired(target))
         await self._sessions.commit(subscriptions.retire, target, types, unwanted)
         await self._outbox.count_backlogs()
-        left = {each: count for each in sorted(types) if (count := await self._count_events(target, {each}))}
-        kept = sorted(subscriptions.list_unretired(target))
-        return EndpointResponse({"retired": changed, "types": sorted(types), "kept": kept, "left": left})
+        left = {subject: count for subject in sorted(types) if (count := await self._count_events(target, {subject}))}
+        unretired = sorted(subscriptions.list_unretired(target))
+        return EndpointResponse({"retired": changed, "types": sorted(types), "kept": unretired, "left": left})
 
     async def _discard_types(self, target: str, types: set[str]) -> EndpointResponse:
         count = await self._sessions.commit(discard_events, self._application, target, types)
@@ -172,7 +173,7 @@ class MessagesEndpoint(Endpoint):
         backlogs = await self._outbox.count_backlogs()
         subscriptions = self._outbox.subscriptions
         if (target := subscriptions.find_target(name)) not in backlogs and not subscriptions.knows(name):
-            raise UnknownNameError("target", name, [subscriptions.find_name(each) for each in backlogs])
+            raise UnknownNameError("target", name, [subscriptions.find_name(target) for target in backlogs])
         return target
 
 

@@ -132,7 +132,9 @@ class Heartbeat:
                 self._forget_silence()
         if not self._keeps_row:
             with suppress(Exception):  # otherwise, the other processes remove it
-                await self._execute(own, lambda each: each.execute(processes.delete().where(_row.id == self.id)))
+                await self._execute(
+                    own, lambda connection: connection.execute(processes.delete().where(_row.id == self.id))
+                )
         await own.close()
 
     async def _execute(self, own: SqlDatabase, work: Callable[[sa.Connection], object]) -> None:
@@ -176,8 +178,10 @@ class Heartbeat:
         self.peers = peers
         if departed:
             self._loop.call_soon_threadsafe(self.on_departure)
-        living = (each.record for each in peers.values() if each.is_confirmed or not each.is_older)
-        others = [each.name for each in living if each.instance != self._record.instance]
+        living = (
+            other_peer.record for other_peer in peers.values() if other_peer.is_confirmed or not other_peer.is_older
+        )
+        others = [peer_record.name for peer_record in living if peer_record.instance != self._record.instance]
         for state in self._private:
             self._loop.call_soon_threadsafe(state.note_peers, self.id, others)
 

@@ -74,8 +74,8 @@ class Inbox:
         unread = 0
         for stream in self._properties.streams:
             api = f"$JS.API.CONSUMER.INFO.{stream}.{self._name}"
-            raise_jetstream_error(api, answer := (await self._messenger.ask(api, timeout_s=ACK_WAIT_S)).data)
-            unread += sum(json.loads(answer)[name] for name in ("num_pending", "num_ack_pending"))
+            raise_jetstream_error(api, response := (await self._messenger.ask(api, timeout_s=ACK_WAIT_S)).data)
+            unread += sum(json.loads(response)[name] for name in ("num_pending", "num_ack_pending"))
         return unread
 
     async def _receive(self, call: Call) -> bytes:

@@ -43,7 +43,7 @@ class ConnectionBudget:
 
     def _grant(self) -> None:
         while self._waiting:
-            place, name = min(self._waiting.items(), key=lambda each: self._held[each[1]])
+            place, name = min(self._waiting.items(), key=lambda item: self._held[item[1]])
             if self._free <= (self._reserved if self._held[name] else 0):
                 return
             del self._waiting[place]

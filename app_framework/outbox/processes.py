@@ -60,7 +60,9 @@ class ProcessRecord:
         """Read the column `work`."""
         work = json.loads(text)
         details = json.loads(work.pop().removeprefix(_DETAILS)) if work and work[-1].startswith(_DETAILS + "{") else {}
-        return cls(work, **{each.name: details[each.name] for each in fields(cls) if each.name in details})
+        return cls(
+            work, **{declared.name: details[declared.name] for declared in fields(cls) if declared.name in details}
+        )
 
     def encode(self) -> str:
         """Return the value of that column."""
@@ -130,16 +132,18 @@ def list_running(connection: sa.Connection, application: str, now_s: float) -> l
     """Return the running processes of an application."""
     rows = connection.execute(processes.select().where(processes.c.application == application)).all()
     found = ((row, ProcessRecord.decode(row.work), now_s - row.seen - RECENT_S) for row in rows)
-    return [each for row, each, late_s in found if late_s < 0 or may_be_busy(connection, row.id, each, late_s)]
+    return [process for row, process, late_s in found if late_s < 0 or may_be_busy(connection, row.id, process, late_s)]
 
 
 def list_served(running: Iterable[ProcessRecord]) -> set[str]:
     """Return the targets and tasks that some processes work on."""
-    return {name for each in running for name in each.work}
+    return {name for process in running for name in process.work}
 
 
 def _is_direct(connection: sa.Connection) -> bool:
     """Return whether the session ends with the connection. A pooler keeps it, and gives its clients ids of its own."""
     driver: Any = connection.connection.driver_connection
-    told = getattr(getattr(driver, "info", None), "backend_pid", None) or getattr(driver, "get_server_pid", int)()
-    return bool(told == connection.scalar(sa.select(sa.func.pg_backend_pid())))
+    reported_pid = (
+        getattr(getattr(driver, "info", None), "backend_pid", None) or getattr(driver, "get_server_pid", int)()
+    )
+    return bool(reported_pid == connection.scalar(sa.select(sa.func.pg_backend_pid())))

@@ -133,10 +133,10 @@ class Outbox(EventStore):
         if not isinstance(event, str) or not 0 < len(event) <= ID_CHARS_MAX:
             raise InvalidMessageError(f"the id of an event must be a text of 1 to {ID_CHARS_MAX:,} characters")
         listeners = self.subscriptions.by_subject[subject]
-        kinds = {each.key: each.kind for each in listeners.values() if each.kind}
-        if not kinds and any(each.key and not each.json_key for each in listeners.values()):
+        kinds = {listener.key: listener.kind for listener in listeners.values() if listener.kind}
+        if not kinds and any(listener.key and not listener.json_key for listener in listeners.values()):
             raise ServiceUnavailableError(f"only a process with a listener of {subject!r} can read its key")
-        keys = {name: _read_key(each, payload, kinds.get(each.key)) for name, each in listeners.items()}
+        keys = {name: _read_key(listener, payload, kinds.get(listener.key)) for name, listener in listeners.items()}
         rows = self._make_rows(keys, clean_text(event, ID_CHARS_MAX), subject, payload, read_trace())
 
         def insert(connection: sa.Connection) -> None:
@@ -169,16 +169,21 @@ class Outbox(EventStore):
         """Return the targets that no process delivers, except listeners of this version that have nothing to do."""
         subscriptions = self.subscriptions
         own = {
-            subscriptions.find_target(each.options.durable) for each in (*subscriptions.active, *subscriptions.expected)
+            subscriptions.find_target(declaration.options.durable)
+            for declaration in (*subscriptions.active, *subscriptions.expected)
         }
         idle = (own | set(self._forwarded)) - subscriptions.expired
         return [
-            name for name, each in self.backlogs.items() if name not in self.served and (each.total or name not in idle)
+            name
+            for name, backlog in self.backlogs.items()
+            if name not in self.served and (backlog.total or name not in idle)
         ]
 
     def find_blocking_types(self) -> dict[str, list[str]]:
         """Return the types whose events hold back their keys, because no worker has a method for them, by target."""
-        found = {each: list_blocking_types(self.subscriptions, self.running, each) for each in sorted(self.served)}
+        found = {
+            target: list_blocking_types(self.subscriptions, self.running, target) for target in sorted(self.served)
+        }
         return {target: types for target, types in found.items() if types}
 
     async def list_dead_letters(self, *, after: int = 0, only: int | None = None) -> list[dict[str, Any]]:
@@ -187,17 +192,17 @@ class Outbox(EventStore):
         letters = await self.sessions.read(list_dead_letters, self.application, after=after, only=only)
         for letter in letters:
             letter["target"] = self.subscriptions.find_name(letter["target"])
-            kinds = [each for each in DECLARED_TYPES if each.subject == letter["type"]]
-            if self.subscriptions.has_secrets(letter["type"]) or any(each.has_secrets for each in kinds):
+            kinds = [kind for kind in DECLARED_TYPES if kind.subject == letter["type"]]
+            if self.subscriptions.has_secrets(letter["type"]) or any(kind.has_secrets for kind in kinds):
                 letter.update(payload="(hidden, because it contains a secret)", payloadBytes=None)
         return letters
 
     async def _refresh(self) -> None:
-        asked_s = time.monotonic()
+        requested_s = time.monotonic()
         async with self._refreshing:
             if not self.is_stale():
                 return
-            if self._failed_s > asked_s:  # callers that have queued up do not each wait for their own failure
+            if self._failed_s > requested_s:  # callers that have queued up do not each wait for their own failure
                 raise ServiceUnavailableError("the subscriptions cannot be read from the database of sql.url now")
             try:
                 await self.sessions.read_outside_pool(self.subscriptions.read)
@@ -213,9 +218,9 @@ class Outbox(EventStore):
         listeners = self.subscriptions.by_subject.get(subject, {})
         receivers = sorted(self._receivers.get(subject, ()))
         keys: dict[str, str | None] = dict.fromkeys(receivers, key)
-        for name, each in listeners.items():
-            is_same = each.kind in (kind, None) and each.key == kind.key
-            keys[name] = key if is_same else _read_key(each, envelope.payload)
+        for name, listener in listeners.items():
+            is_same = listener.kind in (kind, None) and listener.key == kind.key
+            keys[name] = key if is_same else _read_key(listener, envelope.payload)
         if not (rows := self._make_rows(keys, envelope.id, subject, envelope.payload, envelope.trace)):
             return  # its listener was retired a moment ago
         if delay_s:

@@ -116,7 +116,7 @@ class Queue:
         now_s = self.clock.now_s()
         values = {"own": self.application, "now": now_s, "me": self.process}
         has_expired, *times = connection.execute(_select_work(tuple(targets)), values).one()
-        found = [each for each in zip(targets, times[::2], times[1::2], strict=True) if each[1] is not None]
+        found = [item for item in zip(targets, times[::2], times[1::2], strict=True) if item[1] is not None]
         ready = [name for name, first_s, _ in found if first_s <= now_s]
         return ready, [name for name, _, last_s in found if last_s > now_s + AHEAD_S], has_expired
 
@@ -150,15 +150,15 @@ class Queue:
         self.prepare(connection)
         values = {"own": self.application, "name": target, "now": self.clock.now_s(), "window": window}
         found = connection.execute(_CANDIDATES, values).all()
-        if blocked := {each: first for each, first in found if each != first}:
-            # The mark locks the first row. So its deletion sees both the mark and the parked rows, or comes before.
+        if blocked := {row_id: first for row_id, first in found if row_id != first}:
+            # The flag locks the first row. So its deletion sees both the flag and the parked rows, or comes before.
             marked = set(connection.scalars(_FLAG_FOLLOWERS, {"ids": sorted(set(blocked.values()))}))
             for is_parked, due in ((True, None), (False, self.clock.now_s())):
-                if ids := [each for each, first in blocked.items() if (first in marked) == is_parked]:
+                if ids := [row_id for row_id, first in blocked.items() if (first in marked) == is_parked]:
                     connection.execute(_SET_DUE, {"ids": ids, "at": due})
-        ids = [each for each, first in found if each == first][:count]
+        ids = [row_id for row_id, first in found if row_id == first][:count]
         claims = connection.execute(_CLAIM, {"ids": ids, **self._new_claim()}).all() if ids else []
-        return sorted(claims, key=lambda each: each.id), len(found)
+        return sorted(claims, key=lambda claim: claim.id), len(found)
 
     def take_over(
         self, connection: sa.Connection, target: str, count: int, held: Collection[int], attempts: int | None
@@ -206,7 +206,7 @@ class Queue:
         """
         delete = _DELETE_IN_POSTGRESQL if connection.dialect.name == "postgresql" else _DELETE
         values = {"row": claim.id, "token": claim.claim, "idle": self._idle_ms}
-        # The mark seldom changes after the claim, and a count of rows costs less than `RETURNING`.
+        # The flag seldom changes after the claim, and a count of rows costs less than `RETURNING`.
         possible_states = (True,) if claim.has_followers else (False, True)
         for has_followers in possible_states:
             if connection.execute(delete, {**values, "is_marked": has_followers}).rowcount:
@@ -220,7 +220,7 @@ class Queue:
         return None
 
     def fail(self, connection: sa.Connection, claim: Claim, error: str, backoff_s: float | None) -> bool:
-        """Record a failed attempt, and return whether the claim still held. Without a pause, it is a dead letter."""
+        """Record a failed attempt, and return whether the claim still held. Without a delay, it is a dead letter."""
         self.prepare(connection)
         state = {"dead_since": self.clock.now_s()} if backoff_s is None else {"due": self.clock.now_s() + backoff_s}
         change = _END_CLAIM.values(error=clean_text(error, ERROR_CHARS_MAX), takeovers=0, **state)
@@ -232,7 +232,9 @@ class Queue:
         ready = _END_CLAIM.values(due=_row.created, attempts=_row.attempts - 1)
         later = ready.values(due=self.clock.now_s() + EXIT_S, error="its process was stopped (messaging.drain-timeout)")
         for change, waits in ((ready, False), (later, True)):
-            if rows := [{"row": each.id, "token": each.claim} for each in claims if (each.id in in_threads) == waits]:
+            if rows := [
+                {"row": claim.id, "token": claim.claim} for claim in claims if (claim.id in in_threads) == waits
+            ]:
                 connection.execute(change, rows)
 
     def skip_backoffs(self, connection: sa.Connection, targets: Sequence[str]) -> None:

@@ -27,16 +27,16 @@ def find_users(subscriptions: Subscriptions, running: Iterable[ProcessRecord], t
     stored = subscriptions.list_stored(target)
     users: dict[str, str] = {}
     own = ProcessRecord([], "this version", types=subscriptions.own_types, expected=subscriptions.expected_types)
-    for each in (own, *running):  # a command without a node has no row
-        taken = each.types.get(target, stored if target in each.work else ())
-        users |= dict.fromkeys([*taken, *stored.intersection(each.expected.get(target, ()))], each.name)
+    for process in (own, *running):  # a command without a node has no row
+        taken = process.types.get(target, stored if target in process.work else ())
+        users |= dict.fromkeys([*taken, *stored.intersection(process.expected.get(target, ()))], process.name)
     return users
 
 
 def list_blocking_types(subscriptions: Subscriptions, running: Iterable[ProcessRecord], target: str) -> list[str]:
     """Return the types of a target that are not retired, although none of its running workers takes them."""
     types = subscriptions.list_unretired(target)
-    taken = [each.types.get(target, types) for each in running if target in each.work]
+    taken = [process.types.get(target, types) for process in running if target in process.work]
     return sorted(types.difference(*taken)) if taken else []
 
 
@@ -54,8 +54,8 @@ def restore_events(connection: sa.Connection, application: str, target: str, typ
 def count_events(connection: sa.Connection, application: str, target: str, types: Collection[str]) -> int:
     """Return the number of stored events of some types."""
     waiting, later = (
-        sa.select(sa.func.count()).where(_match(each, application, target, types)).scalar_subquery()
-        for each in (deliveries, delayed)
+        sa.select(sa.func.count()).where(_match(table, application, target, types)).scalar_subquery()
+        for table in (deliveries, delayed)
     )
     return connection.scalar(sa.select(waiting + later)) or 0
 

@@ -39,7 +39,7 @@ from app_framework.sql.errors import ReadOnlyDatabaseError
 _logger = logging.getLogger(__name__)
 
 FORGET_INTERVAL_S = 600.0
-"""The pause before expired ids are removed. It also follows the start, when the clock may not be set yet."""
+"""The delay before expired ids are removed. It also follows the start, when the clock may not be set yet."""
 RELEASE_S = 2.0
 """The time at the end of a stop for giving back claims."""
 COUNTED_PER_S = 5_000
@@ -99,7 +99,7 @@ class DurableEvents(Lifecycle):
             sorted(self.dispatchers),
             types=subscriptions.own_types,
             expected=subscriptions.expected_types,
-            timeout_s=max((each.timeout_s for each in targets if isinstance(each, ListenerTarget)), default=0.0),
+            timeout_s=max((target.timeout_s for target in targets if isinstance(target, ListenerTarget)), default=0.0),
         )
         await self._heartbeat.start(record)
         try:
@@ -129,8 +129,8 @@ class DurableEvents(Lifecycle):
                 await self._tasks.stop()
                 with suppress(TimeoutError):  # a stop that is cut short costs no attempt either
                     async with asyncio.timeout(RELEASE_S):
-                        for each in self.dispatchers.values():
-                            await each.release_claims()
+                        for dispatcher in self.dispatchers.values():
+                            await dispatcher.release_claims()
             finally:
                 await self._heartbeat.stop()
                 if self._context.is_starting and self.outbox.subscriptions.has_added:
@@ -143,8 +143,8 @@ class DurableEvents(Lifecycle):
                 self.dispatchers[name].wake()
 
     async def hurry(self) -> None:
-        """Let listeners retry without their pauses, for tests. Within `rolled_back`, deliver in the calling task."""
-        if any(each.error for each in self.outbox.backlogs.values()):
+        """Let listeners retry without their backoff, for tests. Within `rolled_back`, deliver in the calling task."""
+        if any(backlog.error for backlog in self.outbox.backlogs.values()):
             await self._sessions.commit(self._queue.skip_backoffs, self.outbox.subscriptions.targets)
         self.wake(*self.outbox.names)
         if self._sessions.is_in_test:
@@ -186,7 +186,9 @@ class DurableEvents(Lifecycle):
     async def _withdraw(self) -> None:
         """Take back the subscriptions of a failed start, whose events would hold back those of the previous code."""
         await self.outbox.count_backlogs()
-        types = (item for each in self.outbox.running for item in (*each.types.items(), *each.expected.items()))
+        types = (
+            item for process in self.outbox.running for item in (*process.types.items(), *process.expected.items())
+        )
         used = {(target, subject) for target, subjects in types for subject in subjects}
         await self._sessions.run(partial(self.outbox.subscriptions.withdraw, used=used))
 
@@ -194,9 +196,9 @@ class DurableEvents(Lifecycle):
         durable = self._properties.durable
         subscriptions = self.outbox.subscriptions
         by_target: dict[str, list[Listener]] = {}
-        for each in bind_listeners(subscriptions.active, self._context):
-            if durable.deliver is None or each.options.durable in durable.deliver:
-                by_target.setdefault(subscriptions.find_target(each.options.durable), []).append(each)
+        for listener in bind_listeners(subscriptions.active, self._context):
+            if durable.deliver is None or listener.options.durable in durable.deliver:
+                by_target.setdefault(subscriptions.find_target(listener.options.durable), []).append(listener)
         return [
             ListenerTarget(name, by_target[name], self._context, self._sessions, subscriptions, durable)
             for name in sorted(by_target)
@@ -204,7 +206,7 @@ class DurableEvents(Lifecycle):
 
     def _begin(self, _: Started) -> None:
         drain_timeout_s = self._properties.drain_timeout.total_seconds()
-        loops = {name: each.run(drain_timeout_s) for name, each in self.dispatchers.items()}
+        loops = {name: dispatcher.run(drain_timeout_s) for name, dispatcher in self.dispatchers.items()}
         loops |= {step.__name__: self._run_periodically(step) for step in (self._poll, self._watch_backlogs)}
         loops["_forget_ids"] = self._run_periodically(self._forget_ids, FORGET_INTERVAL_S)
         self._loops = [self._tasks.start(loop, name) for name, loop in loops.items()]
@@ -221,11 +223,11 @@ class DurableEvents(Lifecycle):
         self._tasks.start(begin_later(), "drain")
 
     def _begin_drain(self) -> None:
-        for each in self.dispatchers.values():
-            each.request_stop()
+        for dispatcher in self.dispatchers.values():
+            dispatcher.request_stop()
 
     async def _run_periodically(self, step: Callable[[], Awaitable[float]], delay_s: float = 0) -> None:
-        """Run a step, which returns the pause before the next one, until the stop."""
+        """Run a step, which returns the delay before the next one, until the stop."""
         await wait_briefly(self._stopping, delay_s)
         while not self._stopping.is_set():
             try:
@@ -251,15 +253,17 @@ class DurableEvents(Lifecycle):
     def _find_work(self, connection: Connection) -> tuple[list[str], list[Target], bool, bool]:
         ready, later, has_expired = self._queue.find_work(connection, list(self.dispatchers))
         targets = (self.dispatchers[name].target for name in later)
-        mistimed = [each for each in targets if self._queue.has_wrong_times(connection, each.name, each.backoff_s_max)]
+        mistimed = [
+            target for target in targets if self._queue.has_wrong_times(connection, target.name, target.backoff_s_max)
+        ]
         return ready, mistimed, has_expired, self._delays.has_due(connection)
 
     def _look_for_takeovers(self) -> None:
-        for each in self.dispatchers.values():
-            each.look_for_takeovers()
+        for dispatcher in self.dispatchers.values():
+            dispatcher.look_for_takeovers()
 
     async def _watch_backlogs(self) -> float:
-        rows = sum(each.total for each in (await self.outbox.count_backlogs()).values())
+        rows = sum(backlog.total for backlog in (await self.outbox.count_backlogs()).values())
         await self._undo_retirements()
         self._warn_of_problems()
         revived = [await self.revive(name) for name in self.dispatchers]

@@ -117,7 +117,7 @@ class Sessions:
         running = current_transaction()
         used = self._list_open(running.whole) if running else []
         if len(used) > 1 or (used and isinstance(used[0], AsyncSession) == default):
-            used = [each for each in used if blocking_session(each).has_changes(None)]
+            used = [session for session in used if blocking_session(session).has_changes(None)]
         return not isinstance(used[0], AsyncSession) if used else default
 
     @cached_property
@@ -133,7 +133,7 @@ class Sessions:
 
     def _refuse_mixture(self, whole: Transaction) -> None:
         used = self._list_open(whole)
-        if len(used) > 1 and all(blocking_session(each).has_changes(None) for each in used):
+        if len(used) > 1 and all(blocking_session(session).has_changes(None) for session in used):
             raise TransactionError(
                 "a durable event cannot be committed together with changes of both Session and AsyncSession, which "
                 "are two connections. Write and publish either with `async` or without"

@@ -89,8 +89,8 @@ class Subscriptions:
         self.is_first = False
         self._application = application
         self.clock = DatabaseClock()
-        marks = [each.options for each in (*expected, *active)]
-        self._former_names = {each.durable: each.formerly for each in marks if each.formerly}
+        marks = [declaration.options for declaration in (*expected, *active)]
+        self._former_names = {marker.durable: marker.formerly for marker in marks if marker.formerly}
         self._rows: Sequence[sa.Row[Any]] = ()
         self._targets: dict[str, str] = {}  # by name; the current name of a target comes last
         self._is_checked = False
@@ -103,7 +103,11 @@ class Subscriptions:
         assembly = core_of(context).assembly
         conditions = ConditionContext(context.environment, assembly.definitions)
         conditions._conditional = assembly.conditional
-        active = [each for each in read_declarations(context.definitions.values()) if each.options.durable]
+        active = [
+            declaration
+            for declaration in read_declarations(context.definitions.values())
+            if declaration.options.durable
+        ]
         return cls(context.application_name, active, read_switched_off(conditions, by_profile=True))
 
     @property
@@ -114,7 +118,7 @@ class Subscriptions:
     @property
     def targets(self) -> list[str]:
         """The targets for which events are stored."""
-        return sorted({target for each in self.by_subject.values() for target in each})
+        return sorted({target for targets in self.by_subject.values() for target in targets})
 
     @property
     def own_types(self) -> dict[str, list[str]]:
@@ -136,7 +140,7 @@ class Subscriptions:
 
     def find_name(self, target: str) -> str:
         """Return the current name of a target."""
-        return next((name for name, each in reversed(self._targets.items()) if each == target), target)
+        return next((name for name, other_target in reversed(self._targets.items()) if other_target == target), target)
 
     def has_secrets(self, subject: str) -> bool:
         """Return whether any listener reads secrets from the events of a type."""
@@ -144,7 +148,7 @@ class Subscriptions:
 
     def list_stored(self, target: str) -> set[str]:
         """Return the subjects whose events are stored for a target."""
-        return {subject for subject, each in self.by_subject.items() if target in each}
+        return {subject for subject, targets in self.by_subject.items() if target in targets}
 
     def list_unretired(self, target: str) -> set[str]:
         """Return the subjects to which a target is subscribed, also if that has expired."""
@@ -159,7 +163,7 @@ class Subscriptions:
         retired = {(row.name, row.type) for row in self._rows if row.until == RETIRED}
         unwanted = {(row.name, row.type) for row in self._rows if row.since == UNWANTED}
         active, expected = (
-            {(each.options.durable, each.kind.subject) for each in listeners}
+            {(declaration.options.durable, declaration.kind.subject) for declaration in listeners}
             for listeners in (self.active, self.expected)
         )
         return sorted({name for name, _ in retired & (active | (expected - unwanted))})
@@ -179,9 +183,9 @@ class Subscriptions:
                 found.setdefault(row.type, {})[row.target] = Subscription(row.key, row.json_key)
         ended = {(row.type, row.target) for row in rows if row.target not in found.get(row.type, ())}
         for listeners in (self.expected, self.active):
-            for each in listeners:
-                name = str(each.options.durable)
-                kind = each.kind
+            for declaration in listeners:
+                name = str(declaration.options.durable)
+                kind = declaration.kind
                 former = self._former_names.get(name, name)
                 target = targets[name] = targets.pop(name, None) or targets.get(former, former)
                 if listeners is self.active or (kind.subject, target) not in ended:
@@ -214,10 +218,13 @@ class Subscriptions:
         stored = {(row.name, row.type): row for row in self._rows}
         newest_s = max((row.since for row in self._rows), default=0.0)
         connection.rollback()  # SQLite lets a writer wait only if it has not read
-        for each in sorted([*self.active, *self.expected], key=lambda each: (each.options.durable, each.kind.subject)):
-            name = each.options.durable
-            kind = each.kind
-            is_active = each in self.active
+        for declaration in sorted(
+            [*self.active, *self.expected],
+            key=lambda declaration: (declaration.options.durable, declaration.kind.subject),
+        ):
+            name = declaration.options.durable
+            kind = declaration.kind
+            is_active = declaration in self.active
             until = None if is_active else now_s + EXPECTED_S
             values = {"key": kind.key, "json_key": kind.json_key, "has_secrets": kind.has_secrets, "until": until}
             row = stored.get((name, kind.subject))
@@ -243,27 +250,27 @@ class Subscriptions:
     def withdraw(self, connection: sa.Connection, used: Collection[tuple[str, str]]) -> None:
         """Undo `record` after a failed start, except for the targets and types that other processes use.
 
-        New types are retired, not deleted. So their events are kept, and a process that has them subscribes again.
+        New types are retired, not deleted. So their events are retained, and a process that has them subscribes again.
         """
         own = subscriptions.update().where(_row.application == self._application, _row.since == self._recorded_s)
         for (name, subject), row in self._replaced.items():
             if (self.find_target(name), subject) not in used:
-                values = {"until": RETIRED} if row is None else {str(key): each for key, each in row._mapping.items()}
+                values = {"until": RETIRED} if row is None else {str(key): value for key, value in row._mapping.items()}
                 connection.execute(own.where(_row.name == name, _row.type == subject).values(values))
         connection.commit()
 
     def retire(
         self, connection: sa.Connection, target: str, subjects: Collection[str], unwanted: Collection[str]
     ) -> None:
-        """Store no more events of some types for a target. Those that wait are kept. See also `UNWANTED`."""
+        """Store no more events of some types for a target. Those that wait are retained. See also `UNWANTED`."""
         change = subscriptions.update().where(_row.application == self._application, _row.target == target)
         since = sa.case((_row.type.in_(sorted(unwanted)), UNWANTED), else_=_row.since)
         connection.execute(change.where(_row.type.in_(sorted(subjects))).values(until=RETIRED, since=since))
 
     def _group_types(self, listeners: Sequence[Declaration]) -> dict[str, list[str]]:
         found: dict[str, list[str]] = {}
-        for each in listeners:
-            found.setdefault(self.find_target(each.options.durable), []).append(each.kind.subject)
+        for declaration in listeners:
+            found.setdefault(self.find_target(declaration.options.durable), []).append(declaration.kind.subject)
         return found
 
     @cached_property
@@ -272,15 +279,19 @@ class Subscriptions:
 
     def _check_names(self) -> None:
         owners: dict[str, str] = {}
-        for each in self.active:
-            name = str(each.options.durable)
-            former = each.options.formerly
+        for declaration in self.active:
+            name = str(declaration.options.durable)
+            former = declaration.options.formerly
             target = self.find_target(name)
             if (other := owners.setdefault(target, name)) != name:
-                mistake = f"has durable={name!r}, but {name!r} and {other!r} are names of one renamed listener"
-                cure = "Give the new listener a name that was not used before"
+                problem = f"has durable={name!r}, but {name!r} and {other!r} are names of one renamed listener"
+                hint = "Give the new listener a name that was not used before"
                 raise ListenerError(
-                    [describe_declaration_error(each.component.provided_class, each.method, mistake, cure)]
+                    [
+                        describe_declaration_error(
+                            declaration.component.provided_class, declaration.method, problem, hint
+                        )
+                    ]
                 )
             is_apart = former and self.find_target(former) != target and self.find_target(former) in self.targets
             if is_apart and not self._is_checked:

@@ -131,7 +131,7 @@ def _add_job_tables(connection: sa.Connection) -> None:
     if connection.dialect.name == "postgresql":
         prefix = _write_prefix(connection)
         for right, user in connection.execute(_LIST_GRANTS, {"name": prefix + deliveries.name}).all():
-            grant = f"GRANT {right} ON {', '.join(prefix + each.name for each in added)} TO {user}"
+            grant = f"GRANT {right} ON {', '.join(prefix + table.name for table in added)} TO {user}"
             connection.exec_driver_sql(grant, execution_options={"no_parameters": True})
 
 
@@ -198,7 +198,7 @@ def _find_schema(connection: sa.Connection) -> str | None:
     found_now, _ = connection.execute(_FIND_SCHEMA).one()
     connection.exec_driver_sql("SET LOCAL search_path TO DEFAULT")  # an earlier user may have left a tenant's
     found, default = connection.execute(_FIND_SCHEMA).one()
-    return next((str(each) for each in (found, found_now, default) if each), None)
+    return next((str(schema) for schema in (found, found_now, default) if schema), None)
 
 
 def _read_version(connection: sa.Connection) -> int:
@@ -221,11 +221,11 @@ def is_forbidden(error: Exception) -> bool:
 
 
 def explain_forbidden(error: Exception, *, awaits_primary: bool) -> str:
-    """Return the reason and the cure for such an error."""
-    cure = "Run `af migrate` as the owner of the database, and let this user write to the tables af_*"
+    """Return the reason and the hint for such an error."""
+    hint = "Run `af migrate` as the owner of the database, and let this user write to the tables af_*"
     return (
         f"durable events cannot be stored in sql.url: {str(getattr(error, 'orig', error)).splitlines()[0]}. "
-        f"{'Let sql.url lead to the primary' if awaits_primary else cure}"
+        f"{'Let sql.url lead to the primary' if awaits_primary else hint}"
     )
 
 

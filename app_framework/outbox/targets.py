@@ -41,7 +41,7 @@ Completion: TypeAlias = Callable[[], Awaitable[None]]
 BACKOFF_S_MAX = 600.0
 ABSENT_BACKOFF_S_MAX = 10.0
 OFFER_AGAIN_S = 5.0
-"""The shortest pause before a receiver gets a dead letter again. It grows to a quarter of the event's age."""
+"""The shortest delay before a receiver gets a dead letter again. It grows to a quarter of the event's age."""
 JITTER = 1.2
 REVIVED_MAX = 256
 
@@ -113,17 +113,19 @@ class ListenerTarget(Target):
         properties: DurableProperties,
     ) -> None:
         super().__init__(name, properties)
-        self._listeners = {each.kind.subject: each for each in listeners}
-        self._timeouts = {each.kind.subject: each.options.timeout_s or self.timeout_s for each in listeners}
+        self._listeners = {listener.kind.subject: listener for listener in listeners}
+        self._timeouts = {listener.kind.subject: listener.options.timeout_s or self.timeout_s for listener in listeners}
         self.label = str(listeners[0].options.durable)
-        self.concurrency = max(each.options.concurrency or 0 for each in listeners) or self.concurrency
-        self.attempts = min(each.options.attempts for each in listeners)
+        self.concurrency = max(listener.options.concurrency or 0 for listener in listeners) or self.concurrency
+        self.attempts = min(listener.options.attempts for listener in listeners)
         self.timeout_s = max(self._timeouts.values())
-        has_threads = not all(inspect.iscoroutinefunction(each.function) for each in listeners)
+        has_threads = not all(inspect.iscoroutinefunction(listener.function) for listener in listeners)
         self.longest_s = self.timeout_s * (OVERDUE_FACTOR if has_threads else 1)
-        self.backoff_s_max = max(BACKOFF_S_MAX, *(each.options.backoff_s for each in listeners)) * JITTER
+        self.backoff_s_max = max(BACKOFF_S_MAX, *(listener.options.backoff_s for listener in listeners)) * JITTER
         is_sqlite = sessions.database.settings.url.get_backend_name() == "sqlite"
-        self._readers = {each for each in listeners if is_sqlite and getattr(each.function, READS_ONLY, False)}
+        self._readers = {
+            listener for listener in listeners if is_sqlite and getattr(listener.function, READS_ONLY, False)
+        }
         self._unreadable: set[int] = set()  # the refused deliveries that this version cannot read either
         self._retired: set[str] = set()  # the retired types when those were read
         self._context = context
@@ -152,7 +154,7 @@ class ListenerTarget(Target):
             if listener in self._readers and not self._sessions.is_in_test:
                 try:
                     return await self._call(listener, message, claim, attempt, complete, may_write=False)
-                except _UnexpectedWriteError:  # as with a request, the mark is only a hint
+                except _UnexpectedWriteError:  # as with a request, the flag is only a hint
                     self._readers.discard(listener)
             return await self._call(listener, message, claim, attempt, complete, may_write=True)
 
@@ -179,7 +181,7 @@ class ListenerTarget(Target):
                         self._listeners[row.type].kind.decode(row.body)
                 except Exception:
                     self._unreadable.add(row.id)
-        return [each for each in ids if each not in self._unreadable]
+        return [row_id for row_id in ids if row_id not in self._unreadable]
 
     @override
     def choose_backoff(self, claim: Claim, error: Exception) -> float | None:
@@ -230,7 +232,7 @@ class _UnexpectedWriteError(Exception):
 
 
 class ReceiverTarget(Target):
-    """Anything that answers a request after it has stored the event: a service, a JetStream stream or a feed."""
+    """Anything that responds to a request after it has stored the event: a service, a JetStream stream or a feed."""
 
     is_refused = _row.dead_since.is_not(None)
 
@@ -280,7 +282,7 @@ class ReceiverTarget(Target):
 
 
 def raise_jetstream_error(subject: str, response: bytes) -> None:
-    """Raise the error in an answer of JetStream, which has no error headers."""
+    """Raise the error in a response of JetStream, which has no error headers."""
     try:
         document = json.loads(response)
     except ValueError:

@@ -21,10 +21,12 @@ def has_shared_tasks(context: ConditionContext) -> Outcome:
     is_supported = str(context.environment.get("sql.url")).startswith(("sqlite", "postgres"))
     if not (is_supported and context.find("app_framework.sql.database:SqlDatabase")):
         return Outcome(False, "found neither SQLite nor PostgreSQL in sql.url")
-    marks = (
-        mark for each in context.definitions for _, mark in marked_attributes(each.provided_class, ScheduledMarker)
+    markers = (
+        marker
+        for definition in context.definitions
+        for _, marker in marked_attributes(definition.provided_class, ScheduledMarker)
     )
-    found = any(each.once_per_cluster for each in marks) and not context.find(TaskClaims)
+    found = any(marker.once_per_cluster for marker in markers) and not context.find(TaskClaims)
     return Outcome(found, f"found {'a' if found else 'no'} task with once_per_cluster outside of a cluster")
 
 

@@ -74,8 +74,8 @@ class SqlReplicas(Replicas):
     async def is_first(self, task: str) -> bool | None:
         await self._register()
         peers = self._heartbeat.peers.values()
-        older = [each for each in peers if each.is_older and not each.is_stale and TASK + task in each.record.work]
-        return None if older and not any(each.is_confirmed for each in older) else not older
+        older = [peer for peer in peers if peer.is_older and not peer.is_stale and TASK + task in peer.record.work]
+        return None if older and not any(peer.is_confirmed for peer in older) else not older
 
     @override
     async def claim_start(self, task: str) -> SqlTaskClaim | None:
@@ -113,9 +113,9 @@ class SqlReplicas(Replicas):
         async with self._registering:
             if tasks := sorted(self._unregistered):
                 await self._sessions.prepare()
-                rows = [{"application": self._application, "task": each} for each in tasks]
+                rows = [{"application": self._application, "task": task} for task in tasks]
                 await self._sessions.commit(lambda connection: connection.execute(add_schema(connection, _ADD), rows))
-                await self._heartbeat.start(ProcessRecord([TASK + each for each in tasks], timeout_s=BUSY_S))
+                await self._heartbeat.start(ProcessRecord([TASK + task for task in tasks], timeout_s=BUSY_S))
                 self._unregistered = ()
 
     async def _claim(self, task: str, choose: ChooseDue) -> SqlTaskClaim | None:
@@ -150,7 +150,9 @@ class SqlReplicas(Replicas):
 
     async def _update(self, change: sa.Update) -> int:
         # Without a transaction, a frozen process holds no lock.
-        return await self._sessions.run(lambda each: each.execute(change).rowcount, isolation_level="AUTOCOMMIT")
+        return await self._sessions.run(
+            lambda connection: connection.execute(change).rowcount, isolation_level="AUTOCOMMIT"
+        )
 
 
 @dataclass(slots=True)
