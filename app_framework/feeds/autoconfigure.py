@@ -119,7 +119,7 @@ class FeedsAutoConfiguration:
 
         problems = problems_of(properties.feeds, database.tables, messengers)
         tables = environment.bind(DatabaseProperties).tables
-        followed = [name for name, each in tables.items() if each.source and each.source._is_mirrored]
+        followed = [name for name, table in tables.items() if table.source and table.source._is_mirrored]
         read_only = {
             **dict.fromkeys(followed, "it follows its `source`. Write there"),
             **core_of(database).writer.read_only,
@@ -135,7 +135,7 @@ class FeedsAutoConfiguration:
         if problems:
             raise ModelError(problems)
         _warn_of_events_in_memory(properties.feeds, environment)
-        feeds = [_feed(name, each, database, messengers) for name, each in properties.feeds.items()]
+        feeds = [_feed(name, feed, database, messengers) for name, feed in properties.feeds.items()]
         for feed in feeds:
             if types := _list_event_types(properties.feeds[feed.name], environment):
                 _warn_of_missing_columns(cast("SubjectFeed", feed), types)
@@ -158,7 +158,7 @@ class FeedsAutoConfiguration:
 
         confirmed = environment.bind(DatabaseProperties).confirm_date
         retentions = []
-        periods = {name: each.keep for name, each in properties.feeds.items()}
+        periods = {name: feed.keep for name, feed in properties.feeds.items()}
         for feed in feeds.feeds:
             if isinstance(feed, DirectoryFeed) and (period := periods.get(feed.name)):
                 retention = FileRetention(feed.name, feed._folder, period, database, confirmed)
@@ -170,10 +170,10 @@ class FeedsAutoConfiguration:
     def private_feeds(self, properties: FeedsProperties, environment: Environment) -> PrivateFeeds:
         """Name the tables among which several processes would divide their events."""
         feeds = properties.feeds.values()
-        local = (each for each in feeds if (each.messenger or messenger_type(environment)) == "in-memory")
-        names = [f"table {each.table!r}" for each in local if _list_event_types(each, environment)]
-        cure = "Each copy gets only some of the events. Let the table follow a relational table (source.sql) instead"
-        return PrivateFeeds(lambda: names, cure)
+        local = (feed for feed in feeds if (feed.messenger or messenger_type(environment)) == "in-memory")
+        names = [f"table {feed.table!r}" for feed in local if _list_event_types(feed, environment)]
+        hint = "Each copy gets only some of the events. Let the table follow a relational table (source.sql) instead"
+        return PrivateFeeds(lambda: names, hint)
 
     @bean(on_component(Feeds))
     def feeds_health(self, feeds: Feeds, retentions: FeedRetentions, private: PrivateFeeds) -> FeedsHealth:
@@ -184,7 +184,7 @@ class FeedsAutoConfiguration:
 
     @configuration_check
     def check_feeds(self, environment: Environment, definitions: Definitions) -> None:
-        """Find the mistakes in the configured feeds that can be found without opening a table."""
+        """Find the errors in the configured feeds that can be found without opening a table."""
         from app_framework.feeds.declaration_checks import find_missing_keys, problems_of
 
         # Without configured tables, the application may provide its own database, whose tables are not known here.
@@ -213,7 +213,7 @@ def _list_event_types(feed: FeedProperties, environment: Environment) -> list[st
         return []
     messaging = environment.bind(MessagingProperties)
     receivers = [name for name, subject in messaging.subjects.items() if matches(feed.subject, subject)]
-    return [each for name in receivers for each in messaging.forward.get(name, ())]
+    return [subject for name in receivers for subject in messaging.forward.get(name, ())]
 
 
 def _warn_of_missing_columns(feed: SubjectFeed, types: Sequence[str]) -> None:

@@ -23,7 +23,7 @@ NEEDS_KEY = "needs a `key` for durable events, because an event that is sent aga
 def problems_of(
     feeds: Mapping[str, FeedProperties], tables: Collection[str] | None, messengers: Messengers | None = None
 ) -> list[ModelProblem]:
-    """Return all mistakes in the feeds.
+    """Return all errors in the feeds.
 
     Args:
         feeds: the configuration of each feed, by name.
@@ -52,7 +52,7 @@ def problems_of(
 def find_missing_keys(
     feeds: Mapping[str, FeedProperties], keyless: Collection[str], forwarded: Collection[str]
 ) -> Iterator[ModelProblem]:
-    """Yield a mistake for each feed that would write durable events into a table without a key."""
+    """Yield an error for each feed that would write durable events into a table without a key."""
     for name, feed in feeds.items():
         if feed.table in keyless and any(matches(feed.subject or "", subject) for subject in forwarded):
             yield ModelProblem(("feeds", name, "table"), "MISSING_KEY", f"table {feed.table!r} {NEEDS_KEY}")

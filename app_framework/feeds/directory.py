@@ -121,7 +121,7 @@ class DirectoryFeed:
         self._report_skipped()
         self._forget_but(self._folder.names)
         self._note_waiting({scanned.name for scanned in finished if not self._is_settled(scanned)})
-        trouble: OSError | None = None
+        scan_error: OSError | None = None
         for scanned in finished:
             if self._stopping.is_set():
                 return
@@ -133,9 +133,9 @@ class DirectoryFeed:
                 try:
                     await asyncio.to_thread(self._move_committed, scanned)
                 except OSError as error:
-                    trouble = error
-        if trouble is not None:
-            raise trouble
+                    scan_error = error
+        if scan_error is not None:
+            raise scan_error
 
     def _report_skipped(self) -> None:
         """Log each file whose format is unknown, once."""

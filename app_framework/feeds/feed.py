@@ -1,4 +1,4 @@
-"""The protocol of all feeds, and the numbers that describe their work."""
+"""The protocol of all feeds, and their statistics."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Protocol
 
 @dataclass(slots=True)
 class FeedState:
-    """The numbers about a feed since its start. Only the feed changes them.
+    """The statistics of a feed since its start. Only the feed changes them.
 
     Attributes:
         commits: the number of versions that it created.
@@ -18,8 +18,8 @@ class FeedState:
         refused: the number of files or messages that were refused as a whole.
         dropped: the number of lost messages: too many were waiting, or they could not be committed.
         waiting: the number of known files or messages that are not committed yet.
-        waiting_since_s: the time since which the oldest of them waits, on the monotonic clock.
-        skipped: the files that are ignored because their names do not tell the format.
+        waiting_since_s: the time at which the oldest of them began to wait, on the monotonic clock.
+        skipped: the files that are ignored because their names do not indicate the format.
         problem: the current problem; None if there is none.
         last_refusal: the reason for the last refusal.
         left_out: the optional fields of durable events for which the table has no column.
@@ -56,7 +56,7 @@ class Feed(Protocol):
 
     @property
     def state(self) -> FeedState:
-        """The numbers about its work."""
+        """The statistics of the feed."""
 
     async def start(self) -> None:
         """Start the feed, and return when it can receive files or messages."""

@@ -66,7 +66,7 @@ class Folder:
         files_max: the maximum number of files.
 
     Attributes:
-        skipped: the files that the last scan ignored because their names do not tell the format.
+        skipped: the files that the last scan ignored because their names do not indicate the format.
     """
 
     def __init__(

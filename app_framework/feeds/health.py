@@ -28,7 +28,7 @@ class FeedsHealth(HealthIndicator):
         broken = sorted(feed.name for feed in self._feeds if feed.state.problem)
         if broken:
             return Health.down(f"feeds with a problem: {', '.join(broken)}", feeds=described)
-        if problems := [each.problem for each in self._retentions if each.problem]:
+        if problems := [retention.problem for retention in self._retentions if retention.problem]:
             return Health.down("; ".join(problems), feeds=described)
         return Health.up(feeds=described, **(self._private.details if self._private else {}))
 

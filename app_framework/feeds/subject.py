@@ -162,7 +162,7 @@ class SubjectFeed:
         self.state.dropped += 1
 
     async def _arrive(self, call: Call) -> bytes:
-        """Return the answer for the sender of a message after its commit."""
+        """Return the response for the sender of a message after its commit."""
         if TYPE_HEADER not in call.headers or ID_HEADER not in call.headers:
             return await self._await_result(self._enqueue(call).outcome)
         if not self._schema.key:
@@ -205,10 +205,10 @@ class SubjectFeed:
         outcome = await asyncio.shield(pending)
         if isinstance(outcome, Exception):
             raise outcome
-        answer = {"table": self.table, "rows": outcome.rows, "version": outcome.version}
+        response = {"table": self.table, "rows": outcome.rows, "version": outcome.version}
         if self._rules.on_error == "reject":
-            answer["rejected"] = outcome.rejected
-        return json.dumps(answer).encode()
+            response["rejected"] = outcome.rejected
+        return json.dumps(response).encode()
 
     async def _run(self) -> None:
         """Commit the waiting messages in batches, until the feed has ended and none is left."""
@@ -312,14 +312,16 @@ class SubjectFeed:
         message.settle(error)
 
     def _lose(self, messages: list[PendingMessage], error: MessageResult) -> None:
-        """Drop messages that cannot be committed, and answer their senders with the error."""
+        """Drop messages that cannot be committed, and respond to their senders with the error."""
         assert isinstance(error, UserError | FrameworkError)
         self.state.dropped += len(messages)
         self.state.problem = str(error)
         _logger.warning("feed %s: %d messages are lost: %s", self.name, len(messages), error)
-        answer = error if getattr(error, "code", "INTERNAL") != "INTERNAL" else ServiceUnavailableError(str(error))
+        response_error = (
+            error if getattr(error, "code", "INTERNAL") != "INTERNAL" else ServiceUnavailableError(str(error))
+        )
         for message in messages:
-            message.settle(answer)
+            message.settle(response_error)
 
     def _lose_unexpectedly(self, messages: list[PendingMessage], error: Exception) -> None:
         """Drop messages because of an error that no message should cause. Only the log has the whole error."""
@@ -345,6 +347,6 @@ class SubjectFeed:
 def _read_optional_fields(call: Call) -> frozenset[str]:
     with suppress(ValueError, RecursionError):
         names = json.loads(call.headers.get(OPTIONAL_HEADER, "[]"))
-        if isinstance(names, list) and all(isinstance(each, str) for each in names):
+        if isinstance(names, list) and all(isinstance(name, str) for name in names):
             return frozenset(names)
     raise UserError(f"the header {OPTIONAL_HEADER} must be a JSON list of field names")
